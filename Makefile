@@ -29,13 +29,14 @@ verifier: setup ## `tollbook-verify` alone: one static file of 2 MB for an audit
 	ls -l "$(CARGO_TARGET_DIR)/$$host/verifier/tollbook-verify"
 
 demo: setup ## An agent's calls through the gate, their verdicts, and the book verified
-	@echo 'building the gate: about 20 minutes on two cores the first time, then seconds'
+	@echo 'building the gate: about 13 minutes on two cores the first time, then seconds'
 	$(CARGO) build --locked --workspace --bin tollbook --profile test
 	$(BIN)/tollbook demo
 
 test: setup ## All tests that need no other program
 	@echo 'building and running all tests: about 25 minutes on two cores the first time, then 10'
-	$(CARGO) test --locked --workspace --all-targets
+	suite=$$(bash .ci/schema-suite) && \
+		TOLLBOOK_SCHEMA_SUITE="$$suite" $(CARGO) test --locked --workspace --all-targets
 
 lint: setup ## Formatting and lints
 	$(CARGO) fmt --all --check
@@ -55,6 +56,7 @@ bench: build ## Figures beside nginx, etcd, mcp-proxy and the build before, and 
 	$(BIN)/loadtest speed curves --figures docs/figures
 	bench/instructions
 	$(BIN)/decision
+	$(BIN)/tools
 	$(BIN)/allocations
 	$(BIN)/book
 
@@ -82,7 +84,7 @@ chaos: setup ## Three real nodes under the faults of SEED (1), for CHAOS_SECONDS
 	$(PROGRAMS)
 	$(BIN)/loadtest chaos --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
 	$(BIN)/loadtest credentials --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
-	TOLLBOOK_CHAOS=1 $(CARGO) test --locked --workspace --test cli_cluster oauth::chaos -- \
+	TOLLBOOK_CHAOS=1 $(CARGO) test --locked --workspace --test cli_cluster ::chaos -- \
 		--nocapture --test-threads 1
 
 crashes: setup ## A real node killed at every kind of write it makes, KILLS (50) times; needs root

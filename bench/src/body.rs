@@ -54,6 +54,13 @@ pub const DENIED: [Said; 6] = [
     },
 ];
 
+/// A schema of all their arguments, as a server would give it.
+pub const SCHEMA: &str = r#"{ "type": "object", "required": ["url", "method"], "properties": {
+  "url": { "type": "string", "maxLength": 2000 }, "method": { "enum": ["GET", "POST"] },
+  "body_bytes": { "type": "integer", "minimum": 0 }, "class": { "type": "string" },
+  "meta": { "type": "object", "properties": { "region": { "type": "string" } } },
+  "items": { "type": "array", "items": { "type": "object" } }, "more": { "type": "string" } } }"#;
+
 /// The smallest body that [`call`] makes.
 pub const BYTES_MIN: usize = 414;
 

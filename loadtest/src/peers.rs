@@ -13,7 +13,7 @@ use crate::accounts;
 use crate::drive::{Answers, DENIED_TOOL, Target};
 
 /// Allows what is called, with a rule to judge and a counter to charge.
-const POLICY: &str = r#"{
+pub(crate) const POLICY: &str = r#"{
   "version": "1",
   "default": "deny",
   "tools": {

@@ -8,9 +8,11 @@ use std::process::ExitCode;
 
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
-use tollbook_bench::body::{ALLOWED, call};
+use tollbook_bench::body::{ALLOWED, BYTES_MIN, SCHEMA, call};
 use tollbook_bench::table::SIZES;
 use tollbook_bench::ways::{Plain, Tollbook};
+use tollbook_mcp::{Limits, Reader};
+use tollbook_policy::Schema;
 
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
@@ -32,6 +34,15 @@ fn count(mut allows: impl FnMut() -> bool) -> usize {
     change.allocations + change.reallocations
 }
 
+fn of_schema() -> usize {
+    let schema = Schema::compile(SCHEMA, &mut 0).expect("the schema can be used");
+    let message = Reader::new(Limits::DEFAULT)
+        .read(call(&ALLOWED, BYTES_MIN))
+        .expect("the call can be read");
+    let arguments = message.tool_call().and_then(|call| call.arguments);
+    count(|| arguments.is_some_and(|all| schema.validate_closed(all).is_ok()))
+}
+
 fn main() -> ExitCode {
     println!("allocations of {TIMES} decisions once warm");
     println!(
@@ -47,7 +58,9 @@ fn main() -> ExitCode {
         println!("{bytes:>7}  {own:>8}  {others:>18}");
         none &= own == 0;
     }
-    if none {
+    let of_schema = of_schema();
+    println!("of as many checks by a schema: {of_schema}");
+    if none && of_schema == 0 {
         ExitCode::SUCCESS
     } else {
         println!("allocations: a decision is meant to allocate nothing");

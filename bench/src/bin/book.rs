@@ -375,6 +375,7 @@ fn published(entry: &EntryMeta, action: &str, target: &str) -> Vec<u8> {
 fn denied(entry: &EntryMeta, gs: u64) -> Vec<u8> {
     let call = format!("019a5d2c-0000-7000-8000-{gs:012x}");
     let intent = Intent {
+        request: None,
         gs,
         grant: GRANT,
         label: "ci-bot",

@@ -1,6 +1,8 @@
 //! `loadtest upgrade`: three nodes of the build before this one, upgraded one by one while callers
 //! at all of them go on. The callers, the witness and the promises are those of the fault runs.
 
+mod tools;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -53,13 +55,16 @@ fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, PeerError> {
     let proxy = Proxy::start(ports.each_ref().map(|ports| ports.peer), 1)?;
     let nodes = nodes::start(home, &ports, &upgrade.from, |node| proxy.advertised(node))?;
     let holders = set_up(&nodes, home, &witness, upgrade.limit)?;
-    let free = nodes.first().map(|node| node.grant("free", "free"));
-    let free = free.ok_or_else(|| PeerError::new("no node".into()))??;
+    let first = nodes
+        .first()
+        .ok_or_else(|| PeerError::new("no node".into()))?;
+    let free = first.grant("free", "free")?;
     let calls = Calls::default();
     let mut broken = under_load(&nodes, &calls, &holders, &free, || {
         one_by_one(&nodes, &calls, &free)
     })?;
     broken.extend(nodes.iter().filter_map(Node::ended));
+    let asking = tools::write(first, &calls)?;
     for holder in &holders {
         broken.extend(use_up(&calls, &nodes, holder, upgrade.limit));
     }
@@ -70,7 +75,7 @@ fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, PeerError> {
     broken.extend(judge(&run, &holders, upgrade.limit));
     broken.extend(invariants::shortened(no_call_lost(&run)));
     broken.extend(digests(&run));
-    broken.extend(no_way_back(&upgrade.from, &nodes, &calls, &free)?);
+    broken.extend(no_way_back(&upgrade.from, &nodes, &calls, &free, &asking)?);
     Ok(broken)
 }
 
@@ -119,6 +124,9 @@ fn one_by_one(nodes: &[Node], calls: &Calls, free: &Holder) -> Result<Vec<String
             node.name,
             began.elapsed().as_millis()
         );
+        if let Some(old @ [_, ..]) = nodes.get(place + 1..) {
+            broken.extend(tools::is_refused(node, old));
+        }
         if place + 1 < nodes.len() && version(nodes) != before {
             broken.push(format!("the version rose before {} nodes", nodes.len()));
         }
@@ -234,6 +242,7 @@ fn no_way_back(
     nodes: &[Node],
     calls: &Calls,
     free: &Holder,
+    asking: &Holder,
 ) -> Result<Vec<String>, PeerError> {
     let mut broken = Vec::new();
     for node in nodes {
@@ -260,6 +269,9 @@ fn no_way_back(
         ready.recv_timeout(HEALED_WITHIN).map_err(late)?;
     }
     broken.extend(all_serve(nodes, calls, free));
+    for node in nodes {
+        broken.extend(tools::are_kept(node, calls, asking)?);
+    }
     broken.extend(settle(nodes)?);
     broken.extend(stop(nodes)?);
     broken.extend(same_books(nodes)?);

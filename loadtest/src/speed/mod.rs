@@ -26,6 +26,7 @@ mod sizes;
 mod streams;
 mod table;
 mod targets;
+mod tools;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -34,6 +35,7 @@ use clap::{Args, ValueEnum};
 
 pub(crate) use self::joins::{Join, run as join};
 pub(crate) use self::member::serve as serve_member;
+
 use self::table::Row;
 pub(crate) use self::targets::{Targets, run as targets};
 use crate::peers::PeerError;

@@ -17,7 +17,7 @@ use tollbook_bench::chart::{self, Bar, LABELS};
 use super::etcd::Etcd;
 use super::machine;
 use super::table::{self, Row, millis, ratio, spread};
-use super::{commits, credentials, load::since, registrations};
+use super::{commits, credentials, load::since, registrations, tools};
 use crate::drive::{self, Target};
 use crate::mcp_proxy::McpProxy;
 use crate::nginx::Nginx;
@@ -50,12 +50,22 @@ pub(crate) struct Targets {
     /// Draw the calls a second there too
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
+    /// Only what tool control costs
+    #[arg(long)]
+    tools: bool,
 }
 
 /// Prints the table. A missed target is a finding and no failure: it rests on the machine, too.
 pub(crate) fn run(targets: &Targets) -> Result<ExitCode, PeerError> {
     machine::print()?;
-    let mut rows = vec![idle()?, verification(targets.turns)?];
+    let mut rows = vec![tools::memory()?];
+    if targets.tools {
+        apart()?;
+        rows.push(tools::rate(CONNECTIONS)?);
+        table::print(&rows);
+        return Ok(ExitCode::SUCCESS);
+    }
+    rows.extend([idle()?, verification(targets.turns)?]);
     rows.extend(credentials::run()?);
     rows.push(commits::three(targets.seconds)?);
     apart()?;
@@ -65,6 +75,7 @@ pub(crate) fn run(targets: &Targets) -> Result<ExitCode, PeerError> {
     }
     rows.extend(targets.rates()?);
     rows.push(targets.alone()?);
+    rows.push(tools::rate(CONNECTIONS)?);
 
     table::print(&rows);
     Ok(ExitCode::SUCCESS)

@@ -4,10 +4,13 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::client::{Client, Place};
 
+mod admin;
+mod approval;
 mod audit;
 mod backup;
 mod client;
@@ -116,6 +119,12 @@ enum Command {
     /// People, with their grants and credentials
     #[command(subcommand)]
     Owner(credential::Owners),
+    /// People with a role on the admin plane
+    #[command(subcommand)]
+    Admin(admin::Admins),
+    /// Calls that wait for a person
+    #[command(subcommand)]
+    Approval(approval::ApprovalCommand),
     /// People who sign in with their company account
     #[command(subcommand)]
     SignIn(sign_in::SignIns),
@@ -170,6 +179,18 @@ impl Node {
     }
 }
 
+/// Reads a flag that is one of a few words.
+fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
+    all: [T; N],
+    name: fn(T) -> &'static str,
+) -> impl TypedValueParser<Value = T> {
+    PossibleValuesParser::new(all.map(name)).try_map(move |given| {
+        all.into_iter()
+            .find(|one| name(*one) == given)
+            .ok_or("it is none of the words")
+    })
+}
+
 /// Runs one command line; the first argument is the program's name.
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let cli = match Cli::try_parse_from(arguments) {
@@ -195,6 +216,8 @@ fn run(command: Command, asked: Option<Form>) -> Result<Exit, Failure> {
         Command::Credential(command) => credential::run(command, form.plain()?),
         Command::Client(command) => client::run(command, form.plain()?),
         Command::Owner(command) => credential::owner(command, form.plain()?),
+        Command::Admin(command) => admin::run(command, form.plain()?),
+        Command::Approval(command) => approval::run(command, form.plain()?),
         Command::SignIn(command) => sign_in::run(command, form.plain()?),
         Command::Seal(command) => seal::run(command, form.plain()?),
         Command::Cluster(cluster) => cluster::run(cluster, form.plain()?),

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use tollbook_control::node::Start;
+use tollbook_gate::survey::survey;
 
 use crate::serve::StopSignal;
 use crate::trial::{Granted, Trial, TrialError};
@@ -44,6 +45,9 @@ pub async fn run(
     };
     let trial = Trial::start(&home.path(), port, Start::default()).await?;
     trial.apply(NAME, POLICY).await?;
+    if let Err(reason) = survey(&trial.running.node.gate, trial.server).await {
+        tracing::warn!(reason, "the sample server gave no list of its tools");
+    }
     let before: Vec<_> = trial.running.node.cluster.read(|state| {
         let old = state
             .grants()

@@ -38,3 +38,22 @@ pub(crate) fn escaped(text: &str) -> String {
     }
     escaped
 }
+
+/// A text that somebody decides on: each character that cannot be seen is named, as `<U+200B>`.
+pub(crate) fn spelled_out(text: &str) -> String {
+    let mut spelled = String::with_capacity(text.len());
+    for c in text.chars() {
+        // The standard library escapes controls, marks, odd spaces and what is not assigned.
+        let is_escaped = !c.is_ascii_punctuation() && c.escape_debug().len() > 1;
+        let is_filler = matches!(
+            c,
+            '\u{115f}' | '\u{1160}' | '\u{2800}' | '\u{3164}' | '\u{ffa0}'
+        );
+        if is_escaped || is_filler {
+            spelled += &format!("<U+{:04X}>", u32::from(c));
+        } else {
+            spelled.push(c);
+        }
+    }
+    spelled
+}

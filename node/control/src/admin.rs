@@ -30,6 +30,7 @@ use crate::oauth::broker::TokenBroker;
 use crate::vault::Vault;
 
 pub mod api;
+mod approvals;
 mod audit;
 mod backup;
 mod cluster;
@@ -42,9 +43,12 @@ mod oauth;
 mod policies;
 mod problem;
 pub mod respond;
+mod roles;
 mod seal;
 mod servers;
 mod sign_in;
+mod staff;
+mod tools;
 
 /// Connections to the admin plane at once.
 const CONNECTIONS: usize = 64;
@@ -183,6 +187,9 @@ fn router(plane: Arc<Plane>) -> Router {
         )
         .merge(oauth::routes())
         .merge(sign_in::routes())
+        .merge(approvals::routes())
+        .merge(staff::routes())
+        .merge(tools::routes())
         .route("/seal", get(seal::status))
         .route("/seal/rotate", post(seal::change))
         .route(

@@ -25,6 +25,7 @@ use crate::dir::Dir;
 mod keys;
 mod program;
 mod proof;
+mod requests;
 mod rotate;
 
 pub(crate) use self::keys::by;

@@ -44,6 +44,8 @@ pub(crate) struct Call {
     kind: Kind,
     wire: Wire,
     sender: Sender,
+    /// It came in a batch, be it alone.
+    pub(crate) is_in_batch: bool,
 }
 
 /// Who sent a message, and when.
@@ -78,6 +80,7 @@ impl Call {
             kind,
             wire,
             sender,
+            is_in_batch: false,
         }
     }
 
@@ -202,7 +205,7 @@ impl Call {
     /// The call as its intent tells of it.
     pub(crate) fn element(
         &self,
-        decision: Decision,
+        (tool_definition, decision): (Option<[u8; 32]>, Decision),
         commitments: Vec<(String, [u8; 32])>,
     ) -> Element {
         let keys = self
@@ -227,7 +230,7 @@ impl Call {
             call: self.id,
             method: self.method().to_owned(),
             tool: self.tool().map(|tool| tool.name.into_owned()),
-            tool_definition: None,
+            tool_definition,
             decision,
             argument_keys: keys.named,
             argument_keys_more: keys.more,

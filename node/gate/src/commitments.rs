@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use tollbook_audit::commitment::{ARGUMENTS, Openings, REPLY, commit};
+use tollbook_audit::commitment::{ARGUMENTS, DELIVERED, Openings, REPLY, commit};
 use tollbook_audit::fits;
 use tollbook_audit::limits::{ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CLEAR_BYTES_MAX, CLEAR_MAX};
 use tollbook_mcp::ToolCall;
@@ -33,7 +33,7 @@ pub(crate) struct Committer(Openings);
 
 /// Commits to one call's reply, once it is there.
 #[derive(Clone)]
-pub(crate) struct ReplyKey([u8; 32]);
+pub(crate) struct ReplyKey(Openings);
 
 impl std::fmt::Debug for ReplyKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -127,14 +127,19 @@ impl Committer {
 
     /// What the reply will be committed to with.
     pub(crate) fn reply_key(&self) -> ReplyKey {
-        ReplyKey(self.0.of(REPLY))
+        ReplyKey(self.0.clone())
     }
 }
 
 impl ReplyKey {
     /// To the message that answers the call, byte for byte.
     pub(crate) fn commit(&self, message: &[u8]) -> [u8; 32] {
-        commit(&self.0, message)
+        commit(&self.0.of(REPLY), message)
+    }
+
+    /// To what the client gets in its place.
+    pub(crate) fn commit_delivered(&self, message: &[u8]) -> [u8; 32] {
+        commit(&self.0.of(DELIVERED), message)
     }
 }
 

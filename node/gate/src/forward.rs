@@ -4,8 +4,10 @@
 mod exchange;
 mod judge;
 mod listen;
+mod listing;
 mod notices;
 mod owed;
+mod results;
 mod send;
 mod stream;
 mod tasks;
@@ -15,12 +17,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
-use sha2::{Digest, Sha256};
 
-use tollbook_mcp::list::{self, ListReply};
 use tollbook_mcp::{Message, sse};
-use tollbook_policy::Policy;
-use tollbook_state::command::{PolicyDigest, Status};
+use tollbook_state::command::Status;
 use tollbook_upstream::ReplyBody;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::Forms;
@@ -28,6 +27,7 @@ use tollbook_upstream::headers::Forms;
 use self::exchange::{Came, Exchange, Head};
 use self::judge::{Judged, as_event, form, judge_ending, judge_whole};
 pub(crate) use self::listen::open;
+pub(crate) use self::listing::list;
 pub(crate) use self::send::get_credentials;
 use self::stream::{Ending, Gathered};
 use crate::answer::refusal::Refusal;
@@ -37,7 +37,7 @@ use crate::call::Call;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::inbound::SESSION_ID;
-use crate::record::ledger::{Admitted, Ended, Listed};
+use crate::record::ledger::{Admitted, Ended};
 use crate::sessions::debts::Debt;
 use crate::sessions::session::{ID_BYTES_MAX, Session};
 
@@ -53,6 +53,8 @@ pub(crate) struct Forwarded {
     pub(crate) reply: Result<Reply, Refusal>,
     /// What its client may come back for.
     debt: Option<Arc<Debt>>,
+    /// The reply is the server's own answer.
+    is_servers: bool,
 }
 
 impl Forwarded {
@@ -77,7 +79,12 @@ pub(crate) async fn forward(
     gate.metrics.admitted(began.micros_since(call.received()));
     let mut exchange = Exchange::new(gate, grant, &call).await;
     exchange.reply_key = admitted.reply_key();
-    exchange.position = admitted.position().map(Box::new);
+    exchange.is_of_call = true;
+    // An answer is inspected as it came, and its position is added after that.
+    match &admitted.inspector {
+        Some(inspector) => exchange.inspector = Some(Arc::clone(inspector)),
+        None => exchange.position = admitted.position().map(Box::new),
+    }
     let came = exchange.send(call, admitted.send_by(), answer).await;
     let (judged, bytes) = match came {
         Err(judged) => {
@@ -120,6 +127,7 @@ pub(crate) async fn forward(
     Forwarded {
         outcome,
         reply,
+        is_servers: judged.is_servers,
         debt: exchange.follows.map(|follows| follows.debt),
     }
 }
@@ -261,81 +269,6 @@ async fn tell(
     }
 }
 
-/// Asks for the server's tools, and takes out those that the grant is not shown: the list for the
-/// book, and what the client gets once it is there.
-pub(crate) async fn list(
-    gate: &Arc<Gate>,
-    grant: &Grant,
-    call: Call,
-) -> Result<(Listed, Reply), Refusal> {
-    gate.health.check_quorum()?;
-    let in_force = gate.policies.in_force(grant).await?;
-    get_credentials(gate, grant).await?;
-    let send_by = gate.clock.moment().after(gate.deadlines.admit);
-    let exchange = Exchange::new(gate, grant, &call).await;
-    let from_first = call.message().and_then(Message::params);
-    let from_first = from_first.is_none_or(|params| params.get("cursor").is_none());
-    // A list is read whole, so no answer begins before it.
-    let (unused, _pending) = Answer::pair();
-    let came = exchange.send(call, send_by, &unused).await;
-    let came = came.map_err(|judged| unrecorded(judged.refusal()))?;
-    let policy = in_force.as_ref().map(|(_, policy)| policy.as_ref());
-    let (head, before, filtered) = match came {
-        Came::Whole { head, body } => {
-            if !head.reply.status.is_success() {
-                // Its error passes, since a dual-era client falls back on it.
-                let digest = in_force.as_ref().map(|(digest, _)| *digest);
-                let reply = judge_whole(&exchange, head.reply, &body).reply;
-                return Ok(unlisted(digest, reply.map_err(unrecorded)?));
-            }
-            (
-                head.reply,
-                None,
-                filter(gate, &exchange, policy, Filtered::Body(body))?,
-            )
-        }
-        Came::Stream { head, body } => {
-            let gathered = stream::gather(&exchange, body).await;
-            let Gathered { before, last } = gathered.map_err(Refusal::UpstreamBroken)?;
-            if exchange.forms() == Forms::Json {
-                let list = Filtered::Body(last.data.unwrap_or_default().into());
-                let filtered = filter(gate, &exchange, policy, list)?;
-                (head.reply, None, filtered)
-            } else {
-                let filtered = filter(gate, &exchange, policy, Filtered::Event(last))?;
-                (head.reply, Some(before), filtered)
-            }
-        }
-    };
-    let digest = in_force.map(|(digest, _)| digest);
-    let page = match filtered {
-        // Nothing that is gathered asks anything of the client; of a whole error that is not said.
-        ListReply::Error { bytes } => {
-            let reply = match before {
-                Some(before) => head.body([before, bytes].concat()),
-                None => judge_whole(&exchange, head, &bytes)
-                    .reply
-                    .map_err(unrecorded)?,
-            };
-            return Ok(unlisted(digest, reply));
-        }
-        ListReply::Tools(page) => page,
-    };
-    let listed = Listed {
-        policy: digest,
-        offered: page.offered_count,
-        shown: page.shown_count,
-        is_whole: from_first && !page.has_next,
-        offered_hash: Sha256::digest(page.offered.as_bytes()).into(),
-        shown_hash: Sha256::digest(page.shown.as_bytes()).into(),
-    };
-    let reply = match before {
-        Some(before) => head.body([before, page.bytes].concat()),
-        None => form(&exchange, head, page.bytes.into()),
-    };
-    Ok((listed, reply))
-}
-
 /// What ran nothing and stands in no record leaves no outcome to be unsure of.
 fn unrecorded(refusal: Refusal) -> Refusal {
     if let Refusal::Unanswered(trouble) = refusal {
@@ -347,69 +280,6 @@ fn unrecorded(refusal: Refusal) -> Refusal {
     } else {
         refusal
     }
-}
-
-enum Filtered {
-    Body(Bytes),
-    Event(sse::Event),
-}
-
-fn filter(
-    gate: &Gate,
-    exchange: &Exchange<'_>,
-    policy: Option<&Policy>,
-    what: Filtered,
-) -> Result<ListReply, Refusal> {
-    let Some(id) = exchange.id() else {
-        return Err(Refusal::ListUnreadable);
-    };
-    // No policy shows nothing.
-    let shows = |tool: &str| policy.is_some_and(|policy| policy.shows(tool));
-    let filtered = gate.readers.with_parser(|parser| match what {
-        Filtered::Body(body) => list::filter(parser, body.into(), id, exchange.era(), shows),
-        Filtered::Event(event) => {
-            let filtered = list::filter_event(parser, &event, id, exchange.era(), shows);
-            filtered.map(|reply| match reply {
-                ListReply::Error { bytes } => ListReply::Error {
-                    bytes: sse::one_reading(bytes),
-                },
-                ListReply::Tools(page) => ListReply::Tools(list::Page {
-                    bytes: sse::one_reading(page.bytes),
-                    ..page
-                }),
-            })
-        }
-    });
-    let filtered = filtered.map_err(|error| {
-        tracing::warn!(%error, server = exchange.server(), "a list of tools is not shown");
-        Refusal::ListUnreadable
-    })?;
-    match &filtered {
-        ListReply::Tools(page) if !page.left_out.is_empty() => {
-            let (tools, server) = (&page.left_out, exchange.server());
-            tracing::warn!(
-                ?tools,
-                server,
-                "tools that cannot be read in one way are not shown"
-            );
-        }
-        ListReply::Error { .. } | ListReply::Tools(_) => {}
-    }
-    Ok(filtered)
-}
-
-/// The server answered a `tools/list` with an error: nothing is shown, which is on record too.
-fn unlisted(policy: Option<PolicyDigest>, reply: Reply) -> (Listed, Reply) {
-    let nothing = Sha256::digest(b"[]").into();
-    let listed = Listed {
-        policy,
-        offered: 0,
-        shown: 0,
-        is_whole: false,
-        offered_hash: nothing,
-        shown_hash: nothing,
-    };
-    (listed, reply)
 }
 
 /// The server's session id never reaches the client: it goes sealed, with what it is for.

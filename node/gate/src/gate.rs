@@ -1,5 +1,6 @@
 //! What the steps of a call share.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use tollbook_upstream::routes::Servers;
 
 use crate::answer::refusal::Refusal;
 use crate::call::Call;
+use crate::decide::approvals::{Approvals, Sealer};
 use crate::decide::grants::Grant;
 use crate::decide::policies::Policies;
 use crate::door::Door;
@@ -32,6 +34,8 @@ const SERVER_ANSWERS: usize = 64;
 /// needs, which has room for four times as many.
 const PASSED_ON: usize = 256;
 
+/// Lists of tools that are hashed and examined at once, each on a thread of its own.
+const LISTS: usize = 4;
 /// Bytes of a reply that is long to read.
 const LONG_REPLY_BYTES: usize = 64 << 10;
 
@@ -99,6 +103,8 @@ pub struct Parts {
     pub tasks: TaskTracker,
     /// The book's origin, where clients are told at which place of it their calls stand.
     pub told: Option<Arc<str>>,
+    /// Seals the arguments of calls that wait for approval.
+    pub sealer: Arc<dyn Sealer>,
 }
 
 /// See `request.rs`.
@@ -121,6 +127,8 @@ pub(crate) struct Places {
     pub(crate) passed_on: Arc<Semaphore>,
     /// Long replies that are read.
     long_replies: Semaphore,
+    /// Lists of tools that are compared with their inventories.
+    pub(crate) lists: Semaphore,
 }
 
 impl Places {
@@ -132,6 +140,7 @@ impl Places {
             answers: Arc::new(Semaphore::new(SERVER_ANSWERS)),
             passed_on: Arc::new(Semaphore::new(PASSED_ON)),
             long_replies: Semaphore::new(1),
+            lists: Semaphore::new(LISTS),
         }
     }
 
@@ -162,11 +171,14 @@ impl Gate {
             clock,
             tasks,
             told,
+            sealer,
         } = parts;
+        let approvals = Approvals::new(replica.clone(), sealer, &sessions.key);
         let of_ledger = (deadlines.clone(), told, tasks.clone());
         Self {
-            policies: Policies::new(replica.clone(), Arc::clone(&health)),
+            policies: Policies::new(replica.clone(), Arc::clone(&health), approvals),
             ledger: Ledger::new(replica.clone(), clock, &limits, of_ledger),
+
             readers: Readers::new(&limits),
             metrics: Metrics::new(),
             places: Places::new(limits.calls),
@@ -238,6 +250,11 @@ impl Gate {
         self.metrics.records_signed.set(records);
     }
 
+    /// The labels that the policies in force give to results, but for the policy of this name.
+    pub async fn labels_beside(&self, policy: &str) -> BTreeSet<String> {
+        self.policies.labels_beside(policy).await
+    }
+
     /// The text of `/metrics`.
     pub fn metrics_text(&self) -> String {
         let calls = i64::try_from(self.calls()).unwrap_or(i64::MAX);
@@ -246,6 +263,9 @@ impl Gate {
             .replica
             .read(|state| state.head().map_or(0, Head::size));
         self.metrics.records.set(records);
+        let now = self.replica.now();
+        self.replica
+            .read(|state| self.metrics.count_waiting(state, now));
         self.metrics.text()
     }
 }

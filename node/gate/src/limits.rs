@@ -84,6 +84,8 @@ pub struct Deadlines {
     pub body: Duration,
     /// For a connection to an upstream, TLS included.
     pub connect: Duration,
+    /// Between two of the gate's own lists of a server that is in use.
+    pub tools: Duration,
 }
 
 impl Deadlines {
@@ -114,6 +116,7 @@ impl Default for Deadlines {
             head: Duration::from_secs(30),
             body: Duration::from_secs(30),
             connect: Duration::from_secs(3),
+            tools: Duration::from_secs(300),
         }
     }
 }

@@ -11,7 +11,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use tollbook_state::command::Status;
+use tollbook_state::command::{Removal, Status};
+use tollbook_state::{ApprovalStatus, Micros, State};
 
 use crate::answer::refusal::Refusal;
 
@@ -38,6 +39,7 @@ pub(crate) struct Metrics {
     outcomes: Family<Ended, Counter>,
     admit_seconds: Histogram,
     call_seconds: Histogram,
+    tools: ToolMetrics,
     /// Calls on their way.
     pub(crate) calls: Gauge,
     /// Connections refused at the limit.
@@ -46,6 +48,41 @@ pub(crate) struct Metrics {
     pub(crate) records: Gauge<u64, AtomicU64>,
     /// Records under the newest signed checkpoint.
     pub(crate) records_signed: Gauge<u64, AtomicU64>,
+}
+
+#[derive(Debug, Default)]
+struct ToolMetrics {
+    held: Gauge<u64, AtomicU64>,
+    waiting: Gauge<u64, AtomicU64>,
+    redacted: Counter,
+    withheld: Counter,
+}
+
+impl ToolMetrics {
+    fn new(registry: &mut Registry) -> Self {
+        let all = Self::default();
+        registry.register(
+            "tools_held",
+            "Tools that wait to be accepted",
+            all.held.clone(),
+        );
+        registry.register(
+            "approvals_waiting",
+            "Calls that wait for a person",
+            all.waiting.clone(),
+        );
+        registry.register(
+            "results_redacted",
+            "Answers that a rule has cut",
+            all.redacted.clone(),
+        );
+        registry.register(
+            "results_withheld",
+            "Answers that a rule has withheld",
+            all.withheld.clone(),
+        );
+        all
+    }
 }
 
 impl Metrics {
@@ -89,6 +126,7 @@ impl Metrics {
             records_signed.clone(),
         );
         Self {
+            tools: ToolMetrics::new(&mut registry),
             registry,
             refusals,
             outcomes,
@@ -113,6 +151,27 @@ impl Metrics {
     /// Counts an intent that is on a quorum, `micros` after the request's head.
     pub(crate) fn admitted(&self, micros: u64) {
         self.admit_seconds.observe(seconds(micros));
+    }
+
+    /// Counts an answer that its client does not get whole.
+    pub(crate) fn removed(&self, removal: Removal) {
+        match removal {
+            Removal::Redacted => self.tools.redacted.inc(),
+            Removal::Withheld => self.tools.withheld.inc(),
+        };
+    }
+
+    /// Counts the tools and calls that wait for a person.
+    pub(crate) fn count_waiting(&self, state: &State, now: Micros) {
+        let tools = state.servers().flat_map(|server| state.tools_of(server.id));
+        let held = tools.filter(|tool| {
+            tool.offered.is_some() && state.pin(tool.server, &tool.name).0.is_held()
+        });
+        self.tools.held.set(held.count() as u64);
+        let waiting = state
+            .requests()
+            .filter(|one| one.status == ApprovalStatus::Waiting && now < one.until);
+        self.tools.waiting.set(waiting.count() as u64);
     }
 
     /// Counts an outcome.

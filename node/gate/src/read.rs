@@ -112,8 +112,9 @@ pub(crate) async fn read(
         ..unread
     };
     let calls = calls.map(|message| of_message(gate, grant, inbound, message));
-    let calls: Vec<Call> = calls.collect::<Result<_, _>>().map_err(all)?;
-    for call in &calls {
+    let mut calls: Vec<Call> = calls.collect::<Result<_, _>>().map_err(all)?;
+    for call in &mut calls {
+        call.is_in_batch = true;
         check_asked(gate, grant, call).await.map_err(all)?;
     }
     Ok(Received::Batch(calls))

@@ -1,5 +1,4 @@
 //! One call's way through the gate: all its steps, in their order. Read this file first.
-//!
 //! Each step takes, by value, what the one before made, so the compiler checks the order: only the
 //! policy makes a `Permit`, only the ledger an `Admitted` of it, and `forward` wants that.
 
@@ -11,6 +10,7 @@ use std::sync::Arc;
 use http::StatusCode;
 
 pub use self::enter::gate;
+
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, Reply};
 use crate::call::{Call, Kind};
@@ -75,23 +75,23 @@ async fn admit(
 ) -> Result<(Grant, Vec<Admitted>), Unadmitted> {
     gate.health.check_writable()?;
     let mut admit_by = gate.clock.moment().after(gate.deadlines.admit);
+    // Again where what it was decided under has changed since.
     for _ in 0..gate.limits.decisions {
         let grant = grants::refresh(&gate.replica, grant)?;
-        let decided = gate.policies.decide(&grant, calls).await?;
+        let mut decided = gate.policies.decide(&grant, calls).await?;
         if decided.allows_all() {
             // Waiting for a token to be renewed does not count against the deadline.
             admit_by = admit_by.after(forward::get_credentials(gate, &grant).await?);
         }
-        // Place of accepted tools: whether the tool is still the one that somebody looked at.
-        gate.ledger.check_handed(&grant, calls, &decided).await?;
-        // Place of approvals: whether a person has allowed this call; the next entry uses that up.
-        let ledger = &gate.ledger;
-        // One Raft entry takes the quota and appends the intents. Returns once a quorum has it.
+        let (ledger, policies) = (&gate.ledger, &gate.policies);
+        ledger.check_handed(&grant, calls, &decided).await?;
+        policies.find_tasks(&grant, calls, &mut decided).await?;
+        policies.prepare_approvals(&grant, calls, &mut decided)?;
+        // One Raft entry reads `seen`, uses an approval, takes the quota and appends the intents.
         let reserved = ledger.reserve_and_record(&grant, calls, decided, admit_by);
         if let Reserved::Admitted(admitted) = reserved.await? {
             return Ok((grant, admitted));
         }
-        // What it was decided under has changed since.
     }
     Err(Refusal::Stale.into())
 }
@@ -112,8 +112,8 @@ async fn run(
         recorded.await?;
         return Box::pin(opened.follow(answer)).await;
     }
-    let ended = forward::forward(gate, grant, &admitted, call, answer).await;
-    // Place of inspected results: what the policy says of the reply, before its client has it.
+    let mut ended = forward::forward(gate, grant, &admitted, call, answer).await;
+    ended.inspect(gate, &admitted, answer).await;
     let recorded = gate.ledger.record_outcome(grant, admitted, &ended.outcome);
     let recorded = recorded.await;
     ended.release(recorded)

@@ -7,15 +7,17 @@ use tokio_util::task::TaskTracker;
 use tollbook_state::command::Micros;
 use tollbook_upstream::program::{self, Holder};
 
-use crate::door;
+use crate::decide::grants;
 use crate::gate::Gate;
 use crate::record::refusals;
+use crate::{door, survey};
 
 /// Begins all of them.
 pub fn begin(gate: &Arc<Gate>, background: &TaskTracker) {
     background.spawn(compile_policies(Arc::clone(gate)));
     background.spawn(count_refusals(Arc::clone(gate)));
     background.spawn(end_programs(Arc::clone(gate)));
+    background.spawn(survey::keep_surveying(Arc::clone(gate)));
     background.spawn(renew_tls(Arc::clone(gate)));
 }
 
@@ -55,7 +57,9 @@ async fn end_programs(gate: Arc<Gate>) {
                 let grant = state.grant(&holder.grant);
                 let server = state.server(&holder.server);
                 let over = |end: Option<Micros>| end.is_some_and(|end| end <= now);
-                grant.is_some_and(|grant| grant.revoked_at.is_none() && !over(grant.expires))
+                let is_live =
+                    grant.is_some_and(|grant| grant.revoked_at.is_none() && !over(grant.expires));
+                (is_live || holder.grant == grants::OWN)
                     && server.is_some_and(|server| server.revision == holder.revision)
             })
         };

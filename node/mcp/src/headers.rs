@@ -5,7 +5,7 @@
 //! `Mcp-Name` and `Mcp-Param-*`, so they are not to be forwarded ([`Era::mirrors_headers`]).
 //!
 //! `Mcp-Param-*` mirror arguments that a tool's input schema marks. Which ones is known only with
-//! the schema at hand, which this crate is not given: they are checked for repetition and pass.
+//! the schema at hand: see [`crate::ParamHeaders`]. Here they are checked for repetition.
 
 use std::borrow::Cow;
 
@@ -372,7 +372,7 @@ fn visible(bytes: &[u8]) -> Option<&str> {
 
 /// A mirrored value: as it stands, or `=?base64?…?=`, decoded once. The markers are exact: in any
 /// other case the value is itself, and then it will not match a body that means something else.
-fn decode(bytes: &[u8]) -> Option<String> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
     let text = visible(bytes)?;
     let encoded = text
         .strip_prefix("=?base64?")

@@ -21,6 +21,7 @@ mod id;
 mod malformed;
 mod message;
 mod meta;
+mod params;
 mod parse;
 
 pub use crate::glimpse::Glimpse;
@@ -30,6 +31,7 @@ pub use crate::limits::Limits;
 pub use crate::malformed::{INVALID_REQUEST, Malformed, MalformedKind, PARSE_ERROR, Refused};
 pub use crate::message::{ArgumentKeys, Head, Message, Reader, ToolCall, is_traceparent};
 pub use crate::meta::{with_changing_tools, with_meta};
+pub use crate::params::ParamHeaders;
 pub use crate::parse::Parser;
 pub use crate::reply::Reply;
 pub use crate::versions::{Era, Version};

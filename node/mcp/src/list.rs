@@ -50,10 +50,33 @@ pub struct Page {
     pub shown_count: u32,
     /// The shown names, in order.
     pub shown_names: Vec<String>,
+    /// Every entry that can be judged, shown or not, as the upstream wrote it.
+    pub definitions: Vec<String>,
     /// Tools that cannot be judged, by name or place: the first of them.
     pub left_out: Vec<String>,
     /// Whether there is another page. An empty page with another one after it is legal.
     pub has_next: bool,
+}
+
+/// What a client gets of one tool.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ListEntry {
+    /// Nothing.
+    Absent,
+    /// What the upstream wrote.
+    AsListed,
+    /// This definition in its place.
+    Instead(String),
+}
+
+impl From<bool> for ListEntry {
+    fn from(is_shown: bool) -> Self {
+        if is_shown {
+            Self::AsListed
+        } else {
+            Self::Absent
+        }
+    }
 }
 
 /// Why a list is not passed on.
@@ -74,12 +97,12 @@ pub enum ListError {
 }
 
 /// Filters the JSON body that answers the `tools/list` request `id`.
-pub fn filter(
+pub fn filter<E: Into<ListEntry>>(
     parser: &mut Parser,
     body: Vec<u8>,
     id: &Id,
     era: Era,
-    shows: impl FnMut(&str) -> bool,
+    shows: impl FnMut(&str) -> E,
 ) -> Result<ListReply, ListError> {
     let Read { json, text, odd } = read(parser, body).map_err(ListError::Unreadable)?;
     let root = json.root();
@@ -102,12 +125,12 @@ pub fn filter(
 }
 
 /// Filters the event that answers the `tools/list` request `id`; its other fields stay.
-pub fn filter_event(
+pub fn filter_event<E: Into<ListEntry>>(
     parser: &mut Parser,
     event: &Event,
     id: &Id,
     era: Era,
-    shows: impl FnMut(&str) -> bool,
+    shows: impl FnMut(&str) -> E,
 ) -> Result<ListReply, ListError> {
     let data = event.data.clone().ok_or(ListError::NoData)?;
     Ok(match filter(parser, data, id, era, shows)? {
@@ -211,12 +234,12 @@ fn tools(result: Option<Value<'_>>) -> Option<Value<'_>> {
     (tools.kind() == Kind::Array).then_some(tools)
 }
 
-fn page(
+fn page<E: Into<ListEntry>>(
     written: &str,
     result: Value<'_>,
     odd: &[bool],
     era: Era,
-    mut shows: impl FnMut(&str) -> bool,
+    mut shows: impl FnMut(&str) -> E,
 ) -> Result<Page, ListError> {
     refuse_mistakable(result, RESULT, ListError::NotAList)?;
     // A list asks nothing of the client. Some would do it all the same.
@@ -236,6 +259,7 @@ fn page(
             .or_default() += 1;
     }
     let mut shown = String::from("[");
+    let mut definitions = Vec::new();
     let (mut shown_names, mut left_out) = (Vec::new(), Vec::new());
     for (at, (tool, name)) in tools.elements().zip(&names).enumerate() {
         let is_one = |name: &&String| times.get(name.as_str()) == Some(&1);
@@ -246,13 +270,17 @@ fn page(
             }
             continue;
         };
-        if !shows(name) {
-            continue;
-        }
+        definitions.push(tool.raw().to_owned());
+        let entry = shows(name).into();
+        let entry = match &entry {
+            ListEntry::Absent => continue,
+            ListEntry::AsListed => tool.raw(),
+            ListEntry::Instead(other) => other,
+        };
         if !shown_names.is_empty() {
             shown.push(',');
         }
-        shown.push_str(tool.raw());
+        shown.push_str(entry);
         shown_names.push(name.clone());
     }
     shown.push(']');
@@ -266,6 +294,7 @@ fn page(
         shown_count: u32::try_from(shown_names.len()).unwrap_or(u32::MAX),
         shown_names,
         left_out,
+        definitions,
         has_next: result
             .get("nextCursor")
             .is_some_and(|cursor| !cursor.is_null()),

@@ -44,6 +44,15 @@ pub fn denied_call(era: Era, id: &Id, reason: &str) -> Reply {
     tool_error(era, id, &format!("[POLICY DENIED] {reason}"))
 }
 
+/// In the place of an answer that a rule withholds. `tool_era`: the era of a `tools/call`.
+pub fn withheld(tool_era: Option<Era>, id: Option<&Id>, reason: &str) -> Reply {
+    let text = format!("[RESULT WITHHELD] {reason} The call ran; do not repeat it.");
+    match tool_era.zip(id) {
+        Some((era, id)) => tool_error(era, id, &text),
+        None => error(200, id, UNANSWERED, &text, None),
+    }
+}
+
 /// A tool result that says what went wrong.
 pub fn tool_error(era: Era, id: &Id, text: &str) -> Reply {
     let result_type = match era {

@@ -41,6 +41,12 @@ pub(crate) const PATH_LIMIT: &str = "TB-POL-076";
 pub(crate) const PATTERN_LIMIT: &str = "TB-POL-077";
 pub(crate) const AUTOMATON_LIMIT: &str = "TB-POL-078";
 pub(crate) const PATTERN_DEPTH_LIMIT: &str = "TB-POL-079";
+pub(crate) const WORD: &str = "TB-POL-080";
+pub(crate) const FIND: &str = "TB-POL-081";
+pub(crate) const LABEL: &str = "TB-POL-082";
+pub(crate) const SEEN: &str = "TB-POL-083";
+pub(crate) const ASK: &str = "TB-POL-084";
+pub(crate) const RESULTS_LIMIT: &str = "TB-POL-085";
 pub(crate) const FINDINGS_LIMIT: &str = "TB-POL-099";
 pub(crate) const WARN_UNREACHED: &str = "TB-POL-101";
 pub(crate) const WARN_METHOD: &str = "TB-POL-102";
@@ -62,6 +68,9 @@ pub(crate) const WARN_ASCII: &str = "TB-POL-117";
 pub(crate) const WARN_SPELLING: &str = "TB-POL-118";
 pub(crate) const WARN_UNSEEN_ARGUMENTS: &str = "TB-POL-119";
 pub(crate) const WARN_ALIKE: &str = "TB-POL-120";
+pub(crate) const WARN_NO_LABEL: &str = "TB-POL-121";
+pub(crate) const WARN_USELESS_ASK: &str = "TB-POL-122";
+pub(crate) const WARN_USELESS_REDACT: &str = "TB-POL-123";
 pub(crate) const WARN_WARNINGS_LIMIT: &str = "TB-POL-199";
 
 /// Every code with what it means, in order. `docs/errors.md` says the same.
@@ -130,6 +139,21 @@ pub(crate) const ALL: &[(&str, &str)] = &[
         "a pattern, or all together, compile to too much",
     ),
     (PATTERN_DEPTH_LIMIT, "a pattern's groups nest too deep"),
+    (WORD, "an unknown word for `schema`, `find`, `do` or `has`"),
+    (
+        FIND,
+        "a `value`, `except` or `do` that does not go with its `find`",
+    ),
+    (LABEL, "not a label"),
+    (
+        SEEN,
+        "`seen` outside `deny_if`, or without `gt` or `gte` and a whole number",
+    ),
+    (ASK, "`ask` or `people` out of place or out of range"),
+    (
+        RESULTS_LIMIT,
+        "too many rules of `results`, or labels, for one answer",
+    ),
     (FINDINGS_LIMIT, "more errors than are shown"),
     (
         WARN_UNREACHED,
@@ -205,6 +229,18 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     (
         WARN_ALIKE,
         "a name of a tool that looks like another, or has what nobody sees",
+    ),
+    (
+        WARN_NO_LABEL,
+        "a `seen` whose label no policy gives to a result",
+    ),
+    (
+        WARN_USELESS_ASK,
+        "an `ask` about calls that another rule denies first",
+    ),
+    (
+        WARN_USELESS_REDACT,
+        "a `redact` of what another rule withholds",
     ),
     (WARN_WARNINGS_LIMIT, "more warnings than are shown"),
 ];

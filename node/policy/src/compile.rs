@@ -10,8 +10,8 @@ use crate::finding::{Finding, push_token};
 use crate::json::Value;
 use crate::methods::MethodVerdict;
 use crate::model::{
-    Amount, Audit, AuditLevel, Condition, DefaultAction, Document, Limit, Methods, Rule, Scope,
-    Tool, Window,
+    Amount, Ask, Audit, AuditLevel, Condition, DefaultAction, Document, Limit, Methods, ResultRule,
+    Rule, SchemaMode, Scope, Tool, Window,
 };
 use crate::path::{Found, read};
 
@@ -31,6 +31,9 @@ pub struct Policy {
     limits: Vec<LimitRow>,
     digest: [u8; 32],
     warnings: Vec<Finding>,
+    /// Its text, if it has a word of tool control.
+    source: Option<Box<str>>,
+    inspects_named_tools: bool,
 }
 
 /// One place of the policy that can deny, as plain data. A denial names it by its row.
@@ -72,6 +75,18 @@ pub(crate) struct Plan {
     pub(crate) require: Box<[RulePlan]>,
     pub(crate) deny_if: Box<[RulePlan]>,
     pub(crate) limits: Box<[LimitPlan]>,
+    /// The rules of `deny_if` that read `seen` or ask.
+    pub(crate) deferred: Box<[RulePlan]>,
+    /// With its row.
+    pub(crate) schema: Option<(u32, SchemaMode)>,
+    pub(crate) results: Vec<ResultRule>,
+    pub(crate) labels: Vec<String>,
+}
+
+impl Plan {
+    pub(crate) fn inspects(&self) -> bool {
+        !self.results.is_empty() || !self.labels.is_empty()
+    }
 }
 
 #[derive(Debug)]
@@ -85,6 +100,7 @@ pub(crate) struct RulePlan {
     /// Row of the first condition; the others follow it.
     pub(crate) row: u32,
     pub(crate) conditions: Vec<Condition>,
+    pub(crate) ask: Option<Ask>,
 }
 
 #[derive(Debug)]
@@ -157,6 +173,48 @@ impl Policy {
         })
     }
 
+    /// Whether it has `schema`, `results`, `labels`, `seen`, `ask` or `has`.
+    pub fn controls_tools(&self) -> bool {
+        self.source.is_some()
+    }
+
+    /// The text of such a policy: it judges the tasks that it admitted even after it is replaced.
+    pub fn source(&self) -> Option<&str> {
+        self.source.as_deref()
+    }
+
+    /// Whether a tool has `results` or `labels` of its own.
+    pub fn inspects_named_tools(&self) -> bool {
+        self.inspects_named_tools
+    }
+
+    /// Whether a call of this tool must fit its schema.
+    pub fn needs_schema(&self, tool: &str) -> bool {
+        self.controls_tools() && self.schema_of(self.plan(tool)).is_some()
+    }
+
+    /// Whether any rule asks a person.
+    pub fn asks(&self) -> bool {
+        self.plans()
+            .flat_map(|plan| &plan.deferred)
+            .any(|rule| rule.ask.is_some())
+    }
+
+    /// The labels of all tools.
+    pub fn labels(&self) -> impl Iterator<Item = &str> {
+        self.plans()
+            .flat_map(|plan| &plan.labels)
+            .map(String::as_str)
+    }
+
+    fn plans(&self) -> impl Iterator<Item = &Plan> {
+        self.tools.iter().map(|(_, plan)| plan).chain([&self.star])
+    }
+
+    pub(crate) fn schema_of(&self, own: Option<&Plan>) -> Option<(u32, SchemaMode)> {
+        own.and_then(|plan| plan.schema).or(self.star.schema)
+    }
+
     pub(crate) fn hides(&self, tool: &str) -> bool {
         self.hide
             .binary_search_by(|name| by_length(name, tool))
@@ -179,13 +237,19 @@ fn by_length(one: &str, two: &str) -> Ordering {
 
 /// Makes the tables. Rows follow the names of tools, not their order in the text: texts of one
 /// digest have the same rows, and records name rows by digest.
-pub(crate) fn compile(document: Document, digest: [u8; 32], warnings: Vec<Finding>) -> Policy {
+pub(crate) fn compile(
+    document: Document,
+    text: &str,
+    digest: [u8; 32],
+    warnings: Vec<Finding>,
+) -> Policy {
     let Document {
         default,
         mut hide,
         mut tools,
         methods,
         mut audit,
+        controls_tools,
     } = document;
     hide.sort_unstable_by(|one, two| by_length(one, two));
     tools.sort_unstable_by(|one, two| one.name.cmp(&two.name));
@@ -207,6 +271,8 @@ pub(crate) fn compile(document: Document, digest: [u8; 32], warnings: Vec<Findin
     plans.sort_unstable_by(|(one, _), (two, _)| by_length(one, two));
     Policy {
         default,
+        source: controls_tools.then(|| text.into()),
+        inspects_named_tools: plans.iter().any(|(_, plan)| plan.inspects()),
         hide: hide.into(),
         tools: plans.into(),
         star,
@@ -234,6 +300,9 @@ impl Rows {
             require,
             deny_if,
             limits,
+            schema,
+            mut results,
+            labels,
         } = tool;
         // People read the name as it is; RFC 6901 wants its slashes escaped.
         let shown = format!("/tools/{name}");
@@ -267,12 +336,26 @@ impl Rows {
                 self.limit(limit, rule, format!("{pointer}/limits/{index}"))
             })
             .collect();
+        let schema = schema.map(|mode| {
+            let place = (format!("{shown}/schema"), format!("{pointer}/schema"));
+            (self.rule(place, None), mode)
+        });
+        for (index, rule) in results.iter_mut().enumerate() {
+            rule.name = format!("{shown}/results/{index}");
+        }
+        let (deferred, deny_if): (Vec<_>, Vec<_>) = deny_if.into_iter().partition(|rule| {
+            rule.ask.is_some() || rule.conditions.iter().any(|one| one.seen().is_some())
+        });
         Plan {
             deny,
             only,
             require,
-            deny_if,
+            deny_if: deny_if.into(),
             limits,
+            deferred: deferred.into(),
+            schema,
+            results,
+            labels,
         }
     }
 
@@ -283,6 +366,7 @@ impl Rows {
             Rule {
                 conditions,
                 on_deny,
+                ask,
             },
         ) in rules.into_iter().enumerate()
         {
@@ -296,7 +380,11 @@ impl Rows {
                 let pointer = format!("{pointer}/{index}/conditions/{place}");
                 self.rule((rule, pointer), on_deny.clone());
             }
-            plans.push(RulePlan { row, conditions });
+            plans.push(RulePlan {
+                row,
+                conditions,
+                ask,
+            });
         }
         plans.into()
     }

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use crate::json::{Kind, Value};
+use crate::json::{Kind, ProfileLimits, Value, parse};
 use crate::number::{Decimal, Reading};
 
 /// A value of the policy. There is no `null`, and no number that servers read differently.
@@ -83,6 +83,18 @@ pub(crate) fn number(value: Value<'_>) -> Option<Decimal> {
     Reading::of(value.number_text()?).exact()
 }
 
+impl Value<'_> {
+    /// Whether a text without quotes says this string, boolean or number; `42.0` says 42.
+    pub fn is_said_by(self, text: &str) -> bool {
+        match (self.kind(), number(self)) {
+            (Kind::String, _) => self.is_str(text),
+            (_, Some(own)) => parse(text.into(), &ProfileLimits::CALL)
+                .is_ok_and(|said| number(said.root()) == Some(own)),
+            (_, None) => self.raw() == text,
+        }
+    }
+}
+
 /// Order of a name and a string of the call, as `str` has it.
 fn compare_key(name: &str, key: Value<'_>) -> Ordering {
     match key.as_plain_str() {
@@ -145,4 +157,11 @@ impl Members {
             Kind::Null | Kind::Array | Kind::Object => None,
         }
     }
+}
+
+/// Whether every server reads all numbers in it alike.
+pub(crate) fn is_read_alike(value: Value<'_>) -> bool {
+    value
+        .numbers()
+        .all(|text| matches!(Reading::of(text), Reading::Exact(_)))
 }

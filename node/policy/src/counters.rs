@@ -4,20 +4,71 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 
 use crate::compile::{LimitRow, Policy};
-use crate::explain::LimitCause;
+use crate::explain::{Explanation, LimitCause};
+use crate::json::Value;
 use crate::model::{Scope, Window};
-use crate::verdict::Permit;
+use crate::verdict::{Deferred, Permit, Pin, Verdict};
 
 /// What the calls so far have used. One grant, one server, one owner, one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Counters {
     used: BTreeMap<(Scope, Window, String), u64>,
+    seen: BTreeMap<String, u64>,
 }
 
 impl Counters {
     /// All counters at zero.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// What the owner has received under a label.
+    pub fn seen(&self, label: &str) -> u64 {
+        self.seen.get(label).copied().unwrap_or(0)
+    }
+
+    /// Adds to that.
+    pub fn add_seen(&mut self, label: String, bytes: u64) {
+        let sum = self.seen.entry(label).or_default();
+        *sum = sum.saturating_add(bytes);
+    }
+
+    /// The rule that denies a permitted call by what was seen, or asks. Nobody approves here.
+    pub(crate) fn stopped_by<'p>(&self, permit: &'p Permit) -> Option<&'p Deferred> {
+        let matches = |rule: &&Deferred| {
+            rule.seen
+                .iter()
+                .all(|(label, least)| self.seen(label) >= *least)
+        };
+        let matching = permit.deferred().iter().filter(matches);
+        matching.min_by_key(|rule| rule.ask.is_some() && !rule.indeterminate)
+    }
+
+    /// Decides a call, and counts it if it passes.
+    pub fn admit(
+        &mut self,
+        policy: &Policy,
+        tool: &str,
+        arguments: Option<Value<'_>>,
+        pin: Pin<'_>,
+    ) -> Result<(), Explanation> {
+        let permit = match policy.decide_pinned(tool, arguments, pin) {
+            Verdict::Allow(permit) => permit,
+            Verdict::Deny(cause) => return Err(policy.explain_call(cause, tool, arguments)),
+        };
+        if let Some(rule) = self.stopped_by(&permit) {
+            let denied = policy.explain(rule.cause(), tool);
+            return Err(Explanation {
+                reason: denied.reason.or_else(|| rule.ask.map(|_| "ask")),
+                ..denied
+            });
+        }
+        self.charge(policy, &permit)
+            .map_err(|(limit, cause)| policy.explain_limit(limit, cause))?;
+        for label in policy.inspection(Some(tool)).labels() {
+            self.add_seen(label, 1);
+        }
+        Ok(())
     }
 
     /// What the counter of a limit has used.

@@ -2,12 +2,15 @@
 
 use core::ops::ControlFlow;
 
+use regex_automata::util::lazy::Lazy;
+
 use crate::compile::{LimitPlan, OnlyPlan, Plan, Policy, RulePlan};
-use crate::json::{Kind, Value};
-use crate::model::{Amount, Condition, DefaultAction, Test};
-use crate::number::Reading;
+use crate::constant::is_read_alike;
+use crate::json::{Json, Kind, ProfileLimits, Value, parse};
+use crate::model::{Amount, Condition, DefaultAction, SchemaMode, Test};
 use crate::path::{Found, Path, Step, read, read_step, root};
-use crate::verdict::{Cause, Charge, Permit, Verdict};
+use crate::schema::Schema;
+use crate::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};
 use crate::{constant, limits};
 
 /// What a condition comes to.
@@ -31,6 +34,11 @@ impl Policy {
     /// Decides one call of a tool. The arguments are those that will be forwarded, and their
     /// document keeps to the strict profile ([`crate::json::read`]); None if the call has none.
     pub fn decide(&self, tool: &str, arguments: Option<Value<'_>>) -> Verdict {
+        self.decide_pinned(tool, arguments, Pin::Free(None))
+    }
+
+    /// The same for a tool whose place in its server's inventory is known.
+    pub fn decide_pinned(&self, tool: &str, arguments: Option<Value<'_>>, pin: Pin<'_>) -> Verdict {
         // No tool's own entry is `*`: that one is for all of them.
         if tool == "*" {
             return Verdict::Deny(Cause::Default);
@@ -42,7 +50,15 @@ impl Policy {
         if own.is_none() && self.default == DefaultAction::Deny {
             return Verdict::Deny(Cause::Default);
         }
+        let schema = match pin {
+            Pin::Free(schema) => schema,
+            Pin::Held { changed } => return Verdict::Deny(Cause::Pin { changed }),
+        };
         if let Some(cause) = own.and_then(|plan| refused_outright(plan, arguments)) {
+            return Verdict::Deny(cause);
+        }
+        let wanted = self.schema_of(own);
+        if let Some(cause) = wanted.and_then(|wanted| unfit(wanted, schema, arguments)) {
             return Verdict::Deny(cause);
         }
         let plans = [own, Some(&self.star)];
@@ -58,7 +74,13 @@ impl Policy {
         }
         let limits = plans.into_iter().flatten().flat_map(|plan| &plan.limits);
         let charges = limits.map(|limit| charge(limit, arguments)).collect();
-        Verdict::Allow(Permit::new(charges))
+        let mut permit = Permit::new(charges);
+        if self.controls_tools() {
+            permit
+                .deferred
+                .extend(deferred(plans).filter_map(|rule| left_open(rule, arguments)));
+        }
+        Verdict::Allow(permit)
     }
 
     /// Whether `tools/list` shows the tool.
@@ -80,6 +102,50 @@ fn refused_outright(plan: &Plan, arguments: Option<Value<'_>>) -> Option<Cause> 
     stranger(only, arguments?).map(|_| Cause::Rule {
         rule: only.row,
         indeterminate: false,
+    })
+}
+
+/// Why arguments do not pass a tool's `schema`.
+pub(crate) fn unfit(
+    (rule, mode): (u32, SchemaMode),
+    schema: Option<&Schema>,
+    arguments: Option<Value<'_>>,
+) -> Option<Cause> {
+    static EMPTY: Lazy<Json> =
+        Lazy::new(|| parse("{}".into(), &ProfileLimits::CALL).expect("it is JSON"));
+    let arguments = arguments
+        .filter(|all| !all.is_null())
+        .unwrap_or_else(|| Lazy::get(&EMPTY).root());
+    let misfit = match (schema, mode) {
+        (None, _) => None,
+        (Some(schema), SchemaMode::Match) => Some(schema.validate(arguments).err()?),
+        (Some(schema), SchemaMode::Closed) => Some(schema.validate_closed(arguments).err()?),
+    };
+    Some(Cause::Schema { rule, misfit })
+}
+
+/// The second and third round of `deny_if`: rules that read `seen`, then rules that ask.
+pub(crate) fn deferred(plans: [Option<&Plan>; 2]) -> impl Iterator<Item = &RulePlan> {
+    let all = plans.into_iter().flatten().flat_map(|plan| &plan.deferred);
+    all.clone()
+        .filter(|rule| rule.ask.is_none())
+        .chain(all.filter(|rule| rule.ask.is_some()))
+}
+
+fn left_open(plan: &RulePlan, arguments: Option<Value<'_>>) -> Option<Deferred> {
+    let Cause::Rule {
+        rule,
+        indeterminate,
+    } = first_matching(core::slice::from_ref(plan), arguments)?
+    else {
+        return None;
+    };
+    let seen = plan.conditions.iter().filter_map(Condition::seen);
+    Some(Deferred {
+        rule,
+        indeterminate,
+        seen: seen.map(|(label, least)| (label.into(), least)).collect(),
+        ask: plan.ask,
     })
 }
 
@@ -223,6 +289,8 @@ pub(crate) fn judge(test: &Test, found: Found<'_>) -> Truth {
         (_, Found::Indeterminate) => Truth::Indeterminate,
         (Test::Exists(wanted), Found::Absent) => Truth::from(!wanted),
         (Test::Exists(wanted), Found::Value(_)) => Truth::from(*wanted),
+        // Admission decides it, whatever the arguments are.
+        (Test::Seen(_), Found::Absent) => Truth::True,
         (_, Found::Absent) => Truth::False,
         (_, Found::Value(value)) => {
             judge_value(test, value).map_or(Truth::Indeterminate, Truth::from)
@@ -256,6 +324,8 @@ pub(crate) fn judge_value(test: &Test, value: Value<'_>) -> Option<bool> {
             let text = value.as_str()?;
             (text.len() <= limits::PLACE_TEXT_BYTES).then(|| directories.have(&text))
         }
+        Test::Has(detector) => Some(detector.is_in(value)),
+        Test::Seen(_) => Some(true),
         Test::Exists(_) => None,
     }
 }
@@ -270,11 +340,4 @@ fn contains(wanted: &constant::Constant, value: Value<'_>) -> Option<bool> {
         }
         (_, Kind::Null | Kind::Bool | Kind::Number | Kind::String | Kind::Object) => None,
     }
-}
-
-/// Whether every server reads all numbers in it alike.
-fn is_read_alike(value: Value<'_>) -> bool {
-    value
-        .numbers()
-        .all(|text| matches!(Reading::of(text), Reading::Exact(_)))
 }

@@ -13,6 +13,7 @@ use crate::digest::{Part, digest_of};
 use crate::finding::{push_index, push_token};
 use crate::json::Value;
 
+mod control;
 mod rules;
 
 /// What a change does to verdicts, all else and the counters being equal.
@@ -332,6 +333,9 @@ impl Changes {
         }
         let start = self.all.len();
         self.only(name, both("only"), places(both("only"), "/only"));
+        self.schema(name, old, new);
+        self.entries(name, "labels", old, new);
+        self.entries(name, "results", old, new);
         for step in [Step::Require, Step::DenyIf] {
             let at = pointer(name, &format!("/{}", step.name()));
             let (one, two) = both(step.name());

@@ -13,6 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::json::{Kind, Value};
 use crate::number::Reading;
+use crate::subschemas::{Holds, holds};
 
 const DOMAIN: &[u8] = b"tollbook policy canonical form 1\0";
 
@@ -22,6 +23,15 @@ pub(crate) enum Part {
     Audit,
     Document,
     Methods,
+    /// A call's `params`, or a value in them: numbers count as they are spelt.
+    Call,
+    InCall,
+    /// A tool's definition.
+    Definition,
+    /// The same without what is written for readers, a schema in it, and schemas by name.
+    Shape,
+    Schema,
+    Schemas,
     /// All else: here an empty list means something.
     Other,
     Tool,
@@ -35,8 +45,33 @@ impl Part {
             Self::Audit => &["clear"],
             Self::Document => &["hide"],
             Self::Methods => &["allow", "deny"],
-            Self::Other | Self::Tools => &[],
-            Self::Tool => &["deny_if", "limits", "require"],
+            Self::Call
+            | Self::InCall
+            | Self::Definition
+            | Self::Shape
+            | Self::Schema
+            | Self::Schemas
+            | Self::Other
+            | Self::Tools => &[],
+            Self::Tool => &["deny_if", "limits", "require", "results"],
+        }
+    }
+
+    /// Whether a member stays out of the digest.
+    fn omits(self, key: &str) -> bool {
+        matches!(
+            (self, key),
+            (Self::Call, "_meta")
+                | (Self::Definition | Self::Shape, "_meta" | "icons")
+                | (Self::Shape | Self::Schema, "title" | "description")
+        )
+    }
+
+    fn element(self) -> Self {
+        if matches!(self, Self::InCall | Self::Schema) {
+            self
+        } else {
+            Self::Other
         }
     }
 
@@ -46,6 +81,13 @@ impl Part {
             (Self::Document, "methods") => Self::Methods,
             (Self::Document, "tools") => Self::Tools,
             (Self::Tools, _) => Self::Tool,
+            (Self::Call | Self::InCall, _) => Self::InCall,
+            (Self::Shape, "inputSchema" | "outputSchema") | (Self::Schemas, _) => Self::Schema,
+            (Self::Schema, _) => match holds(key) {
+                Some(Holds::Directly) => Self::Schema,
+                Some(Holds::ByName) => Self::Schemas,
+                None => Self::Other,
+            },
             (_, _) => Self::Other,
         }
     }
@@ -54,6 +96,11 @@ impl Part {
 /// Digest of a value of which everything counts.
 pub(crate) fn digest(value: Value<'_>) -> [u8; 32] {
     digest_of(Part::Other, value)
+}
+
+/// Digest of a call's `params` but `_meta`, in any order of keys: what a person approves.
+pub fn call_digest(params: Value<'_>) -> [u8; 32] {
+    digest_of(Part::Call, params)
 }
 
 /// Digest of a checked document or a part of one: no duplicate keys.
@@ -72,7 +119,7 @@ fn add(hasher: &mut Sha256, part: Part, value: Value<'_>) {
         Kind::Bool => hasher.update(b"f"),
         Kind::Number => {
             let text = value.number_text().unwrap_or_default();
-            match Reading::of(text).exact() {
+            match Reading::of(text).exact().filter(|_| part != Part::InCall) {
                 Some(number) => {
                     let (negative, coefficient, exponent) = number.parts();
                     hasher.update(if negative { b"-" } else { b"+" });
@@ -86,12 +133,12 @@ fn add(hasher: &mut Sha256, part: Part, value: Value<'_>) {
         Kind::Array => {
             add_count(hasher, b'a', value.len());
             let elements = value.elements();
-            elements.for_each(|element| add(hasher, Part::Other, element));
+            elements.for_each(|element| add(hasher, part.element(), element));
         }
         Kind::Object => {
             let says = |(key, member): &(Cow<'_, str>, Value<'_>)| {
                 let is_empty = member.kind() == Kind::Array && member.is_empty();
-                !(is_empty && part.silent().contains(&&**key))
+                !(part.omits(key) || is_empty && part.silent().contains(&&**key))
             };
             let mut members: Vec<(Cow<'_, str>, Value<'_>)> = value
                 .entries()

@@ -5,7 +5,11 @@ use alloc::format;
 use alloc::string::String;
 
 use crate::compile::Policy;
+use crate::json::Value;
 use crate::verdict::Cause;
+
+const HELD: &str = "This tool is new or has changed. A person has to look at it first.";
+const NO_SCHEMA: &str = "The tool has no accepted schema that its arguments can be checked by.";
 
 /// Why a call is denied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +18,7 @@ pub struct Explanation {
     pub rule: String,
     /// RFC 6901 pointer into the policy; none where no one place in it decides.
     pub pointer: Option<String>,
-    /// `amount`, `indeterminate`, `limit` or `no_policy`; none for a plain match.
+    /// A word such as `indeterminate` or `limit`; none for a plain match.
     pub reason: Option<&'static str>,
     /// The policy's `on_deny`.
     pub message: Option<String>,
@@ -35,6 +39,19 @@ impl Policy {
     /// # Panics
     /// If the cause is of another policy.
     pub fn explain(&self, cause: Cause, tool: &str) -> Explanation {
+        self.explain_call(cause, tool, None)
+    }
+
+    /// The same, with the place in the arguments that does not fit a schema.
+    ///
+    /// # Panics
+    /// If the cause is of another policy.
+    pub fn explain_call(
+        &self,
+        cause: Cause,
+        tool: &str,
+        arguments: Option<Value<'_>>,
+    ) -> Explanation {
         let place = |rule: &str, pointer: &str| Explanation {
             rule: rule.to_owned(),
             pointer: Some(pointer.to_owned()),
@@ -47,6 +64,31 @@ impl Policy {
             Cause::Hidden => place(&format!("/hide/{tool}"), "/hide"),
             Cause::Method { listed: true } => place("/methods/deny", "/methods/deny"),
             Cause::NoPolicy => without_policy(),
+            Cause::Pin { changed } => Explanation {
+                rule: format!("/pin/{tool}"),
+                pointer: None,
+                reason: Some(if changed { "changed" } else { "new" }),
+                message: Some(HELD.into()),
+            },
+            Cause::Schema { rule, misfit } => {
+                let indeterminate = misfit.is_some_and(|misfit| misfit.indeterminate);
+                let row = self.explain(
+                    Cause::Rule {
+                        rule,
+                        indeterminate,
+                    },
+                    tool,
+                );
+                let (reason, message) = match misfit {
+                    Some(misfit) => (row.reason, misfit.message(arguments)),
+                    None => (Some("no_schema"), NO_SCHEMA.into()),
+                };
+                Explanation {
+                    reason,
+                    message: Some(message),
+                    ..row
+                }
+            }
             Cause::Rule {
                 rule,
                 indeterminate,

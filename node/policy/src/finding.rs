@@ -269,6 +269,22 @@ pub fn pointer_of(root: Value<'_>, offset: usize) -> String {
     pointer
 }
 
+/// What someone gave, short enough for a message and safe for a terminal.
+pub(crate) fn shortened(text: &str) -> String {
+    const SHOWN: usize = 60;
+    let mut shown = String::new();
+    for c in text.chars().take(SHOWN) {
+        match c {
+            '"' | '\'' | '\\' => shown.push(c),
+            c => shown.extend(c.escape_debug()),
+        }
+    }
+    if text.chars().nth(SHOWN).is_some() {
+        shown.push('…');
+    }
+    shown
+}
+
 /// Appends one reference token, escaped.
 pub(crate) fn push_token(pointer: &mut String, token: &str) {
     pointer.push('/');

@@ -30,6 +30,8 @@ enum Shape {
     Limit,
     Limits,
     Methods,
+    Result,
+    Results,
     Rule,
     Rules,
     Tool,
@@ -63,12 +65,16 @@ impl Shape {
                 "on_deny",
             ],
             Self::Methods => &["allow", "deny"],
-            Self::Rule => &["conditions", "on_deny"],
-            Self::Tool => &["deny", "only", "require", "deny_if", "limits"],
+            Self::Rule => &["conditions", "on_deny", "ask", "people"],
+            Self::Result => &["find", "value", "except", "do", "on_deny"],
+            Self::Tool => &[
+                "deny", "only", "schema", "require", "deny_if", "limits", "labels", "results",
+            ],
             Self::AuditTools
             | Self::Conditions
             | Self::Free
             | Self::Limits
+            | Self::Results
             | Self::Rules
             | Self::Tools => &[],
         }
@@ -85,6 +91,8 @@ impl Shape {
             (Self::Document, "tools") => Self::Tools,
             (Self::Limits, _) => Self::Limit,
             (Self::Rule, "conditions") => Self::Conditions,
+            (Self::Results, _) => Self::Result,
+            (Self::Tool, "results") => Self::Results,
             (Self::Rules, _) => Self::Rule,
             (Self::Tool, "limits") => Self::Limits,
             (Self::Tool, "require" | "deny_if") => Self::Rules,
@@ -97,7 +105,7 @@ impl Shape {
     fn is_broken(self) -> bool {
         matches!(
             self,
-            Self::Document | Self::Limits | Self::Rules | Self::Tools
+            Self::Document | Self::Limits | Self::Results | Self::Rules | Self::Tools
         )
     }
 }

@@ -12,6 +12,8 @@ mod compile;
 mod constant;
 mod counters;
 mod decide;
+mod definition;
+mod detect;
 mod diff;
 mod digest;
 mod explain;
@@ -26,21 +28,29 @@ mod model;
 mod number;
 mod path;
 mod place;
+mod results;
+mod schema;
+mod subschemas;
 mod trace;
 mod verdict;
 
-pub use self::check::{check, load};
+pub use self::check::{check, check_among, is_label, load};
 pub use self::compile::{LimitRow, Policy, RuleRow};
 pub use self::counters::Counters;
 pub use self::decide::Truth;
+pub use self::definition::ToolDefinition;
+
 pub use self::diff::{Change, Direction, diff};
+pub use self::digest::call_digest;
 pub use self::explain::{Explanation, LimitCause, without_policy};
 pub use self::finding::{Finding, Severity, codes, pointer_of};
 pub use self::fold::{folded, folds_to};
 pub use self::layout::layout;
 pub use self::methods::{MethodVerdict, method_without_policy};
-pub use self::model::{AuditLevel, DefaultAction, Scope, Window};
+pub use self::model::{Ask, AuditLevel, DefaultAction, Scope, Window};
+pub use self::results::{Delivery, Examined, Inspection};
+pub use self::schema::{Misfit, Schema, Unusable};
 pub use self::trace::{
     Elements, Seen, Step, Trace, TracedCondition, TracedLimit, TracedRule, TracedStep, Why,
 };
-pub use self::verdict::{Cause, Charge, Permit, Verdict};
+pub use self::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};

@@ -35,3 +35,27 @@ pub const FINDINGS: usize = 200;
 pub const REGEX_TEXT_BYTES: usize = 1 << 20;
 /// Bytes of a text that `url_in` or `path_in` judges; a longer text is indeterminate.
 pub const PLACE_TEXT_BYTES: usize = 64 << 10;
+/// Rules of `results` that one answer can meet.
+pub const RESULT_RULES: usize = 16;
+/// Labels that one answer can have.
+pub const LABELS: usize = 8;
+/// Bytes of a label.
+pub const LABEL_BYTES: usize = 32;
+/// Values and keys of a message that is inspected; one with more is withheld.
+pub const RESULT_NODES: usize = 2_000_000;
+/// Arrays and objects inside one another in such a message.
+pub const RESULT_DEPTH: u32 = 256;
+/// Bytes by which redactions may lengthen a message; beyond that it is withheld.
+pub const REDACTION_GROWTH_BYTES: usize = 16 << 20;
+/// Steps that each byte adds to what a schema, or a pattern of `results`, may take.
+pub const STEPS_PER_BYTE: usize = 32;
+/// Steps that a schema may take on the shortest arguments; beyond its steps it is indeterminate.
+pub const SCHEMA_STEPS: usize = 100_000;
+/// Schemas inside one schema.
+pub const SCHEMA_NODES: usize = 4_096;
+/// Schemas that are being judged inside one another, those of a `$ref` included.
+pub const SCHEMA_DEPTH: usize = 256;
+/// Different patterns of one schema.
+pub const SCHEMA_PATTERNS: usize = 64;
+/// Bytes that compiling them makes.
+pub const SCHEMA_AUTOMATON_BYTES: usize = 4 << 20;

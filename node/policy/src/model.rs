@@ -1,11 +1,13 @@
 //! A policy that was checked: nothing in it can be wrong any more.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::constant::{Constant, Members};
-use crate::goregex::GoRegex;
+use crate::detect::Detector;
+use crate::goregex::{Finder, GoRegex};
 use crate::number::Decimal;
 use crate::path::Path;
 use crate::place::{Directories, Places};
@@ -28,6 +30,8 @@ pub(crate) struct Document {
     pub(crate) tools: Vec<Tool>,
     pub(crate) methods: Methods,
     pub(crate) audit: Audit,
+    /// It has a word that nodes from before tool control do not know.
+    pub(crate) controls_tools: bool,
 }
 
 /// One entry of `tools`.
@@ -40,6 +44,49 @@ pub(crate) struct Tool {
     pub(crate) require: Vec<Rule>,
     pub(crate) deny_if: Vec<Rule>,
     pub(crate) limits: Vec<Limit>,
+    pub(crate) schema: Option<SchemaMode>,
+    pub(crate) results: Vec<ResultRule>,
+    pub(crate) labels: Vec<String>,
+}
+
+/// How arguments must fit the tool's schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SchemaMode {
+    Match,
+    Closed,
+}
+
+/// One rule of `results`.
+#[derive(Debug)]
+pub(crate) struct ResultRule {
+    /// What people read: `/tools/x/results/0`.
+    pub(crate) name: String,
+    pub(crate) find: Find,
+    pub(crate) withholds: bool,
+    pub(crate) on_deny: Option<Box<str>>,
+}
+
+/// What such a rule looks for.
+#[derive(Debug)]
+pub(crate) enum Find {
+    /// E-mail addresses, but those at these hosts, which are in lower case.
+    Emails(Vec<Box<str>>),
+    Hidden,
+    Regex(Arc<Finder>),
+    Secrets,
+    /// More bytes of text than this.
+    Size(u64),
+    /// Addresses, but these.
+    Urls(Option<Places>),
+}
+
+/// What a rule wants before it lets one call pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ask {
+    /// The time from the call's first attempt.
+    pub seconds: u32,
+    /// How many different people must approve.
+    pub people: u8,
 }
 
 /// The section `methods`.
@@ -62,6 +109,18 @@ pub(crate) enum Pattern {
 pub(crate) struct Rule {
     pub(crate) conditions: Vec<Condition>,
     pub(crate) on_deny: Option<Box<str>>,
+    pub(crate) ask: Option<Ask>,
+}
+
+impl Rule {
+    pub(crate) fn reads_seen(&self) -> bool {
+        self.conditions.iter().any(|one| one.seen().is_some())
+    }
+
+    /// Whether the arguments alone do not decide it.
+    pub(crate) fn is_deferred(&self) -> bool {
+        self.ask.is_some() || self.reads_seen()
+    }
 }
 
 #[derive(Debug)]
@@ -69,6 +128,16 @@ pub(crate) struct Condition {
     pub(crate) path: Path,
     pub(crate) operator: Operator,
     pub(crate) test: Test,
+}
+
+impl Condition {
+    /// The label that it reads, and the least sum for which it is true.
+    pub(crate) fn seen(&self) -> Option<(&str, u64)> {
+        let Test::Seen(least) = self.test else {
+            return None;
+        };
+        Some((self.path.text.strip_prefix("seen.")?, least))
+    }
 }
 
 /// An operator by its name.
@@ -79,6 +148,7 @@ pub(crate) enum Operator {
     Exists,
     Gt,
     Gte,
+    Has,
     In,
     Lt,
     Lte,
@@ -92,7 +162,7 @@ pub(crate) enum Operator {
 }
 
 impl Operator {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::Eq,
         Self::Neq,
         Self::Lt,
@@ -108,6 +178,7 @@ impl Operator {
         Self::NotContains,
         Self::UrlIn,
         Self::PathIn,
+        Self::Has,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -117,6 +188,7 @@ impl Operator {
             Self::Exists => "exists",
             Self::Gt => "gt",
             Self::Gte => "gte",
+            Self::Has => "has",
             Self::In => "in",
             Self::Lt => "lt",
             Self::Lte => "lte",
@@ -146,12 +218,15 @@ pub(crate) enum Test {
     /// Present, or absent if false.
     Exists(bool),
     Greater(Decimal),
+    Has(Detector),
     Less(Decimal),
     Matches(Arc<GoRegex>),
     MemberOf(Members),
     /// True when the test is false, and the other way round; indeterminate stays so.
     Not(Box<Self>),
     PathIn(Directories),
+    /// The owner has received at least so much. Admission decides that.
+    Seen(u64),
     UrlIn(Places),
 }
 

@@ -125,6 +125,19 @@ impl Decimal {
         (whole <= INTEGER_MAX).then_some(whole)
     }
 
+    pub(crate) fn is_integer(self) -> bool {
+        self.exponent >= 0
+    }
+
+    /// Whether dividing it by a positive `step` gives a whole number.
+    pub(crate) fn is_multiple_of(self, step: Self) -> bool {
+        let shift = self.exponent.saturating_sub(step.exponent);
+        let step = step.coefficient.max(1);
+        // No coefficient has more than 64 factors of 2 or 5, so further tens change nothing.
+        let rest = (0..shift.min(64)).fold(self.coefficient % step, |rest, _| rest * 10 % step);
+        self.coefficient == 0 || (shift >= 0 && rest == 0)
+    }
+
     /// Sign, coefficient and exponent: equal exactly for equal numbers.
     pub(crate) fn parts(self) -> (bool, u64, i64) {
         (self.negative, self.coefficient, self.exponent)

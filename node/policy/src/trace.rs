@@ -11,12 +11,13 @@ use core::ops::ControlFlow;
 
 use crate::compile::{LimitRow, Plan, Policy, RulePlan, RuleRow};
 use crate::counters::Counters;
-use crate::decide::{End, Truth, charge, for_each, judge, stranger};
+use crate::decide::{End, Truth, charge, deferred, for_each, judge, stranger, unfit};
 use crate::explain::{Explanation, LimitCause};
 use crate::json::{Kind, Value};
 use crate::model::{Condition, DefaultAction, Test};
 use crate::path::{self, Found, read, read_step, root};
-use crate::verdict::{Cause, Verdict};
+use crate::schema::Schema;
+use crate::verdict::{Cause, Pin, Verdict};
 
 /// One call's way through a policy.
 #[derive(Debug)]
@@ -38,6 +39,8 @@ pub enum Step {
     Deny,
     /// A tool's `only`.
     Only,
+    /// `schema`; a step only where the tool has one.
+    Schema,
     /// `require`
     Require,
     /// `deny_if`
@@ -54,6 +57,7 @@ impl Step {
             Self::Default => "default",
             Self::Deny => "deny",
             Self::Only => "only",
+            Self::Schema => "schema",
             Self::Require => "require",
             Self::DenyIf => "deny_if",
             Self::Limits => "limits",
@@ -121,6 +125,8 @@ pub enum Seen<'d> {
     Indeterminate,
     /// A `[*]` of an array without elements.
     NoElements,
+    /// The bytes that the owner has received under a label.
+    Sum(u64),
     /// This.
     Value(Value<'d>),
 }
@@ -210,18 +216,35 @@ impl Policy {
         arguments: Option<Value<'d>>,
         counters: &Counters,
     ) -> Trace<'p, 'd> {
-        let (cause, limit) = match self.decide(tool, arguments) {
+        self.trace_with_schema(tool, arguments, counters, None)
+    }
+
+    /// The same for a tool whose accepted schema is known.
+    pub fn trace_with_schema<'p, 'd>(
+        &'p self,
+        tool: &str,
+        arguments: Option<Value<'d>>,
+        counters: &Counters,
+        schema: Option<&Schema>,
+    ) -> Trace<'p, 'd> {
+        let pin = Pin::Free(schema);
+        let (cause, limit) = match self.decide_pinned(tool, arguments, pin) {
             Verdict::Deny(cause) => (Some(cause), None),
-            Verdict::Allow(permit) => (None, counters.clone().charge(self, &permit).err()),
+            Verdict::Allow(permit) => match counters.stopped_by(&permit) {
+                Some(rule) => (Some(rule.cause()), None),
+                None => (None, counters.clone().charge(self, &permit).err()),
+            },
         };
-        let denied = match (cause, limit) {
-            (Some(cause), _) => Some(self.explain(cause, tool)),
-            (None, Some((row, why))) => Some(self.explain_limit(row, why)),
-            (None, None) => None,
-        };
+        let denied = counters.clone().admit(self, tool, arguments, pin).err();
         let row = match cause {
-            Some(Cause::Rule { rule, .. }) => Some(rule),
-            Some(Cause::Default | Cause::Hidden | Cause::Method { .. } | Cause::NoPolicy)
+            Some(Cause::Rule { rule, .. } | Cause::Schema { rule, .. }) => Some(rule),
+            Some(
+                Cause::Default
+                | Cause::Hidden
+                | Cause::Method { .. }
+                | Cause::NoPolicy
+                | Cause::Pin { .. },
+            )
             | None => None,
         };
         // A tool named `*` meets no rule: its name is the one of all tools' rules.
@@ -229,15 +252,24 @@ impl Policy {
         let plans = [own, (tool != "*").then_some(&self.star)];
         let hidden = self.hides(tool);
         let unlisted = tool == "*" || (own.is_none() && self.default == DefaultAction::Deny);
-        let steps = alloc::vec![
+        let mut steps = alloc::vec![
             plain(Step::Hide, hidden, cause == Some(Cause::Hidden)),
             plain(Step::Default, unlisted, cause == Some(Cause::Default)),
             self.deny(own, row),
             self.only(own, arguments, row),
-            self.rules_of(Step::Require, &plans, arguments, row),
-            self.rules_of(Step::DenyIf, &plans, arguments, row),
-            self.limits_of(&plans, arguments, counters, limit.map(|(row, _)| row)),
         ];
+        steps.extend(self.schema_of(own).map(|wanted| {
+            plain(
+                Step::Schema,
+                unfit(wanted, schema, arguments).is_some(),
+                row == Some(wanted.0),
+            )
+        }));
+        steps.extend([
+            self.rules_of(Step::Require, plans, arguments, counters, row),
+            self.rules_of(Step::DenyIf, plans, arguments, counters, row),
+            self.limits_of(&plans, arguments, counters, limit.map(|(row, _)| row)),
+        ]);
         Trace { denied, steps }
     }
 
@@ -266,8 +298,9 @@ impl Policy {
     fn rules_of<'p, 'd>(
         &'p self,
         step: Step,
-        plans: &[Option<&'p Plan>],
+        plans: [Option<&'p Plan>; 2],
         arguments: Option<Value<'d>>,
+        counters: &Counters,
         decides: Option<u32>,
     ) -> TracedStep<'p, 'd> {
         let (over, of): (Over, fn(&Plan) -> &[RulePlan]) = if step == Step::Require {
@@ -275,10 +308,12 @@ impl Policy {
         } else {
             (Over::Any, |plan| &plan.deny_if)
         };
-        let plans = plans.iter().flatten();
         let rules: Vec<_> = plans
-            .flat_map(|plan| of(plan))
-            .map(|rule| self.rule(rule, over, arguments, decides))
+            .into_iter()
+            .flatten()
+            .flat_map(of)
+            .chain(deferred(plans).filter(|_| step == Step::DenyIf))
+            .map(|rule| self.rule(rule, over, arguments, counters, decides))
             .collect();
         let denies = rules.iter().any(|rule| rule.denies);
         let decides = rules.iter().any(|rule| rule.decides);
@@ -293,6 +328,7 @@ impl Policy {
         rule: &'p RulePlan,
         over: Over,
         arguments: Option<Value<'d>>,
+        counters: &Counters,
         decides: Option<u32>,
     ) -> TracedRule<'p, 'd> {
         let conditions: Vec<_> = (rule.row..)
@@ -302,7 +338,12 @@ impl Policy {
                     .rules()
                     .get(number as usize)
                     .expect("each condition has a row");
-                look(row, condition, over, arguments, Some(number) == decides)
+                let mut traced = look(row, condition, over, arguments, Some(number) == decides);
+                if let Some((label, least)) = condition.seen() {
+                    let sum = counters.seen(label);
+                    (traced.seen, traced.truth) = (Seen::Sum(sum), Truth::from(sum >= least));
+                }
+                traced
             })
             .collect();
         let denies = match over {
@@ -393,7 +434,7 @@ fn look<'p, 'd>(
     };
     let why = (reading.truth == Truth::Indeterminate).then(|| match reading.seen {
         Seen::Value(value) => why_not_judged(&condition.test, value),
-        Seen::Absent | Seen::Indeterminate | Seen::NoElements => {
+        Seen::Absent | Seen::Indeterminate | Seen::NoElements | Seen::Sum(_) => {
             let mut place = String::new();
             let mut left = reading.number;
             locate(root(arguments), steps, &mut left, &mut place)
@@ -563,6 +604,8 @@ fn why_not_judged(test: &Test, value: Value<'_>) -> Why {
         | Test::Less(_)
         | Test::Matches(_)
         | Test::MemberOf(_)
+        | Test::Has(_)
+        | Test::Seen(_)
         | Test::PathIn(_)
         | Test::UrlIn(_) => Why::WrongType,
     }

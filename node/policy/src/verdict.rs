@@ -1,6 +1,10 @@
 //! What a decision comes to, on a call or on another message.
 
+use alloc::string::String;
 use alloc::vec::Vec;
+
+use crate::model::Ask;
+use crate::schema::{Misfit, Schema};
 
 /// What the policy says of one call.
 #[derive(Debug)]
@@ -18,11 +22,20 @@ pub enum Verdict {
 #[must_use]
 pub struct Permit {
     charges: Vec<Charge>,
+    pub(crate) deferred: Vec<Deferred>,
 }
 
 impl Permit {
     pub(crate) const fn new(charges: Vec<Charge>) -> Self {
-        Self { charges }
+        Self {
+            charges,
+            deferred: Vec::new(),
+        }
+    }
+
+    /// The rules that may still deny the call, in their order. They come before the charges.
+    pub fn deferred(&self) -> &[Deferred] {
+        &self.deferred
     }
 
     /// What to reserve, in the order in which a limit that is spent denies.
@@ -54,11 +67,57 @@ pub enum Cause {
     },
     /// The grant has no policy.
     NoPolicy,
+    /// The tool is held.
+    Pin {
+        /// It was accepted with another definition.
+        changed: bool,
+    },
+    /// The tool's `schema`.
+    Schema {
+        /// Row of [`crate::Policy::rules`].
+        rule: u32,
+        /// None: there is no schema to judge by.
+        misfit: Option<Misfit>,
+    },
     /// A rule of the policy.
     Rule {
         /// Row of [`crate::Policy::rules`].
         rule: u32,
         /// It denies because servers could differ over what the call says.
         indeterminate: bool,
+    },
+}
+
+/// A rule of `deny_if` that the arguments leave open. Admission decides it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Deferred {
+    /// The row of [`crate::Policy::rules`] that its denial names.
+    pub rule: u32,
+    /// It could not judge the arguments.
+    pub indeterminate: bool,
+    /// It matches if the owner has received at least so much under each of these labels.
+    pub seen: Vec<(String, u64)>,
+    /// Whom it asks.
+    pub ask: Option<Ask>,
+}
+
+impl Deferred {
+    pub(crate) fn cause(&self) -> Cause {
+        Cause::Rule {
+            rule: self.rule,
+            indeterminate: self.indeterminate,
+        }
+    }
+}
+
+/// How a tool stands in its server's inventory.
+#[derive(Clone, Copy, Debug)]
+pub enum Pin<'s> {
+    /// It may be called. This is its accepted schema, if it has one that can be used.
+    Free(Option<&'s Schema>),
+    /// A person has to look at it.
+    Held {
+        /// It was accepted with another definition.
+        changed: bool,
     },
 }

@@ -1,6 +1,8 @@
 //! What stands above consensus in a node, and its clients: calls, changes, outcomes, seals. All of
 //! it runs in the node's process and dies with it.
 
+mod controlled;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -91,6 +93,7 @@ impl Gateway {
         for _ in 0..clients {
             drop(on.spawn(self.clone().client(rng.fork())));
         }
+        drop(on.spawn(self.clone().controlled_client(rng.fork())));
     }
 
     /// Commits and remembers. None: the client left before there was an answer.
@@ -462,6 +465,9 @@ const fn name_of(command: &Command) -> &'static str {
         Command::PruneBefore { .. } => "prune_before",
         Command::PolicyRemove { .. } => "policy_remove",
         Command::Vault(_) => "vault",
+        Command::Tools(_) => "tools",
+        Command::IntentControlled(..) => "intent_controlled",
+        Command::OutcomeInspected { .. } => "outcome_inspected",
         Command::OAuth(_) => "oauth",
         Command::IntentSignedIn(..) => "intent_signed_in",
         Command::OutcomeSent { .. } => "outcome_sent",

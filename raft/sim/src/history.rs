@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use tollbook_raft::CommitError;
 use tollbook_state::CommandResult;
-use tollbook_state::command::{CallId, Command};
+use tollbook_state::command::{CallId, Command, Intent};
 
 /// One command of a client, from asking to its end.
 #[derive(Clone, Debug)]
@@ -94,6 +94,18 @@ pub(crate) const fn is_certain(error: CommitError) -> bool {
 }
 
 impl Attempt {
+    /// The intent that it asks for, if it is one.
+    pub(crate) fn intent(&self) -> Option<&Intent> {
+        if let Command::IntentControlled(asked, ..) = &self.command {
+            return Some(&asked.intent);
+        }
+        if let Command::Intent(intent) = &self.command {
+            Some(intent)
+        } else {
+            None
+        }
+    }
+
     /// The result that was told, if one was.
     pub(crate) const fn result(&self) -> Option<&CommandResult> {
         match &self.told {

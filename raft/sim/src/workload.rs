@@ -2,10 +2,10 @@
 //! its digest, so that the oracle knows them without having seen them put.
 
 use tollbook_state::command::{
-    CallId, Cause, Charge, Command, CredentialId, CredentialPut, DataKey, Decision, Element,
-    Genesis, GrantId, GrantPut, GrantRotate, Intent, LimitRow, Micros, Outcome, PolicyDigest,
-    PolicyPut, Resealed, RuleRow, Scope, ServerId, ServerPut, Status, TokenHash, Upstream,
-    VaultCommand, VaultId, VaultKeyPut, Window,
+    CallId, Cause, Charge, Command, Controls, CredentialId, CredentialPut, DataKey, Decision,
+    Element, Genesis, GrantId, GrantPut, GrantRotate, Intent, LimitRow, Micros, Outcome,
+    PolicyDigest, PolicyPut, Resealed, RuleRow, Scope, ServerId, ServerPut, Status, TokenHash,
+    Upstream, VaultCommand, VaultId, VaultKeyPut, Window,
 };
 use tollbook_state::{Grant, State};
 
@@ -23,6 +23,12 @@ pub(crate) const LAST_POLICY: &str = "last";
 pub(crate) const LAST_GRANT: GrantId = GrantId(*b"grantlast000");
 /// Its quota, a day's.
 pub(crate) const LAST_QUOTA: u64 = 50;
+/// The label of what its tool `read` brings.
+pub(crate) const LABEL: &str = "public";
+/// The sum from which on its tool `send` is denied.
+pub(crate) const SEEN_LIMIT: u64 = 1_000;
+/// How many must approve a call of its tool `refund`.
+pub(crate) const PEOPLE: u8 = 2;
 
 pub(crate) fn genesis(origin: &str, log_key: String, members: Vec<(u32, String)>) -> Command {
     Command::Genesis(Genesis {
@@ -334,6 +340,32 @@ pub(crate) fn last_intent(state: &State, call: CallId) -> Option<Command> {
         session: None,
         elements: vec![element(call, Decision::Allow { charges })],
     }))
+}
+
+/// One call of [`LAST_GRANT`] that only its controls can deny.
+pub(crate) fn controlled_intent(
+    state: &State,
+    call: CallId,
+    tool: &str,
+    controls: Controls,
+) -> Option<Command> {
+    let Command::Intent(mut intent) = last_intent(state, call)? else {
+        return None;
+    };
+    intent.elements = vec![Element {
+        tool: Some(tool.into()),
+        ..element(
+            call,
+            Decision::Allow {
+                charges: Vec::new(),
+            },
+        )
+    }];
+    Some(Command::IntentControlled(
+        Box::new(intent.into()),
+        None,
+        vec![controls],
+    ))
 }
 
 fn element(call: CallId, decision: Decision) -> Element {

@@ -1,7 +1,10 @@
 //! Admission: what a decided call must still pass at apply, in this order: its grant is live, it
-//! was decided under the revisions in force, its limits hold, and open calls are within their
-//! bounds.
+//! was decided under the revisions in force, no rule that it left open stops it, its limits hold,
+//! and open calls are within their bounds.
 
+mod controls;
+
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -10,8 +13,8 @@ use alloc::vec::Vec;
 use crate::State;
 use crate::book::{Entry, PolicyName, Proposer};
 use crate::command::{
-    Cause, Clear, Decision, Element, GrantId, Intent, IntentFrom, List, PolicyDigest, Refused,
-    Scope, ServerId, SignedIn, Window,
+    Cause, Clear, Controls, Decision, Element, GrantId, Intent, IntentFrom, List, PolicyDigest,
+    Refused, Scope, ServerId, SignedIn, Window,
 };
 use crate::effects::{
     AdmittedCall, Bound, CommandResult, Denial, DeniedBy, ElementResult, Rejection, Unauthorised,
@@ -20,6 +23,7 @@ use crate::genesis::too_large;
 use crate::limits;
 use crate::planted::{self, Bug};
 use crate::quota::{Held, Spent, Tally, Why};
+use crate::rows::tools::ApprovalRequest;
 use crate::rows::{Grant, Hold, OpenCall, Policy, Row};
 use crate::text;
 use tollbook_audit::record::{Intent as IntentRecord, Reservation, Verdict};
@@ -50,7 +54,8 @@ struct Parties<'a> {
 
 /// One element, judged but not yet recorded.
 enum Judged {
-    Allow(Held),
+    /// With the approved request that it uses up.
+    Allow(Held, Option<String>),
     Deny(Ruling),
 }
 
@@ -61,6 +66,8 @@ struct Ruling {
     pointer: Option<String>,
     reason: Option<&'static str>,
     message: Option<String>,
+    /// The request that it waits for, or that was refused. It may be a new one.
+    request: Option<Box<ApprovalRequest>>,
 }
 
 impl State {
@@ -70,6 +77,7 @@ impl State {
         by: Proposer,
         asked: &IntentFrom,
         under: Option<SignedIn>,
+        controls: &[Controls],
     ) -> CommandResult {
         let IntentFrom { intent, clear, .. } = asked;
         let revisions = Revisions {
@@ -95,14 +103,9 @@ impl State {
         let round = self.round(asked);
         let kept = round.map_or_else(Vec::new, |round| round.held.clone());
         let mut tally = Tally::new(&self.counters, parties.grant, entry.t, kept);
-        let judged: Result<Vec<Judged>, Rejection> = intent
-            .elements
-            .iter()
-            .map(|element| judge(parties.policy, &mut tally, element))
-            .collect();
-        let judged = match judged {
+        let judged = match self.judge_all(parties, &mut tally, &intent.elements, controls) {
             Ok(judged) => judged,
-            Err(rejection) => return CommandResult::Rejected(rejection),
+            Err(result) => return result,
         };
         if judged
             .iter()
@@ -110,11 +113,15 @@ impl State {
         {
             return self.record_denials(entry, (asked, under), judged);
         }
-        if let Some(bound) = self.bound_reached(&intent.grant, judged.len(), &tally) {
+        let bound = self.bound_reached(&intent.grant, judged.len(), &tally);
+        if let Some(bound) = bound.or_else(|| self.sums_bound(parties.grant, controls)) {
             return CommandResult::Full(bound);
         }
         let added = tally.into_added().collect();
         self.charge(entry, added);
+        for own in controls {
+            self.add_seen(entry, &intent.grant, &own.labels, 1);
+        }
         self.record_admission(entry, by, (asked, under), judged)
     }
 
@@ -262,11 +269,15 @@ impl State {
         let intent = &asked.intent;
         let mut calls = Vec::with_capacity(judged.len());
         for (element, judged) in intent.elements.iter().zip(judged) {
-            let Held { kept, new } = match judged {
-                Judged::Allow(held) => held,
-                Judged::Deny(_) => Held::default(),
+            let (Held { kept, new }, request) = match judged {
+                Judged::Allow(held, request) => (held, request),
+                Judged::Deny(_) => (Held::default(), None),
             };
-            let index = self.intent_record(entry, (asked, under), element, Verdict::Allow, &new);
+            let verdict = (Verdict::Allow, request.as_deref());
+            let index = self.intent_record(entry, (asked, under), element, verdict, &new);
+            if let Some(id) = request.filter(|_| !planted::is(Bug::KeepApproval)) {
+                self.request_remove(entry, id);
+            }
             let (call, t) = (element.call, entry.t);
             self.open_insert(OpenCall {
                 call,
@@ -301,7 +312,7 @@ impl State {
         for (element, judged) in asked.intent.elements.iter().zip(judged) {
             let call = element.call;
             let ruling = match judged {
-                Judged::Allow(_) => {
+                Judged::Allow(..) => {
                     results.push(ElementResult::NotRun(call));
                     continue;
                 }
@@ -313,6 +324,7 @@ impl State {
                 reason: ruling.reason,
                 message: ruling.message.as_deref(),
             };
+            let verdict = (verdict, ruling.request.as_ref().map(|request| &*request.id));
             let index = self.intent_record(entry, (asked, under), element, verdict, &[]);
             let Ruling {
                 by,
@@ -320,7 +332,14 @@ impl State {
                 pointer,
                 reason,
                 message,
+                request,
             } = ruling;
+            let named = request
+                .as_ref()
+                .map(|request| (request.id.clone(), request.until));
+            if let Some(new) = request.filter(|request| self.request(&request.id).is_none()) {
+                self.request_put(entry, *new);
+            }
             let (t, frame) = (entry.t, [0; 32]);
             results.push(ElementResult::Denied(Denial {
                 call,
@@ -332,6 +351,7 @@ impl State {
                 pointer,
                 reason,
                 message,
+                request: named,
             }));
         }
         CommandResult::Denied(results)
@@ -342,7 +362,7 @@ impl State {
         entry: &mut Entry,
         (asked, under): (&IntentFrom, Option<SignedIn>),
         element: &Element,
-        verdict: Verdict<'_>,
+        (verdict, request): (Verdict<'_>, Option<&str>),
         held: &[Hold],
     ) -> u64 {
         let intent = &asked.intent;
@@ -403,6 +423,7 @@ impl State {
             from: asked.from.as_deref(),
             resumes: resumes.as_deref(),
             sign_in: sign_in.as_deref(),
+            request,
         });
         self.write(entry, Some(&element.call), &record)
     }
@@ -513,7 +534,7 @@ fn judge(
                 .map(|charge| Ok((*charge, row(&policy.limits, charge.limit)?)))
                 .collect();
             match tally.reserve(rows?.into_iter()) {
-                Ok(held) => Ok(Judged::Allow(held)),
+                Ok(held) => Ok(Judged::Allow(held, None)),
                 Err(spent) => spent_ruling(policy, spent).map(Judged::Deny),
             }
         }
@@ -532,6 +553,7 @@ fn spent_ruling(policy: &Policy, spent: Spent) -> Result<Ruling, Rejection> {
             Why::Max => "limit",
         }),
         message: limit.message.clone(),
+        request: None,
     })
 }
 
@@ -546,6 +568,7 @@ fn cause_ruling(
         pointer: pointer.map(String::from),
         reason: None,
         message: None,
+        request: None,
     };
     match (cause, policy) {
         (Cause::NoPolicy, None) => Ok(Ruling {
@@ -558,6 +581,20 @@ fn cause_ruling(
         }
         (Cause::Method { listed: true }, Some(_)) => {
             Ok(place("/methods/deny", Some("/methods/deny")))
+        }
+        (Cause::Pin { changed }, Some(_)) => {
+            let tool = element.tool.as_deref().unwrap_or_default();
+            Ok(Ruling {
+                reason: Some(if changed { "changed" } else { "new" }),
+                ..place(&format!("/pin/{tool}"), None)
+            })
+        }
+        (Cause::NoSchema(rule), Some(policy)) => {
+            let row = row(&policy.rules, rule)?;
+            Ok(Ruling {
+                reason: Some("no_schema"),
+                ..place(&row.rule, Some(&row.pointer))
+            })
         }
         (Cause::Hidden, Some(_)) => {
             let tool = element.tool.as_deref().unwrap_or_default();

@@ -152,12 +152,18 @@ impl State {
                 grant,
                 expected,
             } => self.grant_revoke(entry, &actor, grant, expected),
-            Command::Intent(intent) => self.intent(entry, by, &intent.into(), None),
+            Command::Intent(intent) => self.intent(entry, by, &intent.into(), None, &[]),
             Command::IntentClear { intent, clear } => {
-                self.intent(entry, by, &(intent, clear).into(), None)
+                self.intent(entry, by, &(intent, clear).into(), None, &[])
             }
-            Command::IntentFrom(intent) => self.intent(entry, by, &intent, None),
-            Command::IntentSignedIn(intent, under) => self.intent(entry, by, &intent, Some(under)),
+            Command::IntentFrom(intent) => self.intent(entry, by, &intent, None, &[]),
+            Command::IntentSignedIn(intent, under) => {
+                self.intent(entry, by, &intent, Some(under), &[])
+            }
+            Command::IntentControlled(intent, under, controls) => {
+                self.intent(entry, by, &intent, under, &controls)
+            }
+            Command::Tools(command) => self.tool_command(entry, *command),
             Command::OAuth(command) => self.oauth_command(entry, *command),
             Command::Outcome(outcome) => self.outcome_said(entry, &outcome, Said::default(), None),
             Command::OutcomeCause { outcome, cause } => {
@@ -223,6 +229,21 @@ impl State {
                 let said = Said {
                     cause: cause.as_deref(),
                     credentials: &credentials,
+                    inspected: None,
+                };
+                self.outcome_said(entry, &outcome, said, asks)
+            }
+            Command::OutcomeInspected {
+                outcome,
+                cause,
+                asks,
+                credentials,
+                inspected,
+            } => {
+                let said = Said {
+                    cause: cause.as_deref(),
+                    credentials: &credentials,
+                    inspected: Some(&inspected),
                 };
                 self.outcome_said(entry, &outcome, said, asks)
             }

@@ -244,6 +244,7 @@ fn point_at_frames(result: &mut CommandResult, frames: &[Frame]) {
         | CommandResult::Joined { .. }
         | CommandResult::LabelTaken { .. }
         | CommandResult::NameTaken { .. }
+        | CommandResult::NotDecided(_)
         | CommandResult::NotFound
         | CommandResult::NotOpen
         | CommandResult::NotSpoken { .. }

@@ -12,6 +12,7 @@ mod oauth;
 mod policies;
 mod quota;
 mod servers;
+mod tools;
 mod vault;
 
 use alloc::boxed::Box;
@@ -37,6 +38,10 @@ pub use oauth::{
 pub use policies::{LimitRow, PolicyPut, RuleRow, Scope, Window};
 pub use quota::{Account, Counter, CounterKey};
 pub use servers::{ServerPut, Transport, Upstream};
+pub use tools::{
+    Controls, Definition, ExactCall, Inspected, Inventory, Listing, OnChange, OpenRule, Removal,
+    Staff, StaffRole, TaskOrigin, Tool, ToolCommand,
+};
 pub use vault::{
     CredentialId, CredentialPut, DataKey, Resealed, VaultCommand, VaultId, VaultKeyPut,
 };
@@ -63,7 +68,7 @@ pub struct Batch {
 
 /// The highest version of commands that this program knows: what it says in its `NodeStart`. A
 /// state whose `version` is above it was changed in ways that this program cannot follow.
-pub const SPEAKS: u16 = 9;
+pub const SPEAKS: u16 = 10;
 
 /// The cluster's version from which on the state keeps a digest of all that it writes, and the book
 /// has it before each seal.
@@ -98,6 +103,9 @@ pub const VAULT: u16 = 8;
 
 /// The cluster's version from which on people sign in at the gate, and the gate at servers.
 pub const OAUTH: u16 = 9;
+/// The cluster's version from which on there are inventories of tools, sums of what owners have
+/// seen, approvals and roles.
+pub const TOOL_CONTROL: u16 = 10;
 
 /// Everything that can change the state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -309,6 +317,29 @@ pub enum Command {
     OAuth(Box<OAuthCommand>),
     /// As `IntentFrom`, of a person who has signed in.
     IntentSignedIn(IntentFrom, SignedIn),
+    /// Changes inventories, roles, sums and requests.
+    Tools(Box<ToolCommand>),
+    /// As `IntentFrom` and `IntentSignedIn`, with the controls of each element.
+    IntentControlled(Box<IntentFrom>, Option<SignedIn>, Vec<Controls>),
+    /// As `OutcomeSent`, of a call whose result has rules or labels.
+    OutcomeInspected {
+        /// The outcome.
+        outcome: Outcome,
+        /// What made it so.
+        cause: Option<String>,
+        /// What the client names to go on.
+        asks: Option<Handle>,
+        /// Name and version of each credential that was sent.
+        credentials: Vec<(String, u64)>,
+        /// What the policy made of the result.
+        inspected: Box<Inspected>,
+    },
+}
+
+impl From<ToolCommand> for Command {
+    fn from(command: ToolCommand) -> Self {
+        Self::Tools(Box::new(command))
+    }
 }
 
 impl From<OAuthCommand> for Command {
@@ -365,6 +396,9 @@ impl Command {
             | Self::PolicyRemove { .. } => LASTING,
             Self::Vault(_) | Self::OutcomeSent { .. } => VAULT,
             Self::OAuth(_) | Self::IntentSignedIn(..) => OAUTH,
+            Self::Tools(_) | Self::IntentControlled(..) | Self::OutcomeInspected { .. } => {
+                TOOL_CONTROL
+            }
         }
     }
 }

@@ -84,6 +84,8 @@ pub enum CommandResult {
         /// That server.
         server: ServerId,
     },
+    /// A person's approval, refusal or review does not count.
+    NotDecided(NotDecided),
     /// What the command names does not exist.
     NotFound,
     /// No such call is open, nor awaited late.
@@ -136,6 +138,35 @@ pub enum CommandResult {
     Unauthorised(Unauthorised),
 }
 
+impl From<Rejection> for CommandResult {
+    fn from(rejection: Rejection) -> Self {
+        Self::Rejected(rejection)
+    }
+}
+
+/// Why a person's decision does not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum NotDecided {
+    /// The person is no approver.
+    #[error("only a person with the role `approver` decides; see `tollbook admin add`")]
+    NoRole,
+    /// The person owns the grant.
+    #[error("nobody decides on their own calls or sums; ask another approver")]
+    Owner,
+    /// Somebody has refused.
+    #[error("the request was refused, which stands until its time is over")]
+    Refused,
+    /// The person has approved before.
+    #[error("you have approved this request already; each person counts once")]
+    Twice,
+    /// See [`crate::ApprovalStatus::Void`].
+    #[error(
+        "the request is void: its policy, tool or grant has changed, or its arguments were \
+         erased; the next attempt is judged anew"
+    )]
+    Void,
+}
+
 /// A call that may be forwarded once, within its deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdmittedCall {
@@ -175,10 +206,12 @@ pub struct Denial {
     pub rule: String,
     /// RFC 6901 pointer into the policy, where a place in it decided.
     pub pointer: Option<String>,
-    /// `amount`, `indeterminate`, `limit`, `no_policy`; none for a plain match.
+    /// A word such as `indeterminate`, `limit` or `ask`; none for a plain match.
     pub reason: Option<&'static str>,
     /// The policy's `on_deny`.
     pub message: Option<String>,
+    /// The request for approval that it waits for or that was refused, and when that ends.
+    pub request: Option<(String, Micros)>,
 }
 
 /// Who denied.
@@ -263,6 +296,12 @@ pub enum Bound {
     Open,
     /// `limits::OPEN_PER_GRANT`.
     OpenPerGrant,
+    /// `limits::OWNER_LABELS`.
+    OwnerLabels,
+    /// As many as `limits::GRANTS`.
+    OwnersWithSums,
+    /// `limits::STAFF`.
+    Staff,
     /// `limits::POLICIES`.
     Policies,
     /// `limits::SERVERS`.
@@ -300,6 +339,9 @@ impl Bound {
             Self::Nodes => (limits::STARTS, "nodes"),
             Self::Open => (limits::OPEN, "open calls"),
             Self::OpenPerGrant => (limits::OPEN_PER_GRANT, "open calls of one grant"),
+            Self::OwnerLabels => (limits::OWNER_LABELS, "labels of one owner"),
+            Self::OwnersWithSums => (limits::GRANTS, "owners who have seen labelled results"),
+            Self::Staff => (limits::STAFF, "people with roles"),
             Self::Policies => (limits::POLICIES, "policies"),
             Self::Servers => (limits::SERVERS, "servers"),
             Self::Groups => (limits::ALL_GROUPS_BYTES, "bytes of people's groups"),

@@ -56,7 +56,8 @@ impl State {
             return CommandResult::Rejected(rejection);
         }
         let key = self.day_keys.get_mut(&(grant, day));
-        if key.and_then(Option::take).is_none() {
+        let had_key = key.and_then(Option::take).is_some();
+        if !self.erase_requests(entry, grant, day) && !had_key {
             return CommandResult::NotFound;
         }
         entry.touch(Row::DayKey(grant, day));
@@ -117,6 +118,7 @@ impl State {
             tools,
             before: before.as_deref(),
             after: &after,
+            tool: None,
         });
         let first = self.write(entry, None, &record);
         self.manifests.insert(server, hash);

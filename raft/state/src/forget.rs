@@ -26,6 +26,8 @@ impl State {
     pub(crate) fn forget(&mut self, entry: &mut Entry) {
         self.forget_counters(entry);
         self.forget_rounds(entry);
+        self.forget_requests(entry);
+        self.forget_sums(entry);
         self.forget_day_keys(entry);
         if self.head.is_some() {
             self.forget_sign_ins(entry);

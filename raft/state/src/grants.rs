@@ -172,6 +172,7 @@ impl State {
             self.grant_labels.insert(grant.label.clone(), id);
         }
         self.grants.insert(id, grant);
+        self.void_outdated_requests(entry, Some(id));
         let after = self.row_digest(&row);
         entry.touch(row);
         if !entry.changed.grants.contains(&id) {

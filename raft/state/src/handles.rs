@@ -44,6 +44,7 @@ impl State {
                 && let Some((_, (grant, handle))) = self.handle_order.pop_first()
             {
                 self.handles.remove(&(grant, handle));
+                self.forget_task(entry, grant, handle);
                 entry.touch(Row::Handle(grant, handle));
             }
         }
@@ -60,6 +61,7 @@ impl State {
             .collect();
         for (handle, order) in handles {
             self.handles.remove(&(grant, handle));
+            self.forget_task(entry, grant, handle);
             self.handle_order.remove(&order);
             entry.touch(Row::Handle(grant, handle));
         }

@@ -11,6 +11,7 @@ extern crate std;
 
 mod admit;
 mod apply;
+mod applying;
 mod book;
 pub mod codec;
 pub mod command;
@@ -36,6 +37,7 @@ mod rows;
 mod servers;
 mod text;
 mod times;
+mod tools;
 mod vault;
 pub mod windows;
 
@@ -49,16 +51,18 @@ pub use book::EntryMeta;
 pub use command::{Account, Counter, CounterKey, Micros, Pruned};
 pub use effects::{
     AdmittedCall, Bound, Changed, CommandResult, Denial, DeniedBy, Effects, ElementResult,
-    JoinRefusal, Receipts, Rejection, Sealed, Unauthorised, Write,
+    JoinRefusal, NotDecided, Receipts, Rejection, Sealed, Unauthorised, Write,
 };
 pub use load::{LoadError, digest_of_objects};
 pub use oauth::GATE_ACTOR;
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
+pub use rows::tools::{ApprovalRequest, ApprovalStatus};
 pub use rows::{
     Applied, Credential, FormerToken, Grant, Hold, JoinToken, Joined, Member, Members, OpenCall,
     Origin, PastRevision, Policy, RenewalLease, Role, Server, SettledCall, SignIn, SignInRules,
     Start, Vault,
 };
+pub use tools::inventory::ToolState;
 pub use vault::{SHARED, sealed_by};
 
 use command::{CallId, DayKey, GrantId, Handle, JoinTokenId, ServerId};
@@ -118,6 +122,7 @@ pub struct State {
     credentials: Credentials,
     vault: Option<Vault>,
     oauth: oauth::Tables,
+    tools: tools::ToolTables,
     /// Digest of all that was written, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }

@@ -177,3 +177,32 @@ pub const LEASE_US: u64 = 10_000_000;
 pub const RENEWAL_PAUSE_US: u64 = 1_000_000;
 /// The longest such pause.
 pub const RENEWAL_PAUSE_US_MAX: u64 = 60_000_000;
+
+/// Tools in one server's inventory. Further ones are held.
+pub const TOOLS: usize = 1024;
+/// Bytes of one tool's definition.
+pub const TOOL_BYTES: usize = 64 << 10;
+/// Bytes of one server's definitions together; of a changed tool the longer one counts.
+pub const TOOLS_BYTES: usize = 4 << 20;
+/// Bytes of a tool's name.
+pub const TOOL_NAME_BYTES: usize = 1024;
+/// Bytes of one definition's findings together.
+pub const FINDINGS_BYTES: usize = 4096;
+/// How long the pages of a first list may take. A list without end must not stay the first.
+pub const FIRST_LIST_US: u64 = 60_000_000;
+/// Bytes of one call's labels together.
+pub const LABELS_BYTES: usize = 256;
+/// Labels under which one owner has seen something.
+pub const OWNER_LABELS: usize = 256;
+/// People with roles.
+pub const STAFF: usize = 1024;
+/// Requests for approval, decided ones included until their time is over.
+pub const REQUESTS: usize = 32_768;
+/// Bytes of their sealed arguments together.
+pub const REQUESTS_BYTES: usize = 64 << 20;
+/// Requests of one grant that wait.
+pub const WAITING_PER_GRANT: usize = 32;
+/// Bytes of the reason for a refusal or a review.
+pub const REASON_BYTES: usize = 200;
+/// Bytes of the policies that are kept for tasks; the oldest makes room.
+pub const TASK_POLICIES_BYTES: usize = 64 << 20;

@@ -221,6 +221,7 @@ impl State {
             Row::Settled(call) => encoded(self.settled.get(call)),
             Row::Start(node) => encoded(self.starts.get(node)),
             Row::Sweep => encoded(self.sweep.as_ref()),
+            Row::Tools(row) => self.tools.value(row),
             Row::Vault => encoded(self.vault.as_ref()),
             Row::Written => encoded(self.written.as_ref()),
         }
@@ -280,6 +281,7 @@ impl State {
             .chain(credentials)
             .chain(vault)
             .chain(self.oauth.rows().map(Row::OAuth))
+            .chain(self.tools.rows().map(Row::Tools))
             .chain(written)
     }
 
@@ -438,8 +440,12 @@ impl State {
             }
             Some(_) | None => {
                 let key = row.key.to_vec();
-                match self.oauth.load(row.key, row.value) {
-                    Ok(Some(row)) => Row::OAuth(row),
+                let loaded = self.oauth.load(row.key, row.value).and_then(|of| match of {
+                    Some(of) => Ok(Some(Row::OAuth(of))),
+                    None => Ok(self.tools.load(row.key, row.value)?.map(Row::Tools)),
+                });
+                match loaded {
+                    Ok(Some(row)) => row,
                     Ok(None) => return Err(LoadError::UnknownRow { key }),
                     Err(source) => return Err(LoadError::Value { key, source }),
                 }

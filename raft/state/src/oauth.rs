@@ -9,6 +9,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
+use crate::applying::{Applying, DONE, applied, within};
 use crate::book::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
@@ -16,21 +17,10 @@ use crate::command::{
     SignInId,
 };
 use crate::effects::CommandResult;
-use crate::genesis::too_large;
-use crate::grants::Change;
 use crate::rows::oauth::{self as rows, OAuthRow, RenewalLease, SignIn, SignInRules};
 
 /// The actor in records of what the nodes do by themselves.
 pub const GATE_ACTOR: &str = "tollbook";
-
-/// A command's result; as an error, one that changed nothing.
-type Applying = Result<CommandResult, CommandResult>;
-
-/// The result of a change to something that has no revision.
-const DONE: CommandResult = CommandResult::Put {
-    revision: 0,
-    changed: true,
-};
 
 /// All rows, and what is made from them.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -138,44 +128,5 @@ impl State {
             OAuthCommand::SignedOut(of) => self.signed_out(entry, of),
         };
         result
-    }
-
-    /// Records a change to something that has no revision.
-    fn oauth_record(
-        &mut self,
-        entry: &mut Entry,
-        actor: &str,
-        action: &str,
-        target: &str,
-        name: &str,
-    ) -> CommandResult {
-        let first = self.next_index(entry);
-        let change = Change {
-            actor,
-            action,
-            target,
-            name,
-            revision: 0,
-            before: None,
-            after: None,
-        };
-        self.change(entry, &change);
-        self.recorded_since(entry, first)
-    }
-}
-
-fn within(what: &'static str, size: usize, limit: usize) -> Result<(), CommandResult> {
-    too_large(what, size, limit).map_err(CommandResult::Rejected)
-}
-
-/// Goes on only where a part of a command was applied.
-fn applied(result: CommandResult) -> Applying {
-    if matches!(
-        result,
-        CommandResult::Put { .. } | CommandResult::Recorded { .. }
-    ) {
-        Ok(result)
-    } else {
-        Err(result)
     }
 }

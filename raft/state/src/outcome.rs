@@ -6,7 +6,9 @@ use alloc::vec::Vec;
 use crate::State;
 use crate::admit::reservations;
 use crate::book::{Entry, Proposer};
-use crate::command::{CallId, GrantId, Handle, Micros, Outcome, PROGRAMS, Status};
+use crate::command::{
+    CallId, GrantId, Handle, Inspected, Micros, Outcome, PROGRAMS, Removal, Status,
+};
 use crate::effects::CommandResult;
 use crate::limits;
 use crate::planted::{self, Bug};
@@ -36,6 +38,7 @@ struct Ending<'a> {
     refunds: &'a [Hold],
     late: bool,
     result_commitment: Option<[u8; 32]>,
+    inspected: Option<&'a Inspected>,
     credentials: &'a [(String, u64)],
 }
 
@@ -46,6 +49,8 @@ pub(crate) struct Said<'a> {
     pub(crate) cause: Option<&'a str>,
     /// Name and version of each credential that was sent.
     pub(crate) credentials: &'a [(String, u64)],
+    /// What the policy made of the result.
+    pub(crate) inspected: Option<&'a Inspected>,
 }
 
 impl State {
@@ -54,6 +59,7 @@ impl State {
             return self.late_outcome(entry, outcome, said);
         };
         let refunds = if is_refunded(outcome) {
+            self.refund_seen(entry, &open, said.inspected.map_or(&[], |of| &of.labels));
             self.refund(entry, open.held)
         } else {
             Vec::new()
@@ -76,6 +82,7 @@ impl State {
         let ending = Ending {
             cause: said.cause,
             credentials: said.credentials,
+            inspected: said.inspected,
             ..ending(outcome, open.grant, &refunds)
         };
         self.ending(entry, &ending)
@@ -119,6 +126,7 @@ impl State {
             late: true,
             cause: said.cause,
             credentials: said.credentials,
+            inspected: said.inspected,
             ..ending(outcome, settled.grant, &[])
         };
         self.ending(entry, &late)
@@ -180,6 +188,7 @@ impl State {
                 late: false,
                 result_commitment: None,
                 credentials: &[],
+                inspected: None,
             };
             self.ending(entry, &ending);
         }
@@ -187,6 +196,18 @@ impl State {
 
     fn ending(&mut self, entry: &mut Entry, ending: &Ending<'_>) -> CommandResult {
         let gs = self.next_gs(entry, &ending.grant);
+        let (mut finds, mut seen) = (Vec::new(), Vec::new());
+        if let Some(of) = ending.inspected {
+            if !planted::is(Bug::DropSeenBytes) {
+                self.add_seen(entry, &ending.grant, &of.labels, of.text_bytes);
+            }
+            finds.extend(of.finds.iter().map(|(rule, count)| (&**rule, *count)));
+            seen.extend(of.labels.iter().map(|label| (&**label, of.text_bytes)));
+        }
+        let delivered = ending
+            .inspected
+            .and_then(|of| text::hex_option(of.delivered.as_ref()));
+        let removal = ending.inspected.and_then(|of| of.removal);
         let credentials = ending.credentials.iter();
         let credentials: Vec<_> = credentials.map(|(name, at)| (&**name, *at)).collect();
         let result_commitment = text::hex_option(ending.result_commitment.as_ref());
@@ -201,6 +222,15 @@ impl State {
             late: ending.late,
             result_commitment: result_commitment.as_deref(),
             credentials: &credentials,
+            inspection: audit::record::ReplyInspection {
+                inspected: removal.map(|removal| match removal {
+                    Removal::Redacted => "redacted",
+                    Removal::Withheld => "withheld",
+                }),
+                finds: &finds,
+                delivered_commitment: delivered.as_deref(),
+                seen: &seen,
+            },
         });
         let first = self.write(entry, Some(&ending.call), &record);
         CommandResult::Recorded { first, count: 1 }
@@ -266,6 +296,7 @@ fn ending<'a>(outcome: &Outcome, grant: GrantId, refunds: &'a [Hold]) -> Ending<
         late: false,
         result_commitment: outcome.result_commitment,
         credentials: &[],
+        inspected: None,
     }
 }
 

@@ -10,6 +10,10 @@ pub enum Bug {
     DropRevocation,
     /// An intent is admitted whatever it was decided under.
     DropRevisionCheck,
+    /// An outcome adds nothing to what its owner has seen.
+    DropSeenBytes,
+    /// An approval is not used up by the call that it lets pass.
+    KeepApproval,
     /// The log goes up to an index whose state is not on disk.
     PurgeEarly,
     /// A purge of the log takes a file that ends with the first entry to stay.
@@ -30,10 +34,12 @@ pub enum Bug {
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::ClockBack,
         Self::DropRevocation,
         Self::DropRevisionCheck,
+        Self::DropSeenBytes,
+        Self::KeepApproval,
         Self::PurgeEarly,
         Self::PurgeGreedily,
         Self::RefundTwice,

@@ -44,6 +44,7 @@ impl State {
         let row = Row::Policy(put.name.clone());
         let before = self.row_digest(&row);
         self.policies.insert(put.name.clone(), policy);
+        self.void_outdated_requests(entry, None);
         let after = self.row_digest(&row);
         entry.touch(row);
         if !entry.changed.policies.contains(&put.name) {

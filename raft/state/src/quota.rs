@@ -141,10 +141,7 @@ impl<'a> Tally<'a> {
             Scope::Grant => Account::Grant(self.grant.id),
             Scope::Policy => Account::Policy(self.grant.policy.clone().unwrap_or_default()),
             Scope::Server => Account::Server(self.grant.server),
-            Scope::Owner => match &self.grant.owner {
-                Some(owner) => Account::Owner(owner.clone()),
-                None => Account::Ownerless(self.grant.id),
-            },
+            Scope::Owner => self.grant.account(),
         };
         let span = windows::span(limit.window, self.t);
         CounterKey {

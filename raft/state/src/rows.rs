@@ -27,14 +27,22 @@
 //! | `x` | [`Credential`] | its id |
 //! | `y` | [`Vault`] | |
 //! | `w` | digest of all that was written, from [`DIGESTS`] on | |
+//! | `A` | request for approval | its id |
+//! | `B` | what an owner has seen | postcard of the account |
 //! | `C` | authorization code | id of its sign-in |
+//! | `I` | how a server's tools are kept | server id |
+//! | `J` | what judges a task | grant id, hash |
+//! | `K` | text of a policy that judges tasks | its digest |
 //! | `L` | [`RenewalLease`] | credential id |
+//! | `M` | person with a role | name |
 //! | `N` | connector | server id |
 //! | `P` | person | owner |
 //! | `R` | [`SignInRules`] | |
 //! | `S` | [`SignIn`] | its id |
+//! | `T` | tool | server id, name |
 
 pub(crate) mod oauth;
+pub(crate) mod tools;
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -45,8 +53,8 @@ use serde::{Deserialize, Serialize};
 use self::oauth::OAuthRow;
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
 use crate::command::{
-    CallId, CounterKey, CredentialId, DataKey, DayKey, GrantId, Handle, JoinTokenId, LimitRow,
-    Micros, PolicyDigest, RuleRow, ServerId, TokenHash, Upstream, VaultId,
+    Account, CallId, CounterKey, CredentialId, DataKey, DayKey, GrantId, Handle, JoinTokenId,
+    LimitRow, Micros, PolicyDigest, RuleRow, ServerId, TokenHash, Upstream, VaultId,
 };
 #[cfg(doc)]
 use crate::command::{Counter, DIGESTS, Pruned};
@@ -96,6 +104,14 @@ pub struct FormerToken {
 }
 
 impl Grant {
+    /// Whom it counts for: its owner, or itself where it has none.
+    #[must_use]
+    pub fn account(&self) -> Account {
+        self.owner
+            .clone()
+            .map_or(Account::Ownerless(self.id), Account::Owner)
+    }
+
     /// Hash of the former token, while that is valid. Whether the grant is live it does not say.
     #[must_use]
     pub fn former_at(&self, now: Micros) -> Option<TokenHash> {
@@ -511,6 +527,7 @@ pub(crate) enum Row {
     Settled(CallId),
     Start(u32),
     Sweep,
+    Tools(tools::ToolRow),
     Vault,
     Written,
 }
@@ -586,6 +603,7 @@ impl Row {
             Self::Settled(call) => joined(SETTLED, &call.0),
             Self::Start(node) => joined(START, &node.to_be_bytes()),
             Self::Sweep => joined(SWEEP, &[]),
+            Self::Tools(row) => row.key(),
             Self::Vault => joined(VAULT, &[]),
             Self::Written => joined(WRITTEN, &[]),
         }

@@ -101,6 +101,7 @@ impl State {
             };
         }
         self.connector_remove(entry, actor, id);
+        self.inventory_remove(entry, id);
         let before = self.row_digest(&Row::Server(id));
         let Server { name, .. } = self.servers.remove(&id).expect("it is there, above");
         self.server_names.remove(&name);

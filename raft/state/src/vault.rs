@@ -221,6 +221,7 @@ impl State {
             self.credential_remove(entry, actor, &name, Some(owner));
         }
         self.person_remove(entry, owner);
+        self.role_remove(entry, actor, owner);
         self.vault_record(entry, actor, "owner_remove", owner, 0);
         self.recorded_since(entry, first)
     }
@@ -274,6 +275,10 @@ impl State {
             let fits =
                 value.sealed.len() <= limits::SEALED_BYTES && sealed_by(&value.sealed) == newest;
             let old = self.credentials.get(&value.credential);
+            if old.is_none() && fits {
+                self.reseal_request(entry, value);
+                continue;
+            }
             let old = old.filter(|old| fits && old.version == value.version);
             let Some(old) = old.filter(|old| sealed_by(&old.sealed) != newest).cloned() else {
                 continue;
@@ -297,11 +302,10 @@ impl State {
         let Some(newest) = self.vault.as_ref().and_then(Vault::newest) else {
             return CommandResult::NotFound;
         };
-        let mut values = self
-            .credentials
-            .iter()
-            .map(|value| sealed_by(&value.sealed));
-        if values.any(|by| by != Some(newest)) {
+        if self
+            .sealed_values()
+            .any(|(.., sealed)| sealed_by(sealed) != Some(newest))
+        {
             return CommandResult::Stale;
         }
         let keys = self.vault.iter_mut().map(|vault| &mut vault.keys);

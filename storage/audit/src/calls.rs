@@ -51,6 +51,7 @@ impl Calls {
             Kind::Census => self.census(view),
             Kind::Access
             | Kind::Admin
+            | Kind::Approval
             | Kind::Clock
             | Kind::Config
             | Kind::DenyAuth

@@ -8,6 +8,8 @@ const OPENING_CONTEXT: &str = "tollbook 2026 commitment opening v1";
 pub const ARGUMENTS: &str = "args";
 /// Path of the reply.
 pub const REPLY: &str = "reply";
+/// Path of what the client got, where a policy changed or withheld the reply.
+pub const DELIVERED: &str = "delivered";
 
 /// What opens the commitments to one call's paths.
 #[derive(Clone)]

@@ -7,7 +7,7 @@ use core::fmt;
 
 use base64ct::{Base64, Encoding as _};
 
-use crate::commitment::{REPLY, commit};
+use crate::commitment::{DELIVERED, REPLY, commit};
 use crate::encode::is_escaped;
 use crate::hex;
 use crate::note::Checkpoint;
@@ -108,6 +108,8 @@ impl Disclosure {
         let view = View::parse(self.proof.record.as_bytes()).ok()?;
         let found = if self.path == REPLY {
             view.reply_commitment
+        } else if self.path == DELIVERED {
+            view.delivered_commitment
         } else {
             view.commitment_to(&self.path)
         };

@@ -9,13 +9,13 @@ use alloc::vec::Vec;
 use crate::hex;
 use crate::limits::{
     ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CENSUS_MAX, CLEAR_BYTES_MAX, CLEAR_MAX, CREDENTIALS_MAX,
-    ID_BYTES_MAX, INTEGER_MAX, MEMBERS_MAX, NAME_BYTES_MAX, POINTER_BYTES_MAX, RECORD_BYTES_MAX,
-    RESERVATIONS_MAX, TEXT_BYTES_MAX, WINDOW_BYTES_MAX,
+    FINDS_MAX, ID_BYTES_MAX, INTEGER_MAX, MEMBERS_MAX, NAME_BYTES_MAX, POINTER_BYTES_MAX,
+    RECORD_BYTES_MAX, RESERVATIONS_MAX, TEXT_BYTES_MAX, WINDOW_BYTES_MAX,
 };
 use crate::record::{
-    Access, Admin, Census, Clock, Common, Config, DenyAuth, Erase, Genesis, Intent, Key, List,
-    Manifest, Member, Node, Outcome, PolicyRef, Prune, Record, Refused, Reservation, Seal, State,
-    Verdict, Version,
+    Access, Admin, Approval, Census, Clock, Common, Config, DenyAuth, Erase, Genesis, Intent, Key,
+    List, Manifest, Member, Node, Outcome, PolicyRef, Prune, Record, Refused, Reservation, Seal,
+    State, Verdict, Version,
 };
 
 /// Ends a string that was cut.
@@ -74,6 +74,7 @@ impl Record<'_> {
         match self {
             Self::Access(record) => access(&mut writer, *record),
             Self::Admin(record) => admin(&mut writer, record),
+            Self::Approval(record) => approval(&mut writer, record),
             Self::Census(record) => census(&mut writer, *record),
             Self::Clock(record) => clock(&mut writer, *record),
             Self::Config(record) => config(&mut writer, record),
@@ -104,6 +105,7 @@ impl Record<'_> {
         match self {
             Self::Access(_) => "access",
             Self::Admin(_) => "admin",
+            Self::Approval(_) => "approval",
             Self::Census(_) => "census",
             Self::Clock(_) => "clock",
             Self::Config(_) => "config",
@@ -148,14 +150,28 @@ fn access(w: &mut Writer<'_>, record: Access<'_>) {
     w.optional("query", record.query, TEXT_BYTES_MAX);
 }
 
+fn approval(w: &mut Writer<'_>, record: &Approval<'_>) {
+    w.text("grant", record.grant, ID_BYTES_MAX);
+    w.text("request", record.request, WINDOW_BYTES_MAX);
+    w.text("person", record.person, NAME_BYTES_MAX);
+    w.text("decision", record.decision, ID_BYTES_MAX);
+    w.optional("reason", record.reason, TEXT_BYTES_MAX);
+    w.text("call_digest", record.call_digest, ID_BYTES_MAX);
+    w.text("policy_digest", record.policy_digest, ID_BYTES_MAX);
+    w.optional("tool_definition", record.tool_definition, ID_BYTES_MAX);
+}
+
+/// A name of at most `BYTES` with a number.
+fn counted<const BYTES: usize>(w: &mut Writer<'_>, (name, number): &(&str, u64)) {
+    w.out.push(b'[');
+    w.value_text(name, BYTES);
+    w.out.push(b',');
+    w.value_integer(*number);
+    w.out.push(b']');
+}
+
 fn census(w: &mut Writer<'_>, record: Census<'_>) {
-    w.array("grants", record.grants, CENSUS_MAX, |w, (grant, gs)| {
-        w.out.push(b'[');
-        w.value_text(grant, ID_BYTES_MAX);
-        w.out.push(b',');
-        w.value_integer(*gs);
-        w.out.push(b']');
-    });
+    w.array("grants", record.grants, CENSUS_MAX, counted::<ID_BYTES_MAX>);
     w.more("grants_more", excess(record.grants.len(), CENSUS_MAX));
 }
 
@@ -171,6 +187,13 @@ fn manifest(w: &mut Writer<'_>, record: Manifest<'_>) {
     w.integer("tools", u64::from(record.tools));
     w.optional("before", record.before, ID_BYTES_MAX);
     w.text("after", record.after, ID_BYTES_MAX);
+    if let Some(tool) = record.tool {
+        w.text("tool", tool.name, NAME_BYTES_MAX);
+        w.text("state", tool.state, WINDOW_BYTES_MAX);
+        w.array("findings", tool.findings, FINDS_MAX, |w, finding| {
+            w.value_text(finding, NAME_BYTES_MAX);
+        });
+    }
 }
 
 fn admin(w: &mut Writer<'_>, record: &Admin<'_>) {
@@ -285,6 +308,7 @@ fn intent(w: &mut Writer<'_>, record: &Intent<'_>) {
     w.optional("from", record.from, ID_BYTES_MAX);
     w.optional("resumes", record.resumes, ID_BYTES_MAX);
     w.optional("sign_in", record.sign_in, ID_BYTES_MAX);
+    w.optional("request", record.request, WINDOW_BYTES_MAX);
 }
 
 fn key(w: &mut Writer<'_>, record: &Key<'_>) {
@@ -339,16 +363,24 @@ fn outcome(w: &mut Writer<'_>, record: &Outcome<'_>) {
         "credentials",
         record.credentials,
         CREDENTIALS_MAX,
-        |w, (name, version)| {
-            w.out.push(b'[');
-            w.value_text(name, NAME_BYTES_MAX);
-            w.out.push(b',');
-            w.value_integer(*version);
-            w.out.push(b']');
-        },
+        counted::<NAME_BYTES_MAX>,
     );
     let more = excess(record.credentials.len(), CREDENTIALS_MAX);
     w.more("credentials_more", more);
+    let of = record.inspection;
+    w.optional("inspected", of.inspected, WINDOW_BYTES_MAX);
+    w.array(
+        "finds",
+        of.finds,
+        FINDS_MAX,
+        counted::<{ NAME_BYTES_MAX * 2 }>,
+    );
+    w.optional(
+        "delivered_commitment",
+        of.delivered_commitment,
+        ID_BYTES_MAX,
+    );
+    w.array("seen", of.seen, FINDS_MAX, counted::<ID_BYTES_MAX>);
 }
 
 fn prune(w: &mut Writer<'_>, record: Prune<'_>) {

@@ -41,6 +41,8 @@ pub const CLEAR_BYTES_MAX: usize = 256;
 pub const CENSUS_MAX: usize = 192;
 /// Credentials that one outcome names; the rest is a count.
 pub const CREDENTIALS_MAX: usize = 16;
+/// Rules, labels or findings that one record names. None has more.
+pub const FINDS_MAX: usize = 16;
 /// Members that one record names; the rest is a count.
 pub const MEMBERS_MAX: usize = 32;
 

@@ -12,8 +12,8 @@ use alloc::string::String;
 use core::fmt;
 
 use crate::limits::{
-    ARGUMENTS_MAX, CENSUS_MAX, CLEAR_MAX, CREDENTIALS_MAX, MEMBERS_MAX, RECORD_BYTES_MAX,
-    RESERVATIONS_MAX,
+    ARGUMENTS_MAX, CENSUS_MAX, CLEAR_MAX, CREDENTIALS_MAX, FINDS_MAX, MEMBERS_MAX,
+    RECORD_BYTES_MAX, RESERVATIONS_MAX,
 };
 use crate::record::Micros;
 
@@ -91,6 +91,8 @@ pub struct View<'a> {
     pub late: bool,
     /// `result_commitment` of an outcome.
     pub reply_commitment: Option<Text<'a>>,
+    /// `delivered_commitment` of an outcome.
+    pub delivered_commitment: Option<Text<'a>>,
     /// `commitments` of an intent or `grants` of a census, as they stand there.
     pairs: &'a str,
     /// What an intent or a list was decided under.
@@ -248,6 +250,7 @@ impl<'a> View<'a> {
         match kind {
             Kind::Access => access(&mut c)?,
             Kind::Admin => admin(&mut c, &mut view)?,
+            Kind::Approval => approval(&mut c, &mut view)?,
             Kind::Census => census(&mut c, &mut view)?,
             Kind::Clock => clock(&mut c)?,
             Kind::Config => config(&mut c, &mut view)?,
@@ -316,6 +319,7 @@ impl<'a> View<'a> {
             status: None,
             late: false,
             reply_commitment: None,
+            delivered_commitment: None,
             pairs: "",
             under: None,
             change: None,
@@ -368,6 +372,18 @@ fn access(c: &mut Cursor<'_>) -> Result<(), RecordError> {
     Ok(())
 }
 
+fn approval<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+    view.grant = Some(c.text("grant")?);
+    c.text("request")?;
+    c.text("person")?;
+    c.text("decision")?;
+    c.optional("reason")?;
+    c.text("call_digest")?;
+    c.text("policy_digest")?;
+    c.optional("tool_definition")?;
+    Ok(())
+}
+
 fn census<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
     c.pass_over();
     let before = c.rest;
@@ -399,6 +415,11 @@ fn manifest(c: &mut Cursor<'_>) -> Result<(), RecordError> {
     c.small("tools")?;
     c.optional("before")?;
     c.text("after")?;
+    if c.newer.is_some() {
+        c.optional("tool")?;
+        c.optional("state")?;
+        c.array("findings", FINDS_MAX, |c| c.value_text().map(|_| ()))?;
+    }
     Ok(())
 }
 
@@ -499,6 +520,7 @@ fn intent<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError
         c.optional("from")?;
         c.optional("resumes")?;
         c.optional("sign_in")?;
+        c.optional("request")?;
     }
     Ok(())
 }
@@ -594,6 +616,10 @@ fn outcome<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordErro
     if c.newer.is_some() {
         c.array("credentials", CREDENTIALS_MAX, |c| counted(c).map(|_| ()))?;
         c.more("credentials_more")?;
+        c.optional("inspected")?;
+        c.array("finds", FINDS_MAX, |c| counted(c).map(|_| ()))?;
+        view.delivered_commitment = c.optional("delivered_commitment")?;
+        c.array("seen", FINDS_MAX, |c| counted(c).map(|_| ()))?;
     }
     Ok(())
 }

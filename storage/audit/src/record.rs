@@ -43,6 +43,8 @@ pub enum Record<'a> {
     Access(Access<'a>),
     /// `admin`
     Admin(Admin<'a>),
+    /// `approval`
+    Approval(Approval<'a>),
     /// `census`
     Census(Census<'a>),
     /// `clock`
@@ -147,6 +149,8 @@ pub struct Intent<'a> {
     pub resumes: Option<&'a str>,
     /// The sign-in whose token the call came with.
     pub sign_in: Option<&'a str>,
+    /// The request for approval that denies it, or that it passes by.
+    pub request: Option<&'a str>,
 }
 
 /// Which revision of which policy decided.
@@ -217,6 +221,53 @@ pub struct Outcome<'a> {
     pub result_commitment: Option<&'a str>,
     /// Credentials that the gate sent along: name and version of each.
     pub credentials: &'a [(&'a str, u64)],
+    /// What the policy made of the reply.
+    pub inspection: ReplyInspection<'a>,
+}
+
+/// What a policy's `results` and `labels` made of a reply. From version 2 on.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReplyInspection<'a> {
+    /// `redacted` or `withheld`.
+    pub inspected: Option<&'a str>,
+    /// Each rule that found something, and how often.
+    pub finds: &'a [(&'a str, u64)],
+    /// Commitment to what the client got in place of the reply.
+    pub delivered_commitment: Option<&'a str>,
+    /// Each label, and the bytes of text that its sum gained.
+    pub seen: &'a [(&'a str, u64)],
+}
+
+/// A person decided on one call. The record's `call` is its first attempt.
+#[derive(Clone, Copy, Debug)]
+pub struct Approval<'a> {
+    /// Public id of the grant.
+    pub grant: &'a str,
+    /// Id of the request.
+    pub request: &'a str,
+    /// Who decided.
+    pub person: &'a str,
+    /// `approve` or `refuse`.
+    pub decision: &'a str,
+    /// Why it was refused.
+    pub reason: Option<&'a str>,
+    /// Keyed digest of the call's parameters.
+    pub call_digest: &'a str,
+    /// Digest of the policy that asked.
+    pub policy_digest: &'a str,
+    /// Hash of the tool's accepted definition.
+    pub tool_definition: Option<&'a str>,
+}
+
+/// The one tool that a `manifest` is about. From version 2 on.
+#[derive(Clone, Copy, Debug)]
+pub struct ManifestTool<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// `accepted`, `new`, `changed` or `reworded`.
+    pub state: &'a str,
+    /// What is odd about its definition.
+    pub findings: &'a [&'a str],
 }
 
 /// A `tools/list` reply that was filtered.
@@ -327,6 +378,8 @@ pub struct Manifest<'a> {
     pub before: Option<&'a str>,
     /// SHA-256 (hex) of the list.
     pub after: &'a str,
+    /// With a tool, the hashes are those of its accepted and its listed definition.
+    pub tool: Option<ManifestTool<'a>>,
 }
 
 /// Old records may be gone from here on: nodes delete them, and keep what vouches for them.

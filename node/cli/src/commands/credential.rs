@@ -8,7 +8,7 @@ use http::Method;
 use zeroize::Zeroizing;
 
 use tollbook_control::admin::api::{
-    Credential, CredentialSet, CredentialValue, NotRevoked, Owner, OwnerRemoved,
+    Credential, CredentialSet, CredentialValue, NotRevoked, Owner, OwnerRemoved, Review, Reviewed,
 };
 use tollbook_control::dir::read_secret;
 
@@ -31,12 +31,23 @@ pub(super) enum Credentials {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Owners {
-    /// Show a person's grants and credentials
+    /// Show a person's grants, credentials and role, and what their agents have seen
     Show(Person),
-    /// Cut a person off: revoke the grants, remove the credentials
+    /// Cut a person off: revoke the grants, remove the credentials, end the role
     Remove(Person),
     /// Let a person sign in again who was removed, or whose grant was revoked
     Allow(Person),
+    /// Somebody has looked at what a person's agents have read: that sum starts at 0 again
+    Review {
+        #[command(flatten)]
+        person: Person,
+        /// Which sum
+        #[arg(long, value_name = "L")]
+        label: String,
+        /// What was looked at; it goes into the book
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -193,31 +204,20 @@ pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
     match command {
         Owners::Show(Person { name, node }) => {
             let owner: Owner = node.client()?.get(&["owners", &name])?;
-            let Output::Table = output else {
-                out::json(&owner)?;
-                return Ok(Exit::Done);
-            };
-            match &owner.account {
-                Some(account) if account.removed => out::line("account     removed")?,
-                Some(account) => out::line(&format!(
-                    "account     groups {:?}, connected at {:?}",
-                    account.groups, account.connected
-                ))?,
-                None => {}
-            }
-            for grant in &owner.grants {
-                let status = super::grant::status(grant.status);
-                out::line(&format!(
-                    "grant       {} on {}: {status}",
-                    grant.name, grant.server
-                ))?;
-            }
-            for one in &owner.credentials {
-                out::line(&format!(
-                    "credential  {} (version {})",
-                    one.name, one.version
-                ))?;
-            }
+            show_owner(&owner, output)?;
+        }
+        Owners::Review {
+            person: Person { name, node },
+            label,
+            reason,
+        } => {
+            let done: Reviewed = node.client()?.send(
+                Method::POST,
+                &["owners", &name, "review"],
+                &Review { label, reason },
+            )?;
+            let said = format!("{} of {name} was {} bytes, and is 0", done.label, done.was);
+            out::object(output, &done, &[("reviewed", said)])?;
         }
         Owners::Allow(Person { name, node }) => {
             let allowed: serde_json::Value =
@@ -258,4 +258,38 @@ pub(super) fn tell_not_revoked(not_revoked: &NotRevoked) {
             "tokens are deleted here, but not revoked ({count}): {why}; end them at the issuer"
         ));
     }
+}
+
+fn show_owner(owner: &Owner, output: Output) -> Result<(), Failure> {
+    let Output::Table = output else {
+        return out::json(owner);
+    };
+    match &owner.account {
+        Some(account) if account.removed => out::line("account     removed")?,
+        Some(account) => out::line(&format!(
+            "account     groups {:?}, connected at {:?}",
+            account.groups, account.connected
+        ))?,
+        None => {}
+    }
+    for grant in &owner.grants {
+        let status = super::grant::status(grant.status);
+        out::line(&format!(
+            "grant       {} on {}: {status}",
+            grant.name, grant.server
+        ))?;
+    }
+    for one in &owner.credentials {
+        out::line(&format!(
+            "credential  {} (version {})",
+            one.name, one.version
+        ))?;
+    }
+    if let Some(role) = owner.role {
+        out::line(&format!("role        {}", role.name()))?;
+    }
+    for (label, bytes) in &owner.seen {
+        out::line(&format!("seen        {label}: {bytes} bytes"))?;
+    }
+    Ok(())
 }

@@ -5,12 +5,13 @@ use http::Method;
 use serde::Serialize;
 use serde_json::json;
 
-use tollbook_control::admin::api::{self, Header, ServerNew};
+use tollbook_control::admin::api::{self, Header, OnChange, ServerNew};
 
-use super::{Exit, Failure, Node, Output, out, warn};
+use super::{Exit, Failure, Node, Output, one_of, out, warn};
 
 mod oauth;
 mod set;
+mod tools;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Server {
@@ -22,6 +23,10 @@ pub(super) enum Server {
     List(List),
     /// Show one server
     Show(Named),
+    /// List a server's tools, and which of them wait for a person
+    Tools(tools::ListTools),
+    /// Accept new and changed tools as they were shown
+    Accept(tools::AcceptTools),
     /// Remove a server that no live grant points at
     Remove(Named),
     /// Sign the gate in at a server that wants OAuth
@@ -63,6 +68,9 @@ pub(super) struct Add {
     /// A network that its address must be in, as `10.0.0.0/8`; may be repeated
     #[arg(long = "network", value_name = "CIDR", conflicts_with = "stdio")]
     networks: Vec<String>,
+    /// A changed tool is held, kept if only its texts changed, or only noted [default: hold]
+    #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
+    on_change: Option<OnChange>,
     /// The server is a program that each node runs and speaks with over its stdin and stdout
     #[arg(long, requires = "command")]
     stdio: bool,
@@ -109,6 +117,8 @@ pub(super) fn run(server: Server, output: Output) -> Result<Exit, Failure> {
         Server::Add(add) => self::add(add, output)?,
         Server::ConnectOauth(asked) => oauth::connect(asked, output)?,
         Server::DisconnectOauth(named) => oauth::disconnect(named, output)?,
+        Server::Tools(asked) => tools::list(asked, output)?,
+        Server::Accept(asked) => tools::accept(asked, output)?,
         Server::Set(set) => set::run(set, output)?,
         Server::List(List { node }) => {
             let servers: Vec<api::Server> = node.client()?.get(&["servers"])?;
@@ -153,6 +163,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         transport: add.transport.into(),
         networks: add.networks,
         pass_headers: add.pass_headers,
+        on_change: add.on_change,
     };
     let server: api::Server = client.send(Method::POST, &["servers"], &new)?;
     for warning in &server.warnings {
@@ -207,6 +218,11 @@ fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
         ("revision", server.revision.to_string()),
         ("created", server.created.clone()),
     ];
+    rows.extend(
+        server
+            .on_change
+            .map(|mode| ("on change", mode.name().to_owned())),
+    );
     rows.extend(server.sign_in.clone().map(|url| ("sign-in", url)));
     if let Some(oauth) = &server.oauth {
         let said = format!(

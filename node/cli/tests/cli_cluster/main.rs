@@ -22,6 +22,8 @@ mod prune;
 #[cfg(test)]
 mod sessions;
 #[cfg(test)]
+mod tools;
+#[cfg(test)]
 mod vault;
 #[cfg(test)]
 mod watched;

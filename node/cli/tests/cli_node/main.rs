@@ -392,7 +392,8 @@ fn the_book_is_searched_by_what_records_say_and_followed_as_it_grows() {
     assert_eq!(of_grant[0]["action"], "grant_put");
     assert_eq!(
         lines(&["audit", "search", "--server", "s", "--kind", "admin"]).len(),
-        1
+        2,
+        "the server, and how its tools are kept"
     );
     assert_eq!(
         lines(&["audit", "search", "--kind", "nope"]),

@@ -56,6 +56,7 @@ impl Gate {
             "server",
             "add",
             "script",
+            "--on-change=note",
             "--stdio",
             "--env",
             "KEY: env:HOME",

@@ -278,8 +278,8 @@ const OBJECTS: [(&str, &str); 9] = [
         r#"{"version":"1","tools":{"a":{"zzzzzzzz":1}}}"#,
     ),
     (
-        "/$defs/rule",
-        r#"{"version":"1","tools":{"a":{"require":[{"zzzzzzzz":1}]}}}"#,
+        "/$defs/denial",
+        r#"{"version":"1","tools":{"a":{"deny_if":[{"zzzzzzzz":1}]}}}"#,
     ),
     (
         "/$defs/condition",

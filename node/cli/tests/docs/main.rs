@@ -125,6 +125,19 @@ fn the_commands_of_the_credentials_page_do_what_it_says() {
     expect("docs/credentials.md", &done, &wanted);
 }
 
+#[test]
+fn the_commands_of_the_tools_page_do_what_it_says() {
+    let dir = TempDir::new().unwrap();
+    let wanted = [
+        "accepted",
+        "[APPROVAL NEEDED]",
+        "ch_105",
+        "succeeded",
+        "passed",
+    ];
+    expect("docs/tools.md", &run("docs/tools.md", dir.path()), &wanted);
+}
+
 /// Three real processes: joined, promoted, killed, revoked at, removed, replaced, verified.
 #[test]
 fn the_commands_of_the_cluster_page_do_what_it_says() {

@@ -72,6 +72,8 @@ fn serve(stream: TcpStream, seen: &Mutex<BTreeMap<String, u64>>) -> Option<()> {
         }
         let mut body = vec![0; length];
         reader.read_exact(&mut body).ok()?;
+        // The gate's own questions for the tools are no calls.
+        String::from_utf8_lossy(&body).find("tools/call")?;
         let before = seen
             .lock()
             .unwrap()

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 mod credentials;
 mod oauth;
 mod server;
+mod tools;
 
 pub use self::credentials::{
     Credential, CredentialSet, CredentialValue, Owner, OwnerRemoved, RecoveryKey, SealStatus,
@@ -14,7 +15,12 @@ pub use self::oauth::{
     RulesInForce, SignIn,
 };
 pub use self::server::Server;
+pub use self::tools::{
+    Acceptance, AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed, RoleHolder, RoleNew,
+    RoleRotation, ServerTool, ServerTools,
+};
 pub use crate::cluster::status::{BookReach, SyncTimes};
+pub use tollbook_state::command::{OnChange, StaffRole};
 
 /// A header, or a variable, by reference; never a secret itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +121,9 @@ pub struct ServerNew {
     /// Names of the clients' headers that go along to an URL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pass_headers: Vec<String>,
+    /// What happens when its tools change; absent: `hold` for a new server, else as before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_change: Option<OnChange>,
 }
 
 /// How messages travel to a server behind an URL.

@@ -1,5 +1,6 @@
 //! `/api/v1/credentials` and `/api/v1/owners`: what the gate keeps for servers, and for whom.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Extension, Path, Query, State};
@@ -7,7 +8,7 @@ use axum::response::Response;
 use http::StatusCode;
 use serde::Deserialize;
 
-use tollbook_state::command::{Command, Person, VAULT, VaultCommand};
+use tollbook_state::command::{Account, Command, Micros, Person, VAULT, VaultCommand};
 use tollbook_state::{CommandResult, Credential, SHARED, State as ClusterState, server_tokens};
 use tollbook_upstream::secret::{Reference, given};
 
@@ -154,6 +155,7 @@ pub(super) async fn owner(
     State(plane): State<Arc<Plane>>,
     Path(name): Path<String>,
 ) -> Result<Response, Refused> {
+    let now = respond::now(&plane);
     let owner = plane.replica.read(|state| {
         let theirs = |owner: Option<&String>| owner == Some(&name);
         let grants = state.grants().filter(|grant| theirs(grant.owner.as_ref()));
@@ -163,11 +165,18 @@ pub(super) async fn owner(
         Owner {
             name: name.clone(),
             grants: grants.collect(),
+            seen: seen(state, state.account_named(&name).as_ref(), now),
+            role: state.staff_member(&name).map(|staff| staff.role),
             credentials: credentials.map(shown).collect(),
             account: state.person(&name).map(|person| account(state, person)),
         }
     });
-    if owner.grants.is_empty() && owner.credentials.is_empty() && owner.account.is_none() {
+    if owner.grants.is_empty()
+        && owner.credentials.is_empty()
+        && owner.account.is_none()
+        && owner.seen.is_empty()
+        && owner.role.is_none()
+    {
         return Err(Refused::OwnerUnknown { name });
     }
     respond::object(StatusCode::OK, &owner, None)
@@ -192,9 +201,10 @@ pub(super) async fn owner_remove(
         )
     };
     let (grants, credentials) = plane.replica.read(count);
-    let has_account = plane
-        .replica
-        .read(|state| state.person(&name).is_some_and(|known| !known.removed));
+    let has_account = plane.replica.read(|state| {
+        state.person(&name).is_some_and(|known| !known.removed)
+            || state.staff_member(&name).is_some()
+    });
     if grants + credentials == 0 && !has_account {
         return Err(Refused::OwnerUnknown { name });
     }
@@ -224,9 +234,12 @@ pub(super) async fn owner_remove(
 pub(super) fn check_version(plane: &Plane, version: u16) -> Result<(), Refused> {
     let old = plane.replica.read(|state| {
         let speaks = |node| state.started(node).map_or(0, |started| started.speaks);
-        let mut members = state.members().nodes.iter();
-        let old = members.find(|member| speaks(member.node) < version);
-        (state.version() < version).then(|| old.map(|member| member.name.clone()))
+        let members = state.members().nodes.iter();
+        let old: Vec<_> = members
+            .filter(|member| speaks(member.node) < version)
+            .map(|member| &*member.name)
+            .collect();
+        (state.version() < version).then(|| (!old.is_empty()).then(|| old.join("`, `")))
     });
     match old {
         None => Ok(()),
@@ -263,4 +276,17 @@ fn account(state: &ClusterState, person: &Person) -> api::OwnerAccount {
             .filter_map(|id| Some(state.server(&id)?.name.clone()))
             .collect(),
     }
+}
+
+/// What an owner has received, by label.
+pub(super) fn seen(
+    state: &ClusterState,
+    account: Option<&Account>,
+    now: Micros,
+) -> BTreeMap<String, u64> {
+    let sums = account
+        .into_iter()
+        .flat_map(|account| state.seen_by(account, now));
+    sums.map(|(label, bytes)| (label.to_owned(), bytes))
+        .collect()
 }

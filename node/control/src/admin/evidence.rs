@@ -84,7 +84,10 @@ pub(super) async fn erase(
     let ids: Vec<GrantId> = plane.replica.read(|state| {
         let is = |of: &&Grant| of.label == grant || of.id.0 == *grant.as_bytes();
         let meant = state.grants().filter(is).map(|of| of.id);
-        let meant = meant.filter(|id| state.day_key(id, days).is_some());
+        let meant = meant.filter(|id| {
+            state.day_key(id, days).is_some()
+                || state.requests_of(*id).any(|one| one.has_arguments_of(days))
+        });
         let mut meant: Vec<GrantId> = meant.collect();
         meant.extend(forgotten(state, &grant, days));
         meant

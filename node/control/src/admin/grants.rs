@@ -264,7 +264,7 @@ fn check_free(state: &ClusterState, new: &GrantNew) -> Result<(), Refused> {
 }
 
 /// A time from now, or a moment. Always to come, never out of sight.
-fn expires(text: Option<&str>, now: Micros) -> Result<Micros, Refused> {
+pub(super) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, Refused> {
     let wrong = || Refused::Expires {
         found: text.unwrap_or_default().chars().take(64).collect(),
     };

@@ -1,22 +1,32 @@
-//! Who may ask: nobody without an admin token, no web page, nobody who thinks that this is another
-//! host.
+//! Who may ask: nobody without an admin token and the role that a route needs, no web page, nobody
+//! who thinks that this is another host.
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use futures_util::{TryStreamExt as _, stream};
 use http::HeaderMap;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, HOST, HeaderName, HeaderValue, ORIGIN};
 
 use tollbook_gate::token::{Class, Token};
+use tollbook_state::command::{Staff, StaffRole, TokenHash};
 
-use super::Plane;
 use super::problem::Refused;
+use super::roles::least_role;
+use super::{Plane, respond};
 
-/// Public id of the admin token that a request came with: the actor of its changes.
+/// How long a monitor's request waits to hear from a quorum.
+const MONITOR_WAIT: Duration = Duration::from_secs(1);
+/// Between two looks at whether the reader of a stream still has a role.
+const STREAM_CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// The actor of a request's changes: a person's name, or the public id of a directory's token.
 #[derive(Clone, Debug)]
 pub(super) struct Admin(pub(super) String);
 
@@ -27,11 +37,18 @@ pub(super) async fn admins_only(
     next: Next,
 ) -> Response {
     let headers = request.headers();
-    let admitted = check_names(&plane, headers).and_then(|()| authenticate(&plane, headers));
-    let mut response = match admitted {
-        Ok(admin) => {
+    let token = check_names(&plane, headers).and_then(|()| presented(headers));
+    let needed = least_role(request.method(), request.uri().path());
+    let admitted = async { authorize(&plane, token?, needed).await };
+    let mut response = match admitted.await {
+        Ok((admin, staff)) => {
             request.extensions_mut().insert(admin);
-            next.run(request).await
+            request.extensions_mut().insert(staff.clone());
+            let response = next.run(request).await;
+            match staff {
+                Some(staff) => response.map(|body| while_in_role(plane, staff.token, body)),
+                None => response,
+            }
         }
         Err(refused) => {
             let source = request
@@ -77,7 +94,7 @@ fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Refused> {
     }
 }
 
-fn authenticate(plane: &Plane, headers: &HeaderMap) -> Result<Admin, Refused> {
+fn presented(headers: &HeaderMap) -> Result<Token, Refused> {
     let value = once(headers, &AUTHORIZATION).ok_or(Refused::TokenMissing)?;
     let value = value.map_err(|_repeated| Refused::TokenMissing)?;
     let (scheme, token) = value.split_once(' ').ok_or(Refused::TokenMissing)?;
@@ -85,12 +102,65 @@ fn authenticate(plane: &Plane, headers: &HeaderMap) -> Result<Admin, Refused> {
         return Err(Refused::TokenMissing);
     }
     // A token of the data plane ends here, before anything is looked up.
-    let token = Token::parse_as(Class::Admin, token).map_err(Refused::TokenWrong)?;
+    Token::parse_as(Class::Admin, token).map_err(Refused::TokenWrong)
+}
+
+/// Who asks. A directory's token is an administrator's, and no person's.
+async fn authorize(
+    plane: &Plane,
+    token: Token,
+    needed: StaffRole,
+) -> Result<(Admin, Option<Staff>), Refused> {
     if plane.admins.knows(&token) {
-        Ok(Admin(token.id_text().to_owned()))
-    } else {
-        Err(Refused::TokenUnknown)
+        return Ok((Admin(token.id_text().to_owned()), None));
     }
+    // Strangers do not get as far as a question to the leader.
+    holder(plane, token.hash())?;
+    // The role may have ended at another node a moment ago. Metrics are needed most without a
+    // quorum, so they do not depend on one.
+    if needed == StaffRole::Monitor {
+        drop(tokio::time::timeout(MONITOR_WAIT, respond::catch_up(plane)).await);
+    } else {
+        respond::catch_up(plane).await?;
+    }
+    let staff = holder(plane, token.hash())?;
+    if staff.role < needed {
+        return Err(Refused::Role {
+            needed: needed.name(),
+            has: staff.role.name(),
+        });
+    }
+    Ok((Admin(staff.person.clone()), Some(staff)))
+}
+
+/// The time that comparing hashes takes says nothing of a token.
+fn holder(plane: &Plane, token: TokenHash) -> Result<Staff, Refused> {
+    let staff = plane
+        .replica
+        .read(|state| state.staff().find(|staff| staff.token == token).cloned());
+    let staff = staff.ok_or(Refused::TokenUnknown)?;
+    (respond::now(plane) < staff.expires)
+        .then_some(staff)
+        .ok_or(Refused::TokenExpired)
+}
+
+/// Breaks a stream off when its reader's role ends.
+fn while_in_role(plane: Arc<Plane>, token: TokenHash, body: Body) -> Body {
+    if body.size_hint().exact().is_some() {
+        return body;
+    }
+    Body::from_stream(stream::try_unfold(
+        (plane, body.into_data_stream()),
+        move |(plane, mut pieces)| async move {
+            loop {
+                let next = tokio::time::timeout(STREAM_CHECK_EVERY, pieces.try_next()).await;
+                holder(&plane, token).map_err(axum::Error::new)?;
+                if let Ok(piece) = next {
+                    return piece.map(|piece| piece.zip(Some((plane, pieces))));
+                }
+            }
+        },
+    ))
 }
 
 /// A header's text; an error where it stands twice or is no text: two readers could differ.

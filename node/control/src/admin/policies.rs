@@ -1,5 +1,6 @@
 //! `/api/v1/policies`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Extension, Path, Request, State};
@@ -8,11 +9,12 @@ use http::StatusCode;
 
 use tollbook_audit::hex;
 use tollbook_gate::decide::policies::policy_put;
-use tollbook_policy::check;
-use tollbook_state::command::{Command, PolicyPut};
+use tollbook_policy::check_among;
+use tollbook_state::command::{Command, PolicyPut, TOOL_CONTROL};
 use tollbook_state::{CommandResult, PastRevision, Policy};
 
 use super::api::{self, PolicyApplied};
+use super::credentials::{begin_vault, check_version};
 use super::guard::Admin;
 use super::problem::{self, Refused};
 use super::respond::IfMatch;
@@ -53,7 +55,9 @@ pub(super) async fn apply(
     let (limits, deadlines) = (&plane.gate.limits, &plane.gate.deadlines);
     let bytes = respond::body(request, limits.policy_bytes, deadlines.body).await?;
     let text = String::from_utf8(bytes.into()).map_err(|_| Refused::Utf8)?;
-    let (mut put, warnings) = compiled(admin, name.clone(), text).await?;
+    let labels = plane.gate.labels_beside(&name).await;
+    let (mut put, policy) = compiled(admin.clone(), name.clone(), text, labels).await?;
+    let warnings = findings(policy.warnings());
     let digest = hex(&put.digest.0);
     respond::catch_up(&plane).await?;
     let revision = plane
@@ -61,6 +65,12 @@ pub(super) async fn apply(
         .read(|state| state.policy(&name).map_or(0, |p| p.revision));
     let held_to = if_match.check(revision)?;
     put.expected = held_to;
+    if policy.controls_tools() {
+        check_version(&plane, TOOL_CONTROL)?;
+    }
+    if policy.asks() {
+        begin_vault(&plane, &admin).await?;
+    }
     let result = plane.replica.commit(&Command::PolicyPut(put)).await?;
     // The revision went along: what changed since is a conflict, wherever it was changed.
     let (revision, changed) = problem::put(result, &name, unknown, held_to)?;
@@ -107,18 +117,20 @@ async fn compiled(
     admin: Admin,
     name: String,
     text: String,
-) -> Result<(PolicyPut, Vec<api::Finding>), Refused> {
+    labels: BTreeSet<String>,
+) -> Result<(PolicyPut, tollbook_policy::Policy), Refused> {
     let check = move || {
-        let findings = |found: &[tollbook_policy::Finding]| {
-            found.iter().map(api::Finding::from).collect::<Vec<_>>()
-        };
-        let policy = check(&text).map_err(|found| Refused::Findings(findings(&found)))?;
-        let warnings = findings(policy.warnings());
-        Ok((policy_put(&admin.0, &name, &text, &policy), warnings))
+        let policy = check_among(&text, &|label| labels.contains(label))
+            .map_err(|found| Refused::Findings(findings(&found)))?;
+        Ok((policy_put(&admin.0, &name, &text, &policy), policy))
     };
     tokio::task::spawn_blocking(check)
         .await
         .map_err(|_panicked| Refused::Internal)?
+}
+
+fn findings(found: &[tollbook_policy::Finding]) -> Vec<api::Finding> {
+    found.iter().map(api::Finding::from).collect()
 }
 
 fn shown(policy: &Policy) -> api::Policy {

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use tollbook_gate::token::TokenError;
 use tollbook_raft::{ChangeError, CommitError, NodeId};
-use tollbook_state::{Bound, CommandResult, Rejection};
+use tollbook_state::{Bound, CommandResult, NotDecided, Rejection};
 use tollbook_upstream::routes::RouteError;
 use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::vault::VaultError;
@@ -174,6 +174,35 @@ pub(super) enum Refused {
     TypeUnsupported,
     #[error("the body is not UTF-8; save it as UTF-8")]
     Utf8,
+    #[error(transparent)]
+    NotDecided(NotDecided),
+    #[error("a label has 1 to 32 of `a-z 0-9 _ -`")]
+    Label,
+    #[error("a name has 1 to 128 bytes, no control characters, and is none that the gate uses")]
+    Person,
+    #[error("give a reason of 1 to 200 bytes; it goes into the book")]
+    Reason,
+    #[error(
+        "no such request: its time is over or its call has passed; see `tollbook approval list`"
+    )]
+    RequestUnknown,
+    #[error("this needs the role `{needed}`, and yours is `{has}`; ask an administrator")]
+    Role {
+        needed: &'static str,
+        has: &'static str,
+    },
+    #[error("`{name}` has a role and a token already; see `tollbook admin rotate` and `remove`")]
+    RoleTaken { name: String },
+    #[error("`{name}` has no role; see `tollbook admin list`")]
+    RoleUnknown { name: String },
+    #[error("your role has expired; an administrator renews it with `tollbook admin rotate`")]
+    TokenExpired,
+    #[error(
+        "that is not the hash of the server's tools now; look again with `tollbook server tools`"
+    )]
+    ToolsChanged,
+    #[error("the server lists no tool `{name}`; see `tollbook server tools`")]
+    ToolUnknown { name: String },
 }
 
 pub(super) async fn path_unknown() -> Refused {
@@ -207,6 +236,7 @@ pub(super) fn put(
         CommandResult::NameTaken { .. } => Err(Refused::ServerNameTaken {
             name: name.to_owned(),
         }),
+        CommandResult::NotDecided(why) => Err(Refused::NotDecided(why)),
         CommandResult::NotFound => Err(unknown(name.to_owned())),
         CommandResult::Rejected(rejection) => Err(Refused::Rejected(rejection)),
         other @ (CommandResult::Admitted(_)
@@ -311,6 +341,22 @@ impl Refused {
                 ("TB-ADMIN-TOKEN", S::UNAUTHORIZED)
             }
             Self::TypeUnsupported => ("TB-ADMIN-TYPE", S::UNSUPPORTED_MEDIA_TYPE),
+            Self::Label => ("TB-ADMIN-LABEL", S::BAD_REQUEST),
+            Self::Person => ("TB-ADMIN-PERSON", S::BAD_REQUEST),
+            Self::Reason => ("TB-ADMIN-REASON", S::BAD_REQUEST),
+            Self::RequestUnknown => ("TB-ADMIN-REQUEST-UNKNOWN", S::NOT_FOUND),
+            Self::Role { .. } => ("TB-ADMIN-ROLE", S::FORBIDDEN),
+            Self::RoleTaken { .. } => ("TB-ADMIN-ROLE-TAKEN", S::CONFLICT),
+            Self::RoleUnknown { .. } => ("TB-ADMIN-ROLE-UNKNOWN", S::NOT_FOUND),
+            Self::TokenExpired => ("TB-ADMIN-TOKEN", S::UNAUTHORIZED),
+            Self::ToolsChanged => ("TB-ADMIN-TOOLS-CHANGED", S::CONFLICT),
+            Self::ToolUnknown { .. } => ("TB-ADMIN-TOOL-UNKNOWN", S::NOT_FOUND),
+            Self::NotDecided(NotDecided::NoRole | NotDecided::Owner | NotDecided::Twice) => {
+                ("TB-ADMIN-NOT-YOURS", S::FORBIDDEN)
+            }
+            Self::NotDecided(NotDecided::Refused | NotDecided::Void) => {
+                ("TB-ADMIN-REQUEST-VOID", S::CONFLICT)
+            }
             Self::Utf8 => ("TB-ADMIN-UTF8", S::BAD_REQUEST),
         }
     }

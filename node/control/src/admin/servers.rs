@@ -1,6 +1,7 @@
 //! `/api/v1/servers`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
@@ -9,10 +10,12 @@ use http::header::AUTHORIZATION;
 use url::{Host, Url};
 use uuid::Uuid;
 
+use tollbook_gate::survey::survey;
 use tollbook_state::command::{
-    Command, Connector, OAUTH, ServerId, ServerPut, Transport, Upstream, VAULT,
+    Command, Connector, OAUTH, OnChange, ServerId, ServerPut, TOOL_CONTROL, ToolCommand, Transport,
+    Upstream, VAULT,
 };
-use tollbook_state::{Server, State as ClusterState, server_tokens};
+use tollbook_state::{Server, State as ClusterState, limits, server_tokens};
 use tollbook_upstream::Target;
 use tollbook_upstream::routes::Route;
 
@@ -24,6 +27,9 @@ use super::{Plane, api, respond};
 use crate::config::ProgramMode;
 use crate::oauth::broker;
 use crate::times;
+
+/// How long a change of a server waits for its tools. The gate goes on asking after that.
+const TOOLS_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
     let mut servers = plane.replica.read(|state| {
@@ -184,13 +190,71 @@ async fn put(
         upstream,
         expected,
     };
-    let name = put.name.clone();
-    let result = plane.replica.commit(&Command::ServerPut(put)).await?;
+    let server = commit(plane, put, new.on_change, held_to).await?;
+    Ok(api::Server {
+        warnings: [warnings, server.warnings].concat(),
+        ..server
+    })
+}
+
+/// Makes the change, and asks the server for its tools.
+async fn commit(
+    plane: &Plane,
+    put: ServerPut,
+    on_change: Option<OnChange>,
+    held_to: Option<u64>,
+) -> Result<api::Server, Refused> {
+    let (id, name) = (put.server, put.name.clone());
+    let command = match (on_change, check_version(plane, TOOL_CONTROL)) {
+        (Some(on_change), known) => {
+            known.map(|()| ToolCommand::ServerPut(put, on_change).into())?
+        }
+        (None, Ok(())) if put.expected == 0 => ToolCommand::ServerPut(put, OnChange::Hold).into(),
+        (None, _) => Command::ServerPut(put),
+    };
+    let result = plane.replica.commit(&command).await?;
     problem::put(result, &name, unknown, held_to)?;
-    let shown = |state: &ClusterState| state.server(&id).map(|server| shown(plane, state, server));
+    let gate = Arc::clone(&plane.gate);
+    let asking = plane
+        .gate
+        .tasks
+        .spawn(async move { survey(&gate, id).await });
+    if let Ok(Ok(Err(reason))) = tokio::time::timeout(TOOLS_WAIT, asking).await {
+        tracing::info!(
+            server = name,
+            reason,
+            "a server gave the gate no list of its tools"
+        );
+    }
+    let shown = |state: &ClusterState| {
+        state.server(&id).map(|server| api::Server {
+            warnings: tool_warnings(state, server),
+            ..shown(plane, state, server)
+        })
+    };
     // None: removed again meanwhile.
-    let server = plane.replica.read(shown).ok_or_else(|| unknown(name))?;
-    Ok(api::Server { warnings, ..server })
+    plane.replica.read(shown).ok_or_else(|| unknown(name))
+}
+
+/// What a person should know of a server's inventory.
+pub(super) fn tool_warnings(state: &ClusterState, server: &Server) -> Vec<String> {
+    let (Server { id, name, .. }, most) = (server, limits::TOOLS);
+    let held = state
+        .tools_of(*id)
+        .filter(|tool| state.pin(*id, &tool.name).0.is_held())
+        .count();
+    let mut warnings = Vec::new();
+    if held > 0 {
+        warnings.push(format!(
+            "tools that wait for a person: {held}; see `tollbook server tools {name} --diff`"
+        ));
+    }
+    if state.tools_of(*id).count() >= most {
+        warnings.push(format!(
+            "the inventory has {most} tools, which is its limit; no further one is accepted"
+        ));
+    }
+    warnings
 }
 
 fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
@@ -255,6 +319,7 @@ fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
         transport,
         networks,
         pass_headers: server.upstream.passed().to_vec(),
+        on_change: Some(state.inventory(server.id).on_change),
         revision: server.revision,
         created: times::time(server.created),
         warnings: Vec::new(),

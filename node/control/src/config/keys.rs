@@ -219,6 +219,11 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "deadlines",
+        "tools",
+        Value::Time(|c| &mut c.deadlines.tools),
+    ),
+    key(
+        "deadlines",
         "outcome",
         Value::Time(|c| &mut c.deadlines.outcome),
     ),

@@ -221,6 +221,7 @@ pub(super) fn gate(
     };
     let told = config.http.record_in_answers;
     let gate = request::gate(Parts {
+        sealer: Arc::clone(vault) as _,
         replica,
         members,
         health: Arc::new(health),

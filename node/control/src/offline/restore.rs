@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use tollbook_state::command::{
     Command, Genesis, GrantId, GrantPut, GrantRotate, Micros, OAuthCommand, PolicyPut, SPEAKS,
-    ServerPut,
+    ServerPut, ToolCommand,
 };
 use tollbook_state::{CommandResult, Counter, Grant, State, limits};
 use tollbook_upstream::clock::Clock;
@@ -183,6 +183,7 @@ async fn take_over(
         .collect();
     put(alone, "a quota", &used).await?;
     put(alone, "what OAuth needs", &oauth(state, &ids)).await?;
+    put(alone, "tool control", &tool_control(state, grants)).await?;
     put(alone, "a credential", credentials).await?;
     let stop = Command::NodeStop {
         software: software(),
@@ -284,6 +285,33 @@ fn oauth(state: &State, kept: &BTreeSet<GrantId>) -> Vec<Command> {
     connectors
         .chain(rules)
         .chain(people)
+        .map(Command::from)
+        .collect()
+}
+
+/// Inventories, sums, and roles where grants are kept. No request is taken over: its approval may
+/// have been used since the backup.
+fn tool_control(state: &State, grants: Grants) -> Vec<Command> {
+    let inventories = state.servers().map(|server| {
+        ToolCommand::InventoryRestore(
+            state.inventory(server.id),
+            state.tools_of(server.id).cloned().collect(),
+        )
+    });
+    let sums = state
+        .stored_sums()
+        .map(|(account, sums)| ToolCommand::SumsRestore(account.clone(), sums.to_vec()));
+    let roles = state
+        .staff()
+        .filter(|_| grants == Grants::Keep)
+        .map(|staff| ToolCommand::RolePut {
+            actor: ACTOR.to_owned(),
+            staff: staff.clone(),
+            replaces: None,
+        });
+    inventories
+        .chain(sums)
+        .chain(roles)
         .map(Command::from)
         .collect()
 }

@@ -13,7 +13,7 @@ use tollbook_raft::{CommitError, LinkError, Members, NodeId};
 use tollbook_state::command::{
     Command, CredentialId, DataKey as Wrapped, Resealed, VaultCommand, VaultId, VaultKeyPut,
 };
-use tollbook_state::{CommandResult, Credential, limits, sealed_by};
+use tollbook_state::{CommandResult, limits, sealed_by};
 use tollbook_upstream::vault::{DataKey, Place, VaultError};
 
 use super::keys::by;
@@ -145,32 +145,38 @@ impl Vault {
         for key in &row.keys {
             self.unwrapped(&row, key.number)?;
         }
-        let old: Vec<Credential> = self.replica.read(|state| {
-            let old = state.credentials();
-            let old = old.filter(|one| sealed_by(&one.sealed) != Some(newest.number));
-            let old = old.filter(|one| !damaged.contains(&(one.id, one.version)));
-            old.take(limits::RESEALED).cloned().collect()
+        let old: Vec<_> = self.replica.read(|state| {
+            let old = state.sealed_values();
+            let old = old.filter(|(.., sealed)| sealed_by(sealed) != Some(newest.number));
+            let old = old.filter(|(id, version, _)| !damaged.contains(&(*id, *version)));
+            old.take(limits::RESEALED)
+                .map(|(id, version, sealed)| (id, version, sealed.to_vec()))
+                .collect()
         });
         let mut anew = Vec::new();
-        for one in old {
+        for (credential, version, sealed) in old {
             let place = Place {
                 vault: row.id,
-                credential: one.id,
-                version: one.version,
+                credential,
+                version,
             };
-            let key = self.unwrapped(&row, sealed_by(&one.sealed).unwrap_or_default());
-            let Ok(value) = key.and_then(|key| key.open(&place, &one.sealed)) else {
+            let key = self.unwrapped(&row, sealed_by(&sealed).unwrap_or_default());
+            let Ok(value) = key.and_then(|key| key.open(&place, &sealed)) else {
+                let one = self
+                    .replica
+                    .read(|state| state.credential_by_id(&credential).cloned());
+                let (name, owner) = one.map(|one| (one.name, one.owner)).unzip();
                 tracing::warn!(
-                    credential = one.name,
-                    owner = one.owner,
+                    credential = name,
+                    owner = owner.flatten(),
                     "a damaged credential keeps the former data key in use; set or remove it"
                 );
-                damaged.insert((one.id, one.version));
+                damaged.insert((credential, version));
                 continue;
             };
             anew.push(Resealed {
-                credential: one.id,
-                version: one.version,
+                credential,
+                version,
                 sealed: newest.seal(&place, &value)?,
             });
         }
@@ -186,8 +192,8 @@ impl Vault {
         let is_done = self.replica.read(|state| {
             let newest = state.vault().and_then(Row::newest);
             state
-                .credentials()
-                .all(|one| sealed_by(&one.sealed) == newest)
+                .sealed_values()
+                .all(|(.., sealed)| sealed_by(sealed) == newest)
         });
         Ok(is_done.then_some(VaultCommand::Forget))
     }

@@ -379,7 +379,7 @@ impl Refusal {
 }
 
 fn denied(era: Era, id: &Id, message: &str, position: Option<&Position>) -> Reply {
-    let denied: Reply = reply::denied_call(era, id, message).into();
+    let denied: Reply = reply::tool_error(era, id, message).into();
     match position.and_then(|position| position.tell(&denied.body)) {
         Some(told) => denied.body(told),
         None => denied,

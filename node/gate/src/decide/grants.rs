@@ -76,6 +76,30 @@ impl Grant {
 /// What an unknown id is compared with. No token hashes to it.
 const NOBODY: TokenHash = TokenHash([0; 32]);
 
+/// The id under which the gate itself asks a server. No token has it.
+pub(crate) const OWN: GrantId = GrantId([0; 12]);
+
+/// What the gate itself asks a server under. It has no policy, so no call could be admitted by it.
+pub(crate) fn own(state: &tollbook_state::State, id: ServerId) -> Option<Grant> {
+    let (server, is_connected) = (state.server(&id)?, state.connector(&id).is_some());
+    // The tokens of a connection are found by way of a grant.
+    let any = || {
+        state
+            .grants()
+            .find(|grant| grant.server == id && grant.revoked_at.is_none())
+    };
+    Some(Grant {
+        id: if is_connected { any()?.id } else { OWN },
+        server: id,
+        revision: 0,
+        server_revision: server.revision,
+        upstream: server.upstream.clone(),
+        policy: None,
+        is_connected,
+        presented: Presented::Token(NOBODY),
+    })
+}
+
 /// The grant whose token the request carries, if it is live and for the server that the path names.
 /// An unknown id and a wrong secret take the same way and the same time.
 pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant, Refusal> {

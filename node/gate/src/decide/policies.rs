@@ -1,21 +1,24 @@
 //! Policies in force, compiled, and the verdict on a call.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use tollbook_policy::{MethodVerdict, Permit, Policy, Verdict};
+use tollbook_mcp::ToolCall;
+use tollbook_policy::{Cause, MethodVerdict, Policy};
 use tollbook_raft::Replica;
-use tollbook_state::command::{
-    Cause, Charge, Decision, LimitRow, PolicyDigest, PolicyPut, RuleRow, Scope, Window,
-};
+use tollbook_state::command::{LimitRow, PolicyDigest, PolicyPut, RuleRow, Scope, Window};
 
 use crate::answer::refusal::Refusal;
 use crate::call::Call;
 use crate::commitments::WantedEvidence;
+use crate::decide::approvals::Approvals;
 use crate::decide::grants::Grant;
+use crate::decide::ruling::Ruled;
+use crate::decide::tools::{CompiledTools, PinnedTool};
 use crate::health::Health;
+use crate::inspect::Inspector;
 
 /// Compiled policies that are kept: all that can be in force, and as many that were.
 const COMPILED_MAX: usize = 2 * tollbook_state::limits::POLICIES;
@@ -23,26 +26,25 @@ const COMPILED_MAX: usize = 2 * tollbook_state::limits::POLICIES;
 /// The verdicts on calls, and what they were decided under. Made by [`Policies::decide`] alone.
 #[derive(Debug)]
 pub(crate) struct Decided {
-    verdicts: Vec<Judged>,
+    pub(crate) rulings: Vec<Ruled>,
+    /// What judges each call's answer; empty if nothing does for any.
+    pub(crate) inspectors: Vec<Option<Arc<Inspector>>>,
     kept: Vec<WantedEvidence>,
     policy: Option<PolicyDigest>,
-}
-
-#[derive(Debug)]
-enum Judged {
-    Allow(Permit),
-    Deny(Cause),
 }
 
 /// Every policy that this node has compiled, by digest.
 #[derive(Debug)]
 pub(crate) struct Policies {
+    /// Prepares calls that a person decides on.
+    approvals: Approvals,
     replica: Replica,
     /// Is told when a policy in force does not compile here: its calls are denied then.
     health: Arc<Health>,
     compiled: Mutex<BTreeMap<PolicyDigest, Arc<Policy>>>,
     /// One at a time: a crowd of calls under a new policy waits for one compilation of it.
     compiling: tokio::sync::Mutex<()>,
+    tools: CompiledTools,
 }
 
 impl Decided {
@@ -58,34 +60,38 @@ impl Decided {
 
     /// Whether no call is denied.
     pub(crate) fn allows_all(&self) -> bool {
-        let mut verdicts = self.verdicts.iter();
-        verdicts.all(|verdict| matches!(verdict, Judged::Allow(_)))
+        self.rulings.iter().all(Ruled::allows)
     }
 
-    /// The verdicts in the state's words, which takes the permits.
-    pub(crate) fn into_decisions(self) -> impl Iterator<Item = Decision> {
-        self.verdicts.into_iter().map(|verdict| match verdict {
-            Judged::Allow(permit) => {
-                let charge = |charge: &tollbook_policy::Charge| Charge {
-                    limit: charge.limit,
-                    amount: charge.amount,
-                };
-                Decision::Allow {
-                    charges: permit.charges().iter().map(charge).collect(),
-                }
-            }
-            Judged::Deny(cause) => Decision::Deny(cause),
-        })
+    fn inspect(&mut self, at: usize, inspector: Option<Inspector>) {
+        let Some(inspector) = inspector else { return };
+        self.inspectors.resize(self.rulings.len(), None);
+        if let Some((ruled, slot)) = self.rulings.get_mut(at).zip(self.inspectors.get_mut(at)) {
+            ruled.controls().labels.clone_from(&inspector.labels);
+            *slot = Some(Arc::new(inspector));
+        }
     }
 }
 
 impl Policies {
+    /// Adds what a person must see to the calls that a rule asks about.
+    pub(crate) fn prepare_approvals(
+        &self,
+        grant: &Grant,
+        calls: &[&Call],
+        decided: &mut Decided,
+    ) -> Result<(), Refusal> {
+        self.approvals.prepare(grant, calls, &mut decided.rulings)
+    }
+
     /// None compiled yet.
-    pub(crate) fn new(replica: Replica, health: Arc<Health>) -> Self {
+    pub(crate) fn new(replica: Replica, health: Arc<Health>, approvals: Approvals) -> Self {
         Self {
+            approvals,
             replica,
             health,
             compiled: Mutex::default(),
+            tools: CompiledTools::default(),
             compiling: tokio::sync::Mutex::default(),
         }
     }
@@ -93,21 +99,80 @@ impl Policies {
     /// Decides calls under the policy that the grant's policy name means now.
     pub(crate) async fn decide(&self, grant: &Grant, calls: &[&Call]) -> Result<Decided, Refusal> {
         let in_force = self.in_force(grant).await?;
-        let verdicts = calls.iter().map(|call| match &in_force {
-            Some((_, policy)) => judge(policy, call),
-            None if call.is_get() => Err(Refusal::NO_STREAM),
-            None => Ok(Judged::Deny(Cause::NoPolicy)),
-        });
-        let verdicts = verdicts.collect::<Result<_, _>>()?;
-        let policy = in_force.as_ref().map(|(_, policy)| policy.as_ref());
-        let kept = calls
-            .iter()
-            .map(|call| WantedEvidence::by(policy, call.tool().as_ref()))
-            .collect();
-        Ok(Decided {
-            verdicts,
-            kept,
-            policy: in_force.map(|(digest, _)| digest),
+        let policy = in_force.as_ref().map(|(_, policy)| policy);
+        let mut decided = Decided {
+            rulings: Vec::with_capacity(calls.len()),
+            inspectors: Vec::new(),
+            kept: Vec::with_capacity(calls.len()),
+            policy: in_force.as_ref().map(|(digest, _)| *digest),
+        };
+        for call in calls {
+            let (tool, policy) = (call.tool(), policy.map(Arc::as_ref));
+            decided.kept.push(WantedEvidence::by(policy, tool.as_ref()));
+            let Some(tool) = tool else {
+                decided.rulings.push(judge_method(policy, call)?);
+                continue;
+            };
+            let needs_schema = policy.is_some_and(|policy| policy.needs_schema(&tool.name));
+            let pinned = self
+                .tools
+                .pinned(&self.replica, grant.server, &tool.name, needs_schema);
+            decided
+                .rulings
+                .push(judge_tool(policy, call, &tool, &pinned.await?)?);
+        }
+        if let Some(policy) = policy.filter(|policy| policy.controls_tools()) {
+            for (at, call) in calls.iter().enumerate() {
+                decided.inspect(at, inspector(policy, call));
+            }
+        }
+        Ok(decided)
+    }
+
+    /// Has what is said of a task judged by the tool that began it, under the policy of that time.
+    pub(crate) async fn find_tasks(
+        &self,
+        grant: &Grant,
+        calls: &[&Call],
+        decided: &mut Decided,
+    ) -> Result<(), Refusal> {
+        for (at, call) in calls.iter().enumerate() {
+            if !call.method().starts_with("tasks/") {
+                continue;
+            }
+            let origin = self.replica.read(|state| {
+                let origin = state.task_origin(grant.id, *call.handles().first()?)?;
+                Some((
+                    origin.clone(),
+                    state.task_policy(&origin.policy).map(str::to_owned),
+                ))
+            });
+            if let Some((origin, text)) = origin {
+                let policy =
+                    Box::pin(self.compile(origin.policy, text.ok_or(Refusal::NotHanded)?)).await?;
+                decided.inspect(
+                    at,
+                    Inspector::new(&policy, origin.tool.as_deref(), call.asker()),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// The labels that the policies in force give, but for one policy.
+    pub(crate) async fn labels_beside(&self, name: &str) -> BTreeSet<String> {
+        // One that does not compile has been logged.
+        drop(self.compile_all().await);
+        self.replica.read(|state| {
+            let others = state.policies().filter(|policy| policy.name != name);
+            let others: Vec<_> = others
+                .filter_map(|policy| self.compiled(&policy.digest))
+                .collect();
+            others
+                .iter()
+                .flat_map(|policy| policy.labels())
+                .map(str::to_owned)
+                .collect()
         })
     }
 
@@ -181,41 +246,56 @@ impl Policies {
     }
 }
 
-fn judge(policy: &Policy, call: &Call) -> Result<Judged, Refusal> {
-    let verdict = match call.tool() {
-        Some(tool) => match policy.decide(&tool.name, tool.arguments) {
-            Verdict::Allow(permit) => Judged::Allow(permit),
-            Verdict::Deny(denied) => Judged::Deny(cause(denied)),
-        },
-        None => match policy.method(call.method()) {
-            MethodVerdict::Allow(permit) => Judged::Allow(permit),
-            // Clients open this one by themselves, and go on without: as if there were none.
-            MethodVerdict::Deny(_) if call.is_get() => return Err(Refusal::NO_STREAM),
-            MethodVerdict::Deny(denied) => Judged::Deny(cause(denied)),
-            // What passes by itself does not come here: this is a notification's name on a
-            // request, which nobody has a use for.
-            MethodVerdict::Call | MethodVerdict::Drop | MethodVerdict::Pass => {
-                Judged::Deny(Cause::Method { listed: false })
-            }
-        },
+fn judge_tool(
+    policy: Option<&Policy>,
+    call: &Call,
+    tool: &ToolCall<'_>,
+    pinned: &PinnedTool,
+) -> Result<Ruled, Refusal> {
+    let Some(policy) = policy else {
+        let mut ruled = Ruled::deny(Cause::NoPolicy);
+        ruled.definition = pinned.hash;
+        return Ok(ruled);
     };
-    Ok(verdict)
+    let ruled = Ruled::of_tool(policy, &tool.name, tool.arguments, pinned);
+    // Only of an allowed call: the refusal would tell of a hidden tool.
+    if let Some(compiled) = &pinned.compiled
+        && ruled.allows()
+        && call.wire().era.mirrors_headers()
+    {
+        let header = |name: &str| Some(call.headers().get(name)?.as_bytes());
+        compiled
+            .headers
+            .check(tool.arguments, header)
+            .map_err(Refusal::HeaderFault)?;
+    }
+    Ok(ruled)
 }
 
-fn cause(cause: tollbook_policy::Cause) -> Cause {
-    match cause {
-        tollbook_policy::Cause::Default => Cause::Default,
-        tollbook_policy::Cause::Hidden => Cause::Hidden,
-        tollbook_policy::Cause::Method { listed } => Cause::Method { listed },
-        tollbook_policy::Cause::NoPolicy => Cause::NoPolicy,
-        tollbook_policy::Cause::Rule {
-            rule,
-            indeterminate,
-        } => Cause::Rule {
-            rule,
-            indeterminate,
-        },
+/// The rules and labels of `*` also hold for resources and prompts.
+fn inspector(policy: &Arc<Policy>, call: &Call) -> Option<Inspector> {
+    let tool = call.tool().map(|tool| tool.name);
+    if tool.is_none() && !matches!(call.method(), "resources/read" | "prompts/get") {
+        return None;
     }
+    let mut inspector = Inspector::new(policy, tool.as_deref(), call.asker())?;
+    inspector.answers_tool = tool.is_some();
+    Some(inspector)
+}
+
+fn judge_method(policy: Option<&Policy>, call: &Call) -> Result<Ruled, Refusal> {
+    Ok(match policy.map(|policy| policy.method(call.method())) {
+        Some(MethodVerdict::Allow(permit)) => Ruled::allow(&permit),
+        // Clients open this one by themselves, and go on without: as if there were none.
+        Some(MethodVerdict::Deny(_)) | None if call.is_get() => return Err(Refusal::NO_STREAM),
+        Some(MethodVerdict::Deny(denied)) => Ruled::deny(denied),
+        // What passes by itself does not come here: this is a notification's name on a request,
+        // which nobody has a use for.
+        Some(MethodVerdict::Call | MethodVerdict::Drop | MethodVerdict::Pass) => {
+            Ruled::deny(Cause::Method { listed: false })
+        }
+        None => Ruled::deny(Cause::NoPolicy),
+    })
 }
 
 /// A policy's tables in the state's words: all that the state knows of it.

@@ -29,7 +29,7 @@ use super::judge::Judged;
 use super::send::{authorize, route, send};
 use super::stream::Ending;
 use crate::answer::position::Position;
-use crate::answer::refusal::Refusal;
+use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, JSON, Reply};
 use crate::answer::trouble::{self, Ran, Trouble};
 use crate::call::{Call, Kind};
@@ -37,6 +37,7 @@ use crate::commitments::ReplyKey;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::inbound::SESSION_ID;
+use crate::inspect::Inspector;
 use crate::sessions::asked::Key;
 use crate::sessions::debts::Follows;
 use crate::sessions::session::Session;
@@ -50,11 +51,13 @@ pub(super) const SHUTDOWN: &str = "shutdown";
 pub(super) struct Exchange<'a> {
     pub(super) gate: &'a Arc<Gate>,
     pub(super) grant: &'a Grant,
-    id: Option<Id>,
-    era: Era,
+    asker: Asker,
     session: Option<Session>,
-    /// Whether a client that hangs up ends it.
-    hangs_up: bool,
+    /// It is an admitted call, or the rest of one.
+    pub(super) is_of_call: bool,
+    /// Judges that call's messages.
+    pub(super) inspector: Option<Arc<Inspector>>,
+
     /// What ends it by a message of the client, in the legacy era.
     open: Option<Cancellable<'a>>,
     forms: Forms,
@@ -111,19 +114,22 @@ impl<'a> Exchange<'a> {
             call.headers().get(USER_AGENT).cloned()
         };
         let now = gate.clock.moment();
-        let id = call.asker().id;
-        let open = call.session().zip(id.as_ref());
+        let asker = Asker {
+            era: call.wire().era,
+            ..call.asker()
+        };
+        let open = call.session().zip(asker.id.as_ref());
         let open = open.map(|(session, id)| Key::new(grant.id, session, id.meaning()));
         let open = open.map(|key| Cancellable::new(gate, key));
         Self {
             gate,
             grant,
-            id,
+            asker,
             open,
             forms: Forms::taken(call.headers()),
-            era: call.wire().era,
             session: call.session().cloned(),
-            hangs_up: call.wire().era == Era::Modern || call.is_get(),
+            is_of_call: false,
+            inspector: None,
             policy: policy.map(|(_, policy)| policy),
             deadline: now.after(gate.deadlines.call),
             deadline_max: now.after(gate.deadlines.longest_call()),
@@ -141,7 +147,7 @@ impl<'a> Exchange<'a> {
     }
 
     pub(super) fn id(&self) -> Option<&Id> {
-        self.id.as_ref()
+        self.asker.id.as_ref()
     }
 
     pub(super) fn session(&self) -> Option<&Session> {
@@ -149,13 +155,13 @@ impl<'a> Exchange<'a> {
     }
 
     pub(super) fn era(&self) -> Era {
-        self.era
+        self.asker.era
     }
 
     /// Whether a response is the answer to our request. An error without id answers a request
     /// that the server could not read: there is no other request on this exchange.
     pub(super) fn answers(&self, response: &RpcResponse) -> bool {
-        match (&response.id, &self.id) {
+        match (&response.id, &self.asker.id) {
             (None, _) => true,
             (Some(_), Some(ours)) => response.is_for(ours),
             (Some(_), None) => false,
@@ -172,7 +178,7 @@ impl<'a> Exchange<'a> {
     ) -> Ending {
         if let Some(denied) = self.denied(&answer.asks) {
             // On another stream than its call's, it is the answer that knows the id.
-            let id = answer.id.as_ref().or(self.id.as_ref());
+            let id = answer.id.as_ref().or(self.asker.id.as_ref());
             return Ending::Withheld {
                 reply: reply::answer_denied(id, denied).into(),
             };
@@ -241,6 +247,7 @@ impl<'a> Exchange<'a> {
         send_by: Moment,
         answer: &Answer,
     ) -> Result<Came, Judged> {
+        let hangs_up = self.asker.era == Era::Modern || call.is_get();
         let headers = self.headers(&call);
         let (method, body) = call.into_body(&self.gate.readers);
         let outgoing = Outgoing {
@@ -251,7 +258,7 @@ impl<'a> Exchange<'a> {
         let exchange = self.round_trip(outgoing, send_by);
         tokio::select! {
             came = exchange => came,
-            () = answer.gone(), if self.hangs_up => Err(Judged::cancelled()),
+            () = answer.gone(), if hangs_up => Err(Judged::cancelled()),
             () = self.called_off() => Err(Judged::cancelled()),
             // The stop's drain is over: nobody can say how it ends.
             () = self.gate.health.cut.cancelled() => Err(Judged::cut()),
@@ -264,6 +271,14 @@ impl<'a> Exchange<'a> {
         let mut headers = call.headers().clone();
         if call.is_get() {
             headers.insert(ACCEPT, EVENTS);
+            // The rest of a call that this node does not know would pass without its tool's rules.
+            let inspects = self
+                .policy
+                .as_ref()
+                .is_some_and(|policy| policy.controls_tools());
+            if inspects && !self.is_of_call {
+                headers.remove(headers::LAST_EVENT_ID);
+            }
         } else if call.message().is_some() {
             headers.insert(ACCEPT, BOTH_FORMS);
             headers.insert(CONTENT_TYPE, JSON);
@@ -319,13 +334,13 @@ impl<'a> Exchange<'a> {
             },
             session: session.map(str::to_owned),
         };
-        if is_stream && (is_get || self.id.is_some()) {
+        if is_stream && (is_get || self.asker.id.is_some()) {
             let mut head = head(headers::of_stream(&parts.headers));
             head.reply.status = StatusCode::OK;
             return Ok(Came::Stream { head, body });
         }
         let head = head(headers::of_message(&parts.headers));
-        if self.id.is_none() {
+        if self.asker.id.is_none() {
             // Nobody is to read it, and it need not even end.
             body.read_on(&self.gate.tasks);
             let body = Bytes::new();

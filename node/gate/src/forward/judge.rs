@@ -37,6 +37,8 @@ pub(super) struct Judged {
     pub(super) handed: Handed,
     pub(super) commitment: Option<[u8; 32]>,
     pub(super) reply: Result<Reply, Refusal>,
+    /// The reply is the server's own answer.
+    pub(super) is_servers: bool,
 }
 
 impl Judged {
@@ -48,6 +50,7 @@ impl Judged {
             bytes: 0,
             handed: Handed::default(),
             commitment: None,
+            is_servers: false,
             reply,
         }
     }
@@ -236,6 +239,7 @@ pub(super) fn judge_ending(ending: Ending) -> Judged {
                     asks: answer.class == Class::InputRequired,
                 },
                 commitment,
+                is_servers: true,
                 ..Judged::new(status, Ok(Reply::empty(StatusCode::OK).body(raw)))
             }
         }

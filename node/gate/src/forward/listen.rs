@@ -19,7 +19,7 @@ use super::exchange::{Came, Exchange, Head};
 use super::judge::{Judged, as_event, judge_ending, judge_whole};
 use super::notices::Wanted;
 use super::stream::{Ending, Step};
-use super::tasks;
+use super::{results, tasks};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, Reply};
 use crate::call::Call;
@@ -57,7 +57,7 @@ pub(crate) async fn open<'a>(
     answer: &Answer,
 ) -> Opened<'a> {
     let began = gate.clock.moment();
-    let wanted = Wanted::by(&call);
+    let wanted = Wanted::by(gate, grant, &call);
     let mut exchange = Exchange::new(gate, grant, &call).await;
     if let Some(debt) = call.rest_of() {
         exchange.go_on(debt).await;
@@ -146,6 +146,9 @@ async fn follow(exchange: &Exchange<'_>, mut body: ReplyBody, answer: &Answer, w
             return;
         };
         for event in events {
+            let Some(event) = exchange.inspected(event).await else {
+                continue;
+            };
             let id = event.id.clone().filter(|id| !id.is_empty());
             let (raw, is_last) = match judge(exchange, event) {
                 Heard::Pass(raw) => (raw, false),
@@ -250,11 +253,18 @@ async fn owed(
 ) -> Option<Vec<u8>> {
     let due = debt.due(event.data.as_deref().unwrap_or_default())?;
     let id = answer.id.clone()?;
-    if let Some(position) = &debt.position {
-        event = position.tell_in(event);
-    }
-    let data = event.data.as_deref().unwrap_or_default();
-    let commitment = debt.reply_key.as_ref().map(|key| key.commit(data));
+    let (key, position) = (debt.reply_key.as_ref(), debt.position.as_ref());
+    let commitment = if let Some(inspector) = &debt.inspector {
+        let came = event.data.clone().unwrap_or_default().into();
+        let delivered = results::deliver(exchange.gate, inspector, came, key, position).await;
+        event = results::holding(event, delivered.message.into());
+        delivered.commitment
+    } else {
+        if let Some(position) = position {
+            event = position.tell_in(event);
+        }
+        key.map(|key| key.commit(event.data.as_deref().unwrap_or_default()))
+    };
     let bytes = u64::try_from(event.raw.len()).unwrap_or(u64::MAX);
     let ending = exchange.end(answer, event.raw, commitment);
     Some(match due {
@@ -291,7 +301,7 @@ async fn late(
     };
     let recorded = gate
         .ledger
-        .record_late(exchange.grant, debt.call, &ended)
+        .record_late(exchange.grant, debt.call, &ended, debt.inspector.as_deref())
         .await;
     debt.settle(recorded.is_ok().then_some(status));
     match recorded.and(reply) {

@@ -1,5 +1,5 @@
-//! A change of policy is a change of what the server offers, and clients ask for that once. Those
-//! that listen are told to ask again.
+//! Another policy or an accepted tool changes what the server offers, and clients ask for that
+//! once. Those that listen are told to ask again.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use tollbook_policy::{MethodVerdict, Policy};
 
 use super::exchange::Exchange;
 use crate::call::Call;
-use crate::decide::grants;
+use crate::decide::grants::{self, Grant};
+use crate::gate::Gate;
 
 /// A list that policies bear on.
 struct List {
@@ -38,14 +39,21 @@ static LISTS: [List; 3] = [
 ];
 
 /// What a client wants to hear of.
-pub(super) struct Wanted(Vec<&'static List>);
+pub(super) struct Wanted {
+    lists: Vec<&'static List>,
+    /// How often people had decided on the server's tools when the stream opened.
+    decisions: u64,
+}
 
 impl Wanted {
     /// By a GET it is all.
-    pub(super) fn by(call: &Call) -> Self {
+    pub(super) fn by(gate: &Gate, grant: &Grant, call: &Call) -> Self {
         let message = call.message();
         let wants = |list: &&List| message.is_none_or(|m| m.is_to_hear_of(list.wanted));
-        Self(LISTS.iter().filter(wants).collect())
+        Self {
+            lists: LISTS.iter().filter(wants).collect(),
+            decisions: decisions(gate, grant),
+        }
     }
 
     /// What to say before a stream ends, since the grant or its policy is another one than when it
@@ -67,7 +75,7 @@ impl Wanted {
         };
         let (before, now) = (exchange.policy(), now.as_ref().map(|(_, policy)| policy));
         let digest = |policy: Option<&Arc<Policy>>| policy.map(|policy| policy.digest());
-        if digest(before) == digest(now) {
+        if digest(before) == digest(now) && self.decisions == decisions(gate, &grant) {
             return None;
         }
         let shows = |policy: Option<&Arc<Policy>>, list: &List| {
@@ -75,7 +83,7 @@ impl Wanted {
         };
         let differs =
             |list: &&&List| list.method == TOOLS_LIST || shows(before, list) != shows(now, list);
-        let lists = self.0.iter().filter(differs);
+        let lists = self.lists.iter().filter(differs);
         let notices = lists.map(|list| sse::frame(notice(exchange, list.notice).as_bytes()));
         Some(notices.flatten().collect())
     }
@@ -95,4 +103,9 @@ fn notice(exchange: &Exchange<'_>, method: &str) -> String {
     });
     let params = params.unwrap_or_default();
     format!(r#"{{"jsonrpc":"2.0","method":"{method}"{params}}}"#)
+}
+
+fn decisions(gate: &Gate, grant: &Grant) -> u64 {
+    gate.replica
+        .read(|state| state.inventory(grant.server).decisions)
 }

@@ -13,13 +13,20 @@ impl Exchange<'_> {
     pub(super) fn owe(&mut self, admitted: &Admitted, began: Moment) {
         if self.session().is_some() {
             let (key, position) = (admitted.reply_key(), admitted.position());
-            let debt = Debt::new(admitted.call(), began, key, position);
+            let debt = Debt::new(
+                admitted.call(),
+                began,
+                key,
+                position,
+                self.inspector.clone(),
+            );
             self.follows = Some(Arc::new(debt).follow());
         }
     }
 
     /// Goes on with the stream of a call whose client has come back.
     pub(super) async fn go_on(&mut self, debt: Arc<Debt>) {
+        (self.is_of_call, self.inspector) = (true, debt.inspector.clone());
         self.follows = Some(debt.take_over(self.gate.deadlines.admit).await);
     }
 

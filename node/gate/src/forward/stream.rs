@@ -112,6 +112,12 @@ async fn follow_to_end(
         for event in events.map_err(|error| unreadable(exchange, error, *bytes))? {
             let id = event.id.clone().filter(|id| !id.is_empty());
             resumable |= id.is_some();
+            let event = if takes_events {
+                exchange.inspected(event).await
+            } else {
+                Some(event)
+            };
+            let Some(event) = event else { continue };
             let step = match judge(exchange, event, takes_events) {
                 Step::Task(event) => tasks::judge(exchange, event).await,
                 step @ (Step::Drop
@@ -201,6 +207,9 @@ async fn gather_to_end(exchange: &Exchange<'_>, body: &mut ReplyBody) -> Result<
         bytes = bytes.saturating_add(data.len());
         let events = splitter.push(&data);
         for event in events.map_err(|error| unreadable(exchange, error, bytes))? {
+            let Some(event) = exchange.inspected(event).await else {
+                continue;
+            };
             match judge(exchange, event, false) {
                 Step::Pass(raw) | Step::Report(raw) => before.extend_from_slice(&raw),
                 Step::Drop | Step::Task(_) => {}

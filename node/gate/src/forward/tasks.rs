@@ -4,9 +4,10 @@
 use tollbook_mcp::inspect::{TaskNews, task_news};
 use tollbook_mcp::methods::TASKS_GET;
 use tollbook_mcp::sse::Event;
-use tollbook_state::command::Status;
+use tollbook_state::command::{Removal, Status};
 
 use super::exchange::Exchange;
+use super::results;
 use super::stream::Step;
 use crate::answer::refusal::Refusal;
 use crate::call::handle;
@@ -15,30 +16,28 @@ use crate::record::ledger::{Ended, Handed};
 
 /// What to do with an event that holds a task.
 pub(super) async fn judge(exchange: &Exchange<'_>, event: Event) -> Step {
-    let message = event.data.as_deref().unwrap_or_default();
     // On the heap: it comes to all that a call comes to, and almost no stream has one.
-    if Box::pin(passes(exchange, message)).await {
-        Step::Pass(event.raw)
-    } else {
-        Step::Drop
-    }
+    Box::pin(passed(exchange, &event))
+        .await
+        .map_or(Step::Drop, Step::Pass)
 }
 
-/// Whether a notification of a task may reach the client. On return that it does is on record.
-async fn passes(exchange: &Exchange<'_>, message: &[u8]) -> bool {
+/// What the client gets of a notification of a task. That is on record when this returns.
+async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
+    let message = event.data.as_deref().unwrap_or_default();
     // By what the client may ask for: denials of what it did not ask would only fill the book.
     if !exchange.opens(TASKS_GET) {
-        return false;
+        return None;
     }
     let Ok(TaskNews { task, answer }) = task_news(message) else {
-        return false;
+        return None;
     };
     if exchange.denied(&answer.asks).is_some() {
         tracing::info!(
             server = exchange.server(),
             "a task asks for what the policy denies"
         );
-        return false;
+        return None;
     }
     let gate = exchange.gate;
     let began = gate.clock.moment();
@@ -49,20 +48,27 @@ async fn passes(exchange: &Exchange<'_>, message: &[u8]) -> bool {
         client: exchange.caller.0.as_ref(),
         from: exchange.caller.1,
     };
-    let Some(asked) = for_task(gate, &listener, &task) else {
-        return false;
-    };
+    let asked = for_task(gate, &listener, &task)?;
     let admitted = (gate.admit)(gate, exchange.grant, vec![&asked]).await;
     let (grant, admitted) = match admitted.map_err(Refusal::from) {
         Ok((grant, mut admitted)) => (grant, admitted.pop()),
         Err(refusal) => {
             gate.metrics.refused(&refusal);
-            return false;
+            return None;
         }
     };
-    let Some(admitted) = admitted else {
-        return false;
-    };
+    let admitted = admitted?;
+    let mut given = Some(event.clone());
+    if let Some(inspector) = &admitted.inspector {
+        given = results::of_event(inspector, event.clone()).await;
+        if given.as_ref() != Some(event) {
+            let removal = given
+                .as_ref()
+                .map_or(Removal::Withheld, |_| Removal::Redacted);
+            gate.metrics.removed(removal);
+            inspector.note_removal(removal, None);
+        }
+    }
     let outcome = Ended {
         status: Status::Ok,
         never_reached: false,
@@ -77,5 +83,5 @@ async fn passes(exchange: &Exchange<'_>, message: &[u8]) -> bool {
         credentials: Vec::new(),
     };
     let recorded = gate.ledger.record_outcome(&grant, admitted, &outcome);
-    recorded.await.is_ok()
+    recorded.await.ok().and(given).map(|given| given.raw)
 }

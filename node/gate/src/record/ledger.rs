@@ -3,6 +3,8 @@
 //! What is durable here: an [`Admitted`] exists only once its intent is on a quorum's disks, and
 //! `record_outcome` returns `Ok` only once the outcome is.
 
+mod outcomes;
+
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -11,19 +13,22 @@ use tokio_util::task::TaskTracker;
 
 use tollbook_raft::Replica;
 use tollbook_state::command::{
-    CallId, Cause, Command, EVIDENCE, GrantId, HANDLES, Handle, Intent, IntentFrom, LASTING, List,
-    Outcome, PolicyDigest, Status,
+    CallId, Cause, Command, Controls, EVIDENCE, GrantId, HANDLES, Handle, Intent, IntentFrom,
+    LASTING, List, PolicyDigest, Status,
 };
 use tollbook_state::{AdmittedCall, CommandResult, DeniedBy, ElementResult, State, Unauthorised};
 use tollbook_upstream::clock::{Clock, Moment};
 use tollbook_upstream::secret::Carried;
 
+use crate::answer::denial;
 use crate::answer::position::Position;
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::call::Call;
 use crate::commitments::{Committer, ReplyKey, WantedEvidence};
 use crate::decide::grants::Grant;
 use crate::decide::policies::Decided;
+use crate::decide::ruling::Ruled;
+use crate::inspect::Inspector;
 use crate::limits::{Deadlines, Limits};
 use crate::record::refusals::Refusals;
 
@@ -39,6 +44,8 @@ pub(crate) struct Admitted {
     reply_key: Option<ReplyKey>,
     /// What its client is told of its record.
     position: Option<Position>,
+    /// Judges what the server sends.
+    pub(crate) inspector: Option<Arc<Inspector>>,
 }
 
 /// What became of an intent that was not refused.
@@ -180,9 +187,11 @@ impl Ledger {
             call, index, frame, ..
         }: AdmittedCall,
         (of, committer): (&Call, Option<Committer>),
+        inspector: Option<Arc<Inspector>>,
         send_by: Moment,
     ) -> Admitted {
         Admitted {
+            inspector,
             call,
             again: of.again(),
             send_by,
@@ -208,31 +217,17 @@ impl Ledger {
         mut decided: Decided,
         admit_by: Moment,
     ) -> Result<Reserved, Unadmitted> {
-        let policy = decided.policy();
         let kept = decided.take_kept();
+        let mut inspectors = std::mem::take(&mut decided.inspectors).into_iter();
         let wanted: Vec<_> = calls.iter().map(|call| call.id()).zip(&kept).collect();
         let left = admit_by.left(self.clock.moment());
         let committers = Committer::of_calls(&self.replica, grant.id, &wanted, left).await?;
-        let element = |((call, committer), decision): ((&&Call, &Option<Committer>), _)| {
-            let committer = committer.as_ref();
-            let commitments = committer.map(|committer| committer.arguments(call.tool().as_ref()));
-            call.element(decision, commitments.unwrap_or_default())
-        };
-        let elements = calls.iter().zip(&committers).zip(decided.into_decisions());
-        let intent = Intent {
-            grant: grant.id,
-            server: grant.server,
-            grant_revision: grant.revision,
-            server_revision: grant.server_revision,
-            policy,
-            client: calls
-                .first()
-                .map(|call| call.client().into_owned())
-                .unwrap_or_default(),
-            session: calls.first().and_then(|call| call.session_hash()),
-            elements: elements.map(element).collect(),
-        };
-        let command = self.intent(grant, intent, kept, calls.first().copied());
+        let command = self.intent(
+            grant,
+            intent_of(grant, calls, &committers, decided),
+            kept,
+            calls.first().copied(),
+        );
         let mut commit = self.replica.commit(&command);
         let left = admit_by.left(self.clock.moment());
         let Ok(result) = tokio::time::timeout(left, &mut commit).await else {
@@ -241,7 +236,8 @@ impl Ledger {
             self.tasks.spawn(async move {
                 if let Ok(CommandResult::Admitted(calls)) = commit.await {
                     for admitted in calls {
-                        give_back(&replica, admitted.call).await;
+                        let inspector = inspectors.next().flatten();
+                        outcomes::give_back(&replica, admitted.call, inspector.as_deref()).await;
                     }
                 }
             });
@@ -251,7 +247,9 @@ impl Ledger {
             Ok(CommandResult::Admitted(admitted)) => {
                 let of = calls.iter().copied().zip(committers);
                 let admitted = admitted.into_iter().zip(of);
-                let admitted = admitted.map(|(call, of)| self.admitted(call, of, admit_by));
+                let admitted = admitted.map(|(call, of)| {
+                    self.admitted(call, of, inspectors.next().flatten(), admit_by)
+                });
                 return Ok(Reserved::Admitted(admitted.collect()));
             }
             Ok(CommandResult::Denied(elements)) => {
@@ -284,8 +282,6 @@ impl Ledger {
             ElementResult::Denied(denial) => denial,
             ElementResult::NotRun(_) => return Refusal::NotRun,
         };
-        // Programs write an empty text where they have none.
-        let message = denial.message.filter(|text| !text.trim().is_empty());
         match (denial.by, call.tool()) {
             (DeniedBy::Policy(Cause::Hidden), Some(tool)) => Refusal::Hidden {
                 tool: tool.name.to_string(),
@@ -294,7 +290,7 @@ impl Ledger {
                 position: self
                     .position(denial.call, denial.index, denial.frame)
                     .map(Box::new),
-                message: message.unwrap_or(denial.rule),
+                message: denial::told(&denial),
             },
             (_, None) => Refusal::MethodDenied {
                 method: call.method().to_owned(),
@@ -307,7 +303,7 @@ impl Ledger {
     fn intent(
         &self,
         grant: &Grant,
-        intent: Intent,
+        (intent, controls): (Intent, Vec<Controls>),
         kept: Vec<WantedEvidence>,
         first: Option<&Call>,
     ) -> Command {
@@ -322,6 +318,10 @@ impl Ledger {
                 from: first.and_then(Call::from).map(|from| from.to_string()),
                 resumes: first.and_then(Call::resumes),
             };
+            if !controls.is_empty() {
+                let under = grant.sign_in().map(|(under, _)| under);
+                return Command::IntentControlled(Box::new(intent), under, controls);
+            }
             return match grant.sign_in() {
                 Some((under, _)) => Command::IntentSignedIn(intent, under),
                 None => Command::IntentFrom(intent),
@@ -331,107 +331,6 @@ impl Ledger {
             Command::Intent(intent)
         } else {
             Command::IntentClear { intent, clear }
-        }
-    }
-
-    /// Commits the outcome. On an error the result must be withheld: the call may have run, and
-    /// no quorum says so. Whether it is recorded later or closed as `unknown`, the book shows it.
-    pub(crate) async fn record_outcome(
-        &self,
-        grant: &Grant,
-        admitted: Admitted,
-        ended: &Ended,
-    ) -> Result<(), Refusal> {
-        let asks = ended.handed.asks.then(|| {
-            let state = ended.handed.handles.last();
-            state.copied().unwrap_or(admitted.again)
-        });
-        self.record_ending(grant, admitted.call, ended, asks).await
-    }
-
-    /// The same for a call that was recorded as `detached`, whose answer came on another stream.
-    pub(crate) async fn record_late(
-        &self,
-        grant: &Grant,
-        call: CallId,
-        ended: &Ended,
-    ) -> Result<(), Refusal> {
-        self.record_ending(grant, call, ended, None).await
-    }
-
-    async fn record_ending(
-        &self,
-        grant: &Grant,
-        call: CallId,
-        ended: &Ended,
-        asks: Option<Handle>,
-    ) -> Result<(), Refusal> {
-        self.remember_handed(grant, &ended.handed.handles).await?;
-        let outcome = Outcome {
-            call,
-            status: ended.status,
-            never_reached: ended.never_reached,
-            bytes: ended.bytes,
-            duration_us: ended.duration_us,
-            result_commitment: ended.commitment,
-        };
-        let commit = self.replica.commit(&self.outcome(outcome, ended, asks));
-        match tokio::time::timeout(self.deadlines.outcome, commit).await {
-            Ok(Ok(CommandResult::Recorded { .. })) => Ok(()),
-            Ok(Ok(other)) => {
-                tracing::warn!(?other, "an outcome was not recorded");
-                Err(Refusal::Unsettled)
-            }
-            Ok(Err(error)) => {
-                tracing::warn!(%error, "an outcome was not committed");
-                Err(Refusal::Unsettled)
-            }
-            Err(_late) => Err(Refusal::Unsettled),
-        }
-    }
-
-    /// The command, with what made the outcome so, or what the server asks back, once all members
-    /// know such commands.
-    fn outcome(&self, outcome: Outcome, ended: &Ended, asks: Option<Handle>) -> Command {
-        let known = || self.replica.read(State::version) >= LASTING;
-        // There are none in an older cluster.
-        if !ended.credentials.is_empty() {
-            return Command::OutcomeSent {
-                outcome,
-                cause: ended.cause.as_ref().map(ToString::to_string),
-                asks,
-                credentials: ended.credentials.clone(),
-            };
-        }
-        match (asks, &ended.cause) {
-            (Some(asks), _) if known() => Command::OutcomeAsks { outcome, asks },
-            (None, Some(cause)) if known() => Command::OutcomeCause {
-                outcome,
-                cause: cause.to_string(),
-            },
-            (Some(_) | None, _) => Command::Outcome(outcome),
-        }
-    }
-
-    /// Remembers what a server gave to the grant, before the grant has it.
-    async fn remember_handed(&self, grant: &Grant, handed: &[Handle]) -> Result<(), Refusal> {
-        let new: Vec<Handle> = self.replica.read(|state| {
-            let is_new = |handle: &&Handle| !state.was_handed(&grant.id, handle);
-            let known = state.version() >= HANDLES;
-            let new = handed.iter().filter(is_new).copied();
-            new.filter(|_| known).collect()
-        });
-        if new.is_empty() {
-            return Ok(());
-        }
-        let put = Command::HandlesPut {
-            grant: grant.id,
-            handles: new,
-        };
-        let commit = self.replica.commit(&put);
-        match tokio::time::timeout(self.deadlines.outcome, commit).await {
-            Ok(Ok(CommandResult::Put { .. })) => Ok(()),
-            Ok(Ok(_) | Err(_)) | Err(_) => Err(Refusal::Unsettled),
         }
     }
 
@@ -550,21 +449,49 @@ impl Ledger {
     }
 }
 
-/// Nothing was sent: the reservation goes back.
-async fn give_back(replica: &Replica, call: CallId) {
-    let outcome = Outcome {
-        call,
-        status: Status::NotSent,
-        never_reached: true,
-        bytes: 0,
-        duration_us: 0,
-        result_commitment: None,
-    };
-    let result = replica.commit(&Command::Outcome(outcome)).await;
-    if let Err(error) = result {
-        // It stays open and is closed as `unknown` after its deadline; the quota is kept.
-        tracing::warn!(%error, "an unsent call was not recorded as such");
+/// The calls as the state is told of them, with the controls of each if any has some.
+fn intent_of(
+    grant: &Grant,
+    calls: &[&Call],
+    committers: &[Option<Committer>],
+    mut decided: Decided,
+) -> (Intent, Vec<Controls>) {
+    let mut controls = Vec::new();
+    if decided.rulings.iter().any(|ruled| ruled.controls.is_some()) {
+        controls.extend(
+            decided
+                .rulings
+                .iter_mut()
+                .map(|ruled| std::mem::take(ruled.controls())),
+        );
     }
+    let element = |((call, committer), ruled): ((&&Call, &Option<Committer>), Ruled)| {
+        let committer = committer.as_ref();
+        let commitments = committer.map(|committer| committer.arguments(call.tool().as_ref()));
+        call.element(
+            (ruled.definition, ruled.into_decision()),
+            commitments.unwrap_or_default(),
+        )
+    };
+    let intent = Intent {
+        grant: grant.id,
+        server: grant.server,
+        grant_revision: grant.revision,
+        server_revision: grant.server_revision,
+        policy: decided.policy(),
+        client: calls
+            .first()
+            .map(|call| call.client().into_owned())
+            .unwrap_or_default(),
+        session: calls.first().and_then(|call| call.session_hash()),
+        elements: calls
+            .iter()
+            .zip(committers)
+            .zip(decided.rulings)
+            .map(element)
+            .collect(),
+    };
+    (intent, controls)
 }
 
 fn unauthenticated(reason: Unauthorised) -> Unauthenticated {

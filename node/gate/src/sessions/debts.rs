@@ -19,6 +19,7 @@ use tollbook_upstream::clock::Moment;
 
 use crate::answer::position::Position;
 use crate::commitments::ReplyKey;
+use crate::inspect::Inspector;
 use crate::sessions::asked::{Key, Newest};
 use crate::sessions::session::Session;
 
@@ -40,6 +41,7 @@ pub(crate) struct Debt {
     pub(crate) began: Moment,
     pub(crate) reply_key: Option<ReplyKey>,
     pub(crate) position: Option<Position>,
+    pub(crate) inspector: Option<Arc<Inspector>>,
     /// SHA-256 of the answer as the server wrote it.
     answer: OnceLock<[u8; 32]>,
     standing: watch::Sender<Standing>,
@@ -127,12 +129,14 @@ impl Debt {
         began: Moment,
         reply_key: Option<ReplyKey>,
         position: Option<Position>,
+        inspector: Option<Arc<Inspector>>,
     ) -> Self {
         Self {
             call,
             began,
             reply_key,
             position,
+            inspector,
             answer: OnceLock::new(),
             standing: watch::Sender::new(Standing::Open),
             follower: Mutex::default(),

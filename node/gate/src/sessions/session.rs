@@ -22,7 +22,7 @@ const NONCE_BYTES: usize = 24;
 pub(crate) const ID_BYTES_MAX: usize = 8 << 10;
 
 /// The cluster's key for session ids.
-pub struct SessionKey(XChaCha20Poly1305);
+pub struct SessionKey(XChaCha20Poly1305, [u8; 32]);
 
 impl std::fmt::Debug for SessionKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -57,7 +57,13 @@ impl Session {
 impl SessionKey {
     /// From the 32 bytes in `keys/session.key`.
     pub fn new(key: &[u8; 32]) -> Self {
-        Self(XChaCha20Poly1305::new(key.into()))
+        let derived = tollbook_audit::commitment::commit(key, b"tollbook call digests v1");
+        Self(XChaCha20Poly1305::new(key.into()), derived)
+    }
+
+    /// A second key that all nodes share, derived from this one.
+    pub(crate) fn for_call_digests(&self) -> [u8; 32] {
+        self.1
     }
 
     /// Seals `session` for one grant and server. `None`: an id or version too long to be real.

@@ -20,7 +20,7 @@ use crate::path::{Path, PathFault, Step};
 use crate::place::{Directories, Places};
 
 impl<'d> Checker<'d> {
-    pub(super) fn condition(&mut self, value: Value<'d>) -> Option<Condition> {
+    pub(super) fn condition(&mut self, value: Value<'d>, in_deny_if: bool) -> Option<Condition> {
         self.conditions += 1;
         if self.conditions == limits::CONDITIONS + 1 {
             let most = limits::CONDITIONS;
@@ -33,6 +33,9 @@ impl<'d> Checker<'d> {
             if value.get(name).is_none() {
                 self.missing(value, what, name);
             }
+        }
+        if let Some(path) = path.filter(|path| in_deny_if && reads_seen(*path)) {
+            return self.seen(value, path);
         }
         let path = path.and_then(|path| self.path(path));
         let operator = operator.and_then(|operator| self.operator(operator))?;
@@ -63,6 +66,11 @@ impl<'d> Checker<'d> {
     /// A path. Where a key looks like a wildcard there is a warning.
     pub(super) fn path(&mut self, value: Value<'d>) -> Option<Path> {
         let text = self.text(value, "a path")?;
+        if reads_seen(value) {
+            let message = "only a rule of `deny_if` can read `seen`".into();
+            self.findings.error(code::SEEN, value, message);
+            return None;
+        }
         if !self.within(
             text.len(),
             limits::PATH_BYTES,
@@ -169,6 +177,7 @@ impl<'d> Checker<'d> {
             Operator::NotContains => not(self.contains(operator, value)),
             Operator::Regex => self.regex(operator, value),
             Operator::NotRegex => not(self.regex(operator, value)),
+            Operator::Has => self.has(value),
             Operator::PathIn => self.directories(operator, value),
             Operator::UrlIn => self.places(operator, value),
         }
@@ -238,9 +247,7 @@ impl<'d> Checker<'d> {
             return None;
         }
         let compiled = self.regexes.compile(&pattern);
-        let (bytes, limit) = (self.regexes.made_bytes(), limits::AUTOMATON_BYTES);
-        let what = "what it takes to compile the policy's patterns, all together,";
-        let within = self.within(bytes, limit, code::AUTOMATON_LIMIT, value, what);
+        let within = self.are_patterns_within(value);
         match compiled {
             Ok(regex) => {
                 let regex = Arc::new(regex);
@@ -255,7 +262,13 @@ impl<'d> Checker<'d> {
         }
     }
 
-    fn no_pattern(&mut self, value: Value<'d>, pattern: &str, error: &GoRegexError) {
+    pub(super) fn are_patterns_within(&mut self, value: Value<'d>) -> bool {
+        let (bytes, limit) = (self.regexes.made_bytes(), limits::AUTOMATON_BYTES);
+        let what = "what it takes to compile the policy's patterns, all together,";
+        self.within(bytes, limit, code::AUTOMATON_LIMIT, value, what)
+    }
+
+    pub(super) fn no_pattern(&mut self, value: Value<'d>, pattern: &str, error: &GoRegexError) {
         let code = if matches!(error.kind, GoRegexErrorKind::PatternTooLong { .. }) {
             code::PATTERN_LIMIT
         } else if matches!(error.kind, GoRegexErrorKind::SizeLimit { .. }) {
@@ -328,6 +341,10 @@ impl<'d> Checker<'d> {
     }
 }
 
+fn reads_seen(path: Value<'_>) -> bool {
+    path.as_str().is_some_and(|text| text.starts_with("seen."))
+}
+
 /// The path that a text without `args` was probably meant to be.
 fn meant(text: &str) -> Option<String> {
     let roots = [
@@ -352,6 +369,7 @@ fn example(operator: Operator) -> &'static str {
     match operator {
         Operator::Eq | Operator::Neq | Operator::Contains | Operator::NotContains => "\"text\"",
         Operator::Exists => "true",
+        Operator::Has => "\"secrets\"",
         Operator::Gt | Operator::Gte | Operator::Lt | Operator::Lte => "100",
         Operator::In | Operator::NotIn => "[\"one\", \"two\"]",
         Operator::Regex | Operator::NotRegex => "\"^[a-z]+$\"",
@@ -375,7 +393,7 @@ fn operator_alias(name: &str) -> Option<&'static str> {
             "regex"
         }
         "not_matches" | "not_match" | "!~" => "not_regex",
-        "includes" | "has" | "substring" => "contains",
+        "includes" | "substring" => "contains",
         "present" | "defined" | "exist" => "exists",
         "url" | "host_in" | "domain_in" => "url_in",
         "path" | "path_within" | "under" | "dir_in" => "path_in",

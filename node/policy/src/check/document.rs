@@ -69,6 +69,7 @@ impl<'d> Checker<'d> {
                 .map(|methods| self.methods(methods))
                 .unwrap_or_default(),
             audit: audit.map(|audit| self.audit(audit)).unwrap_or_default(),
+            controls_tools: self.controls_tools,
         }
     }
 
@@ -104,6 +105,7 @@ impl<'d> Checker<'d> {
             tools.push(tool);
         }
         self.charged_twice(&charged, &tools);
+        self.met_by_one_answer(value, &tools);
         tools
     }
 

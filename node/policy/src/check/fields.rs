@@ -8,6 +8,8 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+pub(crate) use crate::finding::shortened;
+
 use crate::finding::{Findings, code, nearest};
 use crate::goregex::{self, GoRegex};
 use crate::json::{Json, Kind, Value};
@@ -22,6 +24,9 @@ pub(super) struct Checker<'d> {
     pub(super) regexes: goregex::Compiler,
     /// A pattern that stands in many rules is compiled once.
     pub(super) patterns: BTreeMap<String, Arc<GoRegex>>,
+    pub(super) finders: BTreeMap<String, Arc<goregex::Finder>>,
+    /// A word of tool control was read.
+    pub(super) controls_tools: bool,
 }
 
 impl<'d> Checker<'d> {
@@ -33,6 +38,8 @@ impl<'d> Checker<'d> {
             conditions: 0,
             regexes: goregex::Compiler::new(goregex::Limits::default()),
             patterns: BTreeMap::new(),
+            finders: BTreeMap::new(),
+            controls_tools: false,
         }
     }
 
@@ -101,6 +108,8 @@ impl<'d> Checker<'d> {
             "scope" => "add `\"scope\"`: `grant`, `policy`, `server` or `owner`",
             "max" => "add what the counter may never pass, such as `\"max\": 20`",
             "level" => "add `\"level\"`: `keys`, `commit` or `sealed`",
+            "find" => "add what it looks for, such as `\"find\": \"secrets\"`",
+            "do" => "add `\"do\"`: `redact` or `withhold`",
             _ => "add it",
         };
         self.findings
@@ -272,22 +281,6 @@ fn word_alias(word: &str) -> Option<&'static str> {
         "encrypted" | "full" | "values" => "sealed",
         _ => return None,
     })
-}
-
-/// What someone gave, short enough for a message and safe for a terminal.
-pub(crate) fn shortened(text: &str) -> String {
-    const SHOWN: usize = 60;
-    let mut shown = String::new();
-    for c in text.chars().take(SHOWN) {
-        match c {
-            '"' | '\'' | '\\' => shown.push(c),
-            c => shown.extend(c.escape_debug()),
-        }
-    }
-    if text.chars().nth(SHOWN).is_some() {
-        shown.push('…');
-    }
-    shown
 }
 
 /// What someone gave, in backticks.

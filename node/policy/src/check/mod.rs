@@ -1,6 +1,7 @@
 //! From a policy's text to a document in which nothing can be wrong, or to all that is wrong.
 
 mod condition;
+mod control;
 mod document;
 mod fields;
 mod lint;
@@ -14,6 +15,9 @@ use alloc::string::{String, ToString as _};
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::ControlFlow;
+
+pub(crate) use self::control::ask_seconds;
+pub use self::control::is_label;
 
 use self::fields::Checker;
 pub(crate) use self::fields::shortened;
@@ -35,7 +39,12 @@ const LIMITS: ProfileLimits = ProfileLimits {
 /// Reads and compiles a policy, or says all that is wrong with it, in the order of the text.
 /// Warnings alone do not refuse it: [`Policy::warnings`] has them then.
 pub fn check(text: &str) -> Result<Policy, Vec<Finding>> {
-    read(text, Lints::Wanted)
+    check_among(text, &|_| true)
+}
+
+/// The same among other policies. `is_brought` says whether one of them has a label.
+pub fn check_among(text: &str, is_brought: &dyn Fn(&str) -> bool) -> Result<Policy, Vec<Finding>> {
+    read(text, Lints::Wanted(is_brought))
 }
 
 /// The same for a text that was checked before: nobody waits for its warnings.
@@ -43,13 +52,13 @@ pub fn load(text: &str) -> Result<Policy, Vec<Finding>> {
     read(text, Lints::Unwanted)
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Lints {
-    Wanted,
+#[derive(Clone, Copy)]
+enum Lints<'a> {
+    Wanted(&'a dyn Fn(&str) -> bool),
     Unwanted,
 }
 
-fn read(text: &str, lints: Lints) -> Result<Policy, Vec<Finding>> {
+fn read(text: &str, lints: Lints<'_>) -> Result<Policy, Vec<Finding>> {
     let json = parse_syntax(text.to_owned(), &LIMITS)
         .map_err(|error| vec![syntax::finding(text, error)])?;
     let mut checker = Checker::new(&json);
@@ -58,12 +67,12 @@ fn read(text: &str, lints: Lints) -> Result<Policy, Vec<Finding>> {
     if checker.findings.has_errors() {
         return Err(checker.findings.into_sorted());
     }
-    if lints == Lints::Wanted {
-        lint::lint(&mut checker.findings, json.root(), &document);
+    if let Lints::Wanted(is_brought) = lints {
+        lint::lint(&mut checker.findings, json.root(), &document, is_brought);
     }
     let findings = checker.findings.into_sorted();
     let digest = digest_of(Part::Document, json.root());
-    Ok(compile(document, digest, findings))
+    Ok(compile(document, text, digest, findings))
 }
 
 fn profile<'d>(json: &'d Json, checker: &mut Checker<'d>) {

@@ -18,8 +18,21 @@ pub(super) type Charged<'d> = (Box<str>, Value<'d>, Vec<Value<'d>>);
 impl<'d> Checker<'d> {
     /// One entry of `tools`, its name left open, and where its limits stand.
     pub(super) fn tool(&mut self, value: Value<'d>, is_star: bool) -> (Tool, Vec<Value<'d>>) {
-        let known = ["require", "deny_if", "limits", "deny", "only"];
-        let Some([require, deny_if, limits, deny, only]) = self.fields(value, "a tool", known)
+        let known = [
+            "require", "deny_if", "limits", "deny", "only", "schema", "results", "labels",
+        ];
+        let Some(
+            [
+                require,
+                deny_if,
+                limits,
+                deny,
+                only,
+                schema,
+                results,
+                labels,
+            ],
+        ) = self.fields(value, "a tool", known)
         else {
             return (Tool::default(), Vec::new());
         };
@@ -34,6 +47,9 @@ impl<'d> Checker<'d> {
         let mut places = Vec::new();
         let tool = Tool {
             name: Box::default(),
+            schema: schema.and_then(|word| self.schema(word)),
+            results: results.map(|list| self.results(list)).unwrap_or_default(),
+            labels: labels.map(|list| self.labels(list)).unwrap_or_default(),
             deny: deny.and_then(|deny| self.message(deny, "`deny`")),
             only: only.map(|only| {
                 self.names(only, "`only`")
@@ -55,6 +71,7 @@ impl<'d> Checker<'d> {
     }
 
     fn rules(&mut self, value: Value<'d>, what: &str) -> Vec<Rule> {
+        let in_deny_if = what == "`deny_if`";
         let mut rules = Vec::new();
         for element in self.list(value, what) {
             self.rules += 1;
@@ -63,8 +80,8 @@ impl<'d> Checker<'d> {
                 self.findings.error(code::RULES_LIMIT, element, message);
             }
             let what = "a rule";
-            let known = ["conditions", "on_deny"];
-            let Some([conditions, on_deny]) = self.fields(element, what, known) else {
+            let known = ["conditions", "on_deny", "ask", "people"];
+            let Some([conditions, on_deny, ask, people]) = self.fields(element, what, known) else {
                 continue;
             };
             if element.get("conditions").is_none() {
@@ -73,9 +90,10 @@ impl<'d> Checker<'d> {
             let conditions = conditions.map(|list| self.filled_list(list, "`conditions`"));
             let conditions = conditions.unwrap_or_default();
             rules.push(Rule {
+                ask: self.ask(ask, people, in_deny_if),
                 conditions: conditions
                     .into_iter()
-                    .filter_map(|condition| self.condition(condition))
+                    .filter_map(|condition| self.condition(condition, in_deny_if))
                     .collect(),
                 on_deny: on_deny.and_then(|message| self.message(message, "`on_deny`")),
             });
@@ -151,7 +169,7 @@ impl<'d> Checker<'d> {
     }
 
     /// A whole number from `least` to 2^53−1.
-    fn whole(&mut self, value: Value<'d>, what: &str, least: u64) -> Option<u64> {
+    pub(super) fn whole(&mut self, value: Value<'d>, what: &str, least: u64) -> Option<u64> {
         let Some(text) = value.number_text() else {
             self.wrong_type(value, what, "a whole number");
             return None;

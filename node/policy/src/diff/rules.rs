@@ -199,6 +199,10 @@ fn compare_rule(step: Step, one: Value<'_>, two: Value<'_>) -> (Direction, Strin
         direction = direction.and(step.grown().reversed());
         told.push(format!("with {}", condition_text(*condition)));
     }
+    if let Some((towards, text)) = super::control::compare_ask(one, two) {
+        direction = direction.and(towards);
+        told.push(text);
+    }
     if one.get("on_deny").map(digest) != two.get("on_deny").map(digest) {
         told.push("another message".into());
     }
@@ -372,7 +376,7 @@ fn limit_text(limit: Value<'_>) -> String {
 
 fn rule_text(rule: Value<'_>) -> String {
     let conditions: Vec<String> = conditions_of(rule).map(condition_text).collect();
-    conditions.join(" and ")
+    conditions.join(" and ") + rule.get("ask").map_or("", |_| ", unless approved")
 }
 
 fn condition_text(condition: Value<'_>) -> String {

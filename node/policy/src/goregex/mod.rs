@@ -14,6 +14,7 @@ mod class;
 mod cursor;
 mod engine;
 mod error;
+mod finder;
 mod parse;
 mod piece;
 mod set;
@@ -31,6 +32,7 @@ use core::fmt;
 use self::class::Library;
 use self::engine::Engine;
 pub use self::error::{GoRegexError, GoRegexErrorKind};
+pub(crate) use self::finder::Finder;
 pub(crate) use self::shape::{Hole, Shape};
 
 /// The version of Unicode in `\p{…}` and in letters that are the same but for their case.

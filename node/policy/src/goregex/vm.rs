@@ -153,7 +153,7 @@ fn follow(
 }
 
 /// Where a byte leads from a state that takes one.
-fn after(state: &State, byte: u8) -> Option<StateID> {
+pub(super) fn after(state: &State, byte: u8) -> Option<StateID> {
     match state {
         State::ByteRange { trans } => trans.matches_byte(byte).then_some(trans.next),
         State::Sparse(ways) => {

@@ -24,6 +24,7 @@ pub use self::unescape::Unescaped;
 pub use self::value::{Elements, Entries, Kind, Value};
 
 pub(crate) use self::profile::visit_faults;
+pub(crate) use self::unescape::push_quoted;
 
 /// What a document may be at most. Each has an error of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,6 +127,11 @@ impl Json {
     /// Gives the text back, for forwarding it.
     pub fn into_text(self) -> String {
         self.text
+    }
+
+    /// The value that [`Value::index`] has named.
+    pub(crate) fn value(&self, index: u32) -> Value<'_> {
+        Value::at(&self.text, &self.nodes, index)
     }
 
     /// The document's one value.

@@ -1,5 +1,6 @@
 //! What a JSON string means: its characters once the escapes are resolved.
 
+use alloc::string::String;
 use core::str::Chars;
 
 /// Characters of a string's inner text. An escape that means no character (a lone surrogate, a
@@ -13,6 +14,19 @@ impl<'d> Unescaped<'d> {
     pub(super) fn new(inner: &'d str) -> Self {
         Self {
             rest: inner.chars(),
+        }
+    }
+
+    /// Appends all characters. What stands between two escapes is copied in one piece.
+    pub(crate) fn append_to(mut self, text: &mut String) {
+        text.reserve(self.source_left());
+        loop {
+            let rest = self.rest.as_str();
+            let (plain, rest) = rest.split_at(plain_length(rest));
+            text.push_str(plain);
+            self.rest = rest.chars();
+            let Some(c) = self.next() else { return };
+            text.push(c);
         }
     }
 
@@ -112,4 +126,40 @@ pub(super) fn escape_fault(inner: &str) -> Option<(usize, EscapeFault)> {
         rest = chars.as_str();
     }
     None
+}
+
+/// How many bytes at the beginning of a text stand for themselves in a JSON string.
+fn plain_length(text: &str) -> usize {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let (words, tail) = text.as_bytes().as_chunks::<8>();
+    for (index, word) in words.iter().copied().map(u64::from_le_bytes).enumerate() {
+        // A byte's high bit is set where it falls below zero. A borrow only marks later bytes.
+        let is = |byte: u8| (word ^ (ONES * u64::from(byte))).wrapping_sub(ONES);
+        let marks = (is(b'"') | is(b'\\') | word.wrapping_sub(ONES * 0x20)) & !word & (ONES << 7);
+        if marks != 0 {
+            return index * 8 + marks.trailing_zeros() as usize / 8;
+        }
+    }
+    let is_plain = |byte: &&u8| !matches!(byte, 0..0x20 | b'"' | b'\\');
+    words.len() * 8 + tail.iter().take_while(is_plain).count()
+}
+
+/// Appends a text as a JSON string.
+pub(crate) fn push_quoted(json: &mut String, mut text: &str) {
+    json.push('"');
+    loop {
+        let (plain, rest) = text.split_at(plain_length(text));
+        json.push_str(plain);
+        let mut rest = rest.chars();
+        match rest.next() {
+            None => return json.push('"'),
+            Some('"') => json.push_str("\\\""),
+            Some('\\') => json.push_str("\\\\"),
+            Some('\n') => json.push_str("\\n"),
+            Some('\r') => json.push_str("\\r"),
+            Some('\t') => json.push_str("\\t"),
+            Some(c) => json.push_str(&alloc::format!("\\u{:04x}", u32::from(c))),
+        }
+        text = rest.as_str();
+    }
 }

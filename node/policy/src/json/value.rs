@@ -118,7 +118,9 @@ impl<'d> Value<'d> {
     pub fn as_str(self) -> Option<Cow<'d, str>> {
         let inner = self.string_text()?;
         Some(if self.node.escaped {
-            Cow::Owned(Unescaped::new(inner).collect())
+            let mut text = alloc::string::String::new();
+            Unescaped::new(inner).append_to(&mut text);
+            Cow::Owned(text)
         } else {
             Cow::Borrowed(inner)
         })
@@ -267,6 +269,17 @@ impl<'d> Value<'d> {
             .iter()
             .filter(|node| node.kind == Kind::Number);
         numbers.filter_map(move |node| self.text.get(node.start as usize..node.end as usize))
+    }
+
+    /// Every string and key that it is or holds, at any depth.
+    pub(crate) fn strings(self) -> impl Iterator<Item = Cow<'d, str>> {
+        (self.index..self.node.next)
+            .filter_map(move |index| Self::at(self.text, self.nodes, index).as_str())
+    }
+
+    /// Its place among the values of its document.
+    pub(crate) fn index(self) -> u32 {
+        self.index
     }
 
     /// What an RFC 6901 pointer points at from here, if anything.

@@ -109,7 +109,13 @@ fn method(policy: &Policy, row: Value<'_>) -> &'static str {
         MethodVerdict::Deny(Cause::Method { listed: true }) => "/methods/deny",
         MethodVerdict::Deny(Cause::Method { listed: false }) => "/default",
         MethodVerdict::Deny(Cause::NoPolicy) => "no policy",
-        MethodVerdict::Deny(Cause::Default | Cause::Hidden | Cause::Rule { .. }) => "a tool's rule",
+        MethodVerdict::Deny(
+            Cause::Default
+            | Cause::Hidden
+            | Cause::Rule { .. }
+            | Cause::Pin { .. }
+            | Cause::Schema { .. },
+        ) => "a tool's rule",
         MethodVerdict::Drop => "drop",
         MethodVerdict::Pass => "pass",
     }

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod common;
 #[cfg(test)]
+mod control;
+#[cfg(test)]
 mod corpus;
 #[cfg(test)]
 mod determinism;
@@ -22,6 +24,10 @@ mod mutants;
 mod oracle;
 #[cfg(test)]
 mod places;
+#[cfg(test)]
+mod results;
+#[cfg(test)]
+mod schemas;
 #[cfg(test)]
 mod seeds;
 #[cfg(test)]

@@ -23,6 +23,7 @@ fn first_denial(trace: &Trace<'_, '_>, tool: &str) -> Option<(String, Option<&'s
             Step::Default => ("/default".to_owned(), None),
             Step::Deny => (format!("/tools/{tool}/deny"), None),
             Step::Only => (format!("/tools/{tool}/only"), None),
+            Step::Schema => (format!("/tools/{tool}/schema"), None),
             Step::Require => {
                 let conditions = step.rules.iter().flat_map(|rule| &rule.conditions);
                 let mut unmet = conditions.filter(|one| one.truth != Truth::True);
@@ -120,7 +121,7 @@ fn consistent(condition: &TracedCondition<'_, '_>, args: Option<Value<'_>>) {
                 Some(Why::KeyFolds | Why::NotArray | Why::NotObject)
             ));
         }
-        (Seen::Absent | Seen::NoElements, why) => assert_eq!(why, None),
+        (Seen::Absent | Seen::NoElements | Seen::Sum(_), why) => assert_eq!(why, None),
         (Seen::Value(value), Some(why)) => {
             assert!(!matches!(
                 why,

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use tollbook_state::command::{CallId, Command, Intent};
+use tollbook_state::command::{CallId, Command, Intent, ToolCommand};
 use tollbook_state::{AdmittedCall, CommandResult, ElementResult, Sealed};
 
 use super::{Evidence, Witness};
@@ -60,11 +60,18 @@ fn told(
         // The same start again is no news.
         CommandResult::Recorded { count: 0, .. } => Ok(()),
         CommandResult::Recorded { first, count: _ } => {
-            let kind = if matches!(attempt.command, Command::Outcome(_)) {
+            let kind = if matches!(
+                attempt.command,
+                Command::Outcome(_) | Command::OutcomeInspected { .. }
+            ) {
                 "outcome"
             } else if matches!(attempt.command, Command::Genesis(_)) {
                 "genesis"
-            } else if matches!(attempt.command, Command::Vault(_)) {
+            } else if let Command::Tools(of) = &attempt.command
+                && matches!(**of, ToolCommand::Decide { .. })
+            {
+                "approval"
+            } else if matches!(attempt.command, Command::Vault(_) | Command::Tools(_)) {
                 "admin"
             } else {
                 "node"
@@ -97,6 +104,7 @@ fn told(
         | CommandResult::NotSpoken { .. }
         | CommandResult::StartRefused { .. }
         | CommandResult::NameTaken { .. }
+        | CommandResult::NotDecided(_)
         | CommandResult::NotOpen
         | CommandResult::NothingToSeal
         | CommandResult::Settled { .. } => Ok(()),
@@ -156,7 +164,7 @@ fn is_put(book: &Book, command: &Command, revision: u64) -> Result<(), String> {
 }
 
 fn refused(attempt: &Attempt, intents: &BTreeMap<&str, usize>) -> Result<(), String> {
-    let Command::Intent(Intent { elements, .. }) = &attempt.command else {
+    let Some(Intent { elements, .. }) = attempt.intent() else {
         return Ok(());
     };
     elements

@@ -29,6 +29,7 @@ impl Healing {
             .entries
             .iter()
             .filter(|entry| entry.is_admission() && entry.text("grant") == last)
+            .filter(|entry| entry.text("tool") == "post")
             .count() as u64;
         if admitted != LAST_QUOTA {
             return Err(format!(

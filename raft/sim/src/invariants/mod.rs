@@ -1,6 +1,7 @@
 //! What must hold whatever happens: one file each, which names where it is promised.
 
 mod acknowledged;
+mod approved;
 mod calls;
 mod cosigned;
 mod heal;
@@ -8,6 +9,7 @@ mod identical;
 mod policy;
 mod quota;
 mod revoke;
+mod seen;
 mod time;
 
 use std::collections::BTreeMap;
@@ -115,7 +117,7 @@ type Check = (
 );
 
 /// Those that look at the end alone; the others are watched all along, or are [`Healing`].
-const CHECKS: [Check; 8] = [
+const CHECKS: [Check; 10] = [
     ("revoke", revoke::check),
     ("acknowledged", acknowledged::check),
     ("calls", calls::check),
@@ -123,6 +125,8 @@ const CHECKS: [Check; 8] = [
     ("identical", identical::check),
     ("policy", policy::check),
     ("quota", quota::check),
+    ("approved", approved::check),
+    ("seen", seen::check),
     ("time", time::check),
 ];
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use tollbook_state::command::{Charge, Command, Decision, LimitRow, Micros, Scope, Window};
+use tollbook_state::command::{Charge, Decision, LimitRow, Micros, Scope, Window};
 use tollbook_state::windows;
 
 use super::{Evidence, Witness};
@@ -51,7 +51,7 @@ struct Demand {
 fn asked(evidence: &Evidence<'_>) -> BTreeMap<String, Demand> {
     let mut asked = BTreeMap::new();
     for attempt in &evidence.history.attempts {
-        let Command::Intent(intent) = &attempt.command else {
+        let Some(intent) = attempt.intent() else {
             continue;
         };
         for element in &intent.elements {

@@ -136,6 +136,13 @@ pub enum Cause {
         /// The rule could not judge the arguments.
         indeterminate: bool,
     },
+    /// The tool is held. Rule `/pin/<tool>`.
+    Pin {
+        /// It was accepted with another definition.
+        changed: bool,
+    },
+    /// The row of a `schema`, for a tool that has no usable one. Reason `no_schema`.
+    NoSchema(u32),
 }
 
 /// How an admitted call ended.

@@ -90,7 +90,7 @@ impl State {
         for put in credentials {
             self.credential_put(entry, put);
         }
-        Ok(self.oauth_record(entry, actor, "oauth_connect", &text::server(&server), &name))
+        Ok(self.admin_record(entry, actor, "oauth_connect", &text::server(&server), &name))
     }
 
     pub(crate) fn connector_remove(
@@ -108,7 +108,7 @@ impl State {
             .server(&server)
             .map(|server| server.name.clone())
             .unwrap_or_default();
-        self.oauth_record(
+        self.admin_record(
             entry,
             actor,
             "oauth_disconnect",

@@ -198,6 +198,6 @@ impl State {
         if removed {
             self.oauth.people.remove(owner);
         }
-        Ok(self.oauth_record(entry, actor, "owner_allow", "people", owner))
+        Ok(self.admin_record(entry, actor, "owner_allow", "people", owner))
     }
 }

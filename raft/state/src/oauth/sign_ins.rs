@@ -155,7 +155,7 @@ impl State {
             ends: terms.ends,
         };
         entry.touch(Row::OAuth(self.oauth.insert_sign_in(sign_in)));
-        Ok(self.oauth_record(
+        Ok(self.admin_record(
             entry,
             GATE_ACTOR,
             "sign_in",
@@ -244,7 +244,7 @@ impl State {
         let owner = self
             .grant(&ended.grant)
             .and_then(|grant| grant.owner.clone());
-        self.oauth_record(
+        self.admin_record(
             entry,
             actor,
             action,

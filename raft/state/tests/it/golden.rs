@@ -402,7 +402,7 @@ fn list() -> List {
 
 #[test]
 fn every_command_is_read_as_it_was_written() {
-    for (name, command) in commands() {
+    for (name, command) in commands().into_iter().chain(crate::tools::commands()) {
         // No wildcard: a new command must be put in the list above.
         match command {
             Command::Genesis(_)
@@ -441,6 +441,9 @@ fn every_command_is_read_as_it_was_written() {
             | Command::PolicyRemove { .. }
             | Command::Vault(_)
             | Command::OAuth(_)
+            | Command::Tools(_)
+            | Command::IntentControlled(..)
+            | Command::OutcomeInspected { .. }
             | Command::IntentSignedIn(..)
             | Command::OutcomeSent { .. }
             | Command::KeyChange { .. } => {}
@@ -524,6 +527,7 @@ fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     rows.extend(lasting_rows());
     rows.extend(vault_rows());
     rows.extend(oauth::rows());
+    rows.extend(crate::tools::rows());
     rows
 }
 

@@ -37,6 +37,8 @@ mod rotation;
 #[cfg(test)]
 mod sealing;
 #[cfg(test)]
+mod tools;
+#[cfg(test)]
 mod vault;
 #[cfg(test)]
 mod windows;

@@ -337,6 +337,7 @@ fn told(result: &CommandResult) -> String {
         | CommandResult::JoinRefused(_)
         | CommandResult::Joined { .. }
         | CommandResult::NameTaken { .. }
+        | CommandResult::NotDecided(_)
         | CommandResult::NotSpoken { .. }
         | CommandResult::NothingToSeal
         | CommandResult::Rejected(_)

@@ -118,7 +118,7 @@ impl Ended {
         Self {
             index,
             status: text("status").unwrap_or_default(),
-            cause: text("cause"),
+            cause: text("cause").or_else(|| text("inspected")),
             bytes: fields.integer("bytes").unwrap_or(0),
             duration_us: fields.integer("duration_us").unwrap_or(0),
         }
@@ -165,6 +165,16 @@ impl<'a> Row<'a> {
                 let name = fields.text("k").map(Text::decode).unwrap_or_default();
                 let text = format!("`{name}`, which only a newer program can read");
                 (None, note(&view, None, text))
+            }
+            Kind::Approval => {
+                let text = |name| fields.text(name).map(Text::decode);
+                let [decision, request] =
+                    ["decision", "request"].map(|name| text(name).unwrap_or_default());
+                let reason = text("reason")
+                    .map(|reason| format!(": {reason}"))
+                    .unwrap_or_default();
+                let said = format!("decided to {decision} request {request}{reason}");
+                (None, note(&view, text("person"), said))
             }
             Kind::Erase => {
                 let actor = fields.text("actor").map(Text::decode);

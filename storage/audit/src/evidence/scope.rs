@@ -87,7 +87,8 @@ impl Scope {
     /// Whether a record belongs to the wanted grants, or changes what they may do.
     pub(super) fn touches(&self, view: &View<'_>, record: &str) -> bool {
         match view.kind {
-            Kind::DenyAuth
+            Kind::Approval
+            | Kind::DenyAuth
             | Kind::Erase
             | Kind::Intent
             | Kind::List

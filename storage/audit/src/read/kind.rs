@@ -7,6 +7,8 @@ pub enum Kind {
     Access,
     /// `admin`
     Admin,
+    /// `approval`
+    Approval,
     /// `census`
     Census,
     /// `clock`
@@ -45,9 +47,10 @@ pub enum Kind {
 
 impl Kind {
     /// Every kind that has a name here, in the order of the enum.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Access,
         Self::Admin,
+        Self::Approval,
         Self::Census,
         Self::Clock,
         Self::Config,
@@ -72,6 +75,7 @@ impl Kind {
         match self {
             Self::Access => "access",
             Self::Admin => "admin",
+            Self::Approval => "approval",
             Self::Census => "census",
             Self::Clock => "clock",
             Self::Config => "config",
@@ -108,6 +112,7 @@ impl Kind {
         Some(match name {
             "access" => Self::Access,
             "admin" => Self::Admin,
+            "approval" => Self::Approval,
             "census" => Self::Census,
             "clock" => Self::Clock,
             "config" => Self::Config,

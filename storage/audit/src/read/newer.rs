@@ -61,9 +61,10 @@ fn from<'n>(mut names: &'n str, name: &str) -> Option<&'n str> {
 const COMMON: &str = "v k call t node";
 
 /// What each kind has besides, in the order of the enum.
-const MEMBERS: [&str; 19] = [
+const MEMBERS: [&str; 20] = [
     "actor action query",
     "actor action target name revision before after",
+    "grant request person decision reason call_digest policy_digest tool_definition",
     "grants grants_more",
     "stamp accepted",
     "epoch members members_more",
@@ -73,14 +74,14 @@ const MEMBERS: [&str; 19] = [
     "gs grant label owner client session server server_name method tool tool_definition \
      verdict policy grant_revision server_revision reservations reservations_more \
      argument_keys argument_keys_more commitments commitments_more clear clear_more \
-     traceparent rpc_id from resumes sign_in",
+     traceparent rpc_id from resumes sign_in request",
     "epoch actor former log_key",
     "gs grant server offered shown offered_hash shown_hash policy",
-    "server server_name tools before after",
+    "server server_name tools before after tool state findings",
     "gs grant",
     "event",
     "gs grant status cause bytes duration_us refunds refunds_more late result_commitment \
-     credentials credentials_more",
+     credentials credentials_more inspected finds delivered_commitment seen",
     "actor before objects",
     "gs grant reason count",
     "chain index frame term log_index config_epoch previous beacon",

@@ -37,6 +37,7 @@ pub(crate) struct Book {
     pub(crate) meta: EntryMeta,
     pub(crate) gs: u64,
     pub(crate) published: bool,
+    pub(crate) version: Version,
 }
 
 impl Book {
@@ -71,6 +72,7 @@ impl Book {
             meta,
             gs: 0,
             published: false,
+            version: Version::One,
         };
         book.write(frames);
         book
@@ -126,7 +128,7 @@ impl Book {
         self.tick();
         let records: Vec<Vec<u8>> = records
             .iter()
-            .map(|(call, record)| encode(&self.meta, *call, record))
+            .map(|(call, record)| encode_as(self.version, &self.meta, *call, record))
             .collect();
         self.raw_entry(&records);
     }
@@ -164,6 +166,7 @@ impl Book {
     pub(crate) fn outcome(&mut self, call: &str, status: &str, late: bool) {
         self.gs += 1;
         let outcome = Outcome {
+            inspection: Default::default(),
             gs: self.gs,
             grant: "Gr4nt0000001",
             status,
@@ -261,7 +264,7 @@ impl Book {
         self.tick();
         let sealed = self
             .head
-            .seal(&self.meta, Version::One, None)
+            .seal(&self.meta, self.version, None)
             .expect("a record since the last seal");
         self.write(vec![sealed.frame]);
         sealed.checkpoint
@@ -414,10 +417,19 @@ pub(crate) fn call_id(number: u64) -> String {
 }
 
 pub(crate) fn encode(meta: &EntryMeta, call: Option<&str>, record: &Record<'_>) -> Vec<u8> {
+    encode_as(Version::One, meta, call, record)
+}
+
+fn encode_as(
+    version: Version,
+    meta: &EntryMeta,
+    call: Option<&str>,
+    record: &Record<'_>,
+) -> Vec<u8> {
     let mut out = Vec::new();
     record.encode(
         &Common {
-            version: Version::One,
+            version,
             call,
             t: meta.wall_us,
             node: meta.node,
@@ -429,6 +441,7 @@ pub(crate) fn encode(meta: &EntryMeta, call: Option<&str>, record: &Record<'_>) 
 
 pub(crate) fn intent(gs: u64, verdict: Decision<'_>) -> Intent<'_> {
     Intent {
+        request: None,
         gs,
         grant: "Gr4nt0000001",
         label: "ci-bot",

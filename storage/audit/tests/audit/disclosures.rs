@@ -35,6 +35,7 @@ fn committed() -> (Book, String) {
     book.entry(&[(Some(&call), Record::Intent(asked))]);
     let reply = to(REPLY, r#"{"ok":true}"#);
     let ended = Outcome {
+        inspection: Default::default(),
         gs: 2,
         grant: "Gr4nt0000001",
         status: "ok",

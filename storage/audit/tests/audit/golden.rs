@@ -60,3 +60,10 @@ fn a_log_of_a_cluster_has_its_golden_bytes() {
     let text = cluster_text(&[key().verifier()], &cluster(1..=3), 2).unwrap();
     assert_golden("cluster", &book, &text);
 }
+
+#[test]
+fn a_log_with_tool_control_has_its_golden_bytes() {
+    let mut book = Book::of_all_kinds(1);
+    book.controlled();
+    assert_golden("tools", &book, &single_signer_text(&key().verifier()));
+}

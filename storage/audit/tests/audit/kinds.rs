@@ -1,12 +1,26 @@
 //! A log with every kind of record, as a cluster writes it. A new kind belongs in `chapter`.
 
 use tollbook_audit::Record;
-use tollbook_audit::record::{Census, Intent, List, Node, Outcome, Refused, Verdict};
+use tollbook_audit::record::{
+    Approval, Census, Intent, List, Manifest, ManifestTool, Node, Outcome, Refused,
+    ReplyInspection, Verdict, Version,
+};
 
 use crate::book::{Book, call_id, key};
 use crate::records::{
     ACCESS, ADMIN, DENY_AUTH, ERASE, LIST, MANIFEST, NODE, OUTCOME, PRUNE, REFUSED, RESERVATION,
     STATE, full_intent,
+};
+
+const APPROVAL: Approval<'_> = Approval {
+    grant: "Gr4nt0000001",
+    request: "7f3k2m",
+    person: "bob",
+    decision: "refuse",
+    reason: Some("Not this customer."),
+    call_digest: "0a",
+    policy_digest: "0b",
+    tool_definition: Some("0c"),
 };
 
 impl Book {
@@ -42,6 +56,42 @@ impl Book {
         self.befell("stop");
         self.read_and_counted();
         self.entry(&[(None, Record::State(STATE))]);
+        self.checkpoint();
+    }
+
+    /// A held tool, an approved call, and its redacted result.
+    pub(crate) fn controlled(&mut self) {
+        self.version = Version::Two;
+        let tool = Some(ManifestTool {
+            name: "refund",
+            state: "changed",
+            findings: &["hidden: it has one"],
+        });
+        let intent = Intent {
+            gs: self.next_gs(),
+            verdict: Verdict::Allow,
+            grant_revision: 1,
+            request: Some(APPROVAL.request),
+            ..full_intent()
+        };
+        let inspection = ReplyInspection {
+            inspected: Some("redacted"),
+            finds: &[("/tools/refund/results/0", 2)],
+            delivered_commitment: Some("0d"),
+            seen: &[("public", 17)],
+        };
+        let outcome = Outcome {
+            gs: self.next_gs(),
+            late: false,
+            inspection,
+            ..OUTCOME
+        };
+        self.entry(&[
+            (None, Record::Manifest(Manifest { tool, ..MANIFEST })),
+            (Some(&call_id(80)), Record::Approval(APPROVAL)),
+            (Some(&call_id(81)), Record::Intent(intent)),
+            (Some(&call_id(81)), Record::Outcome(outcome)),
+        ]);
         self.checkpoint();
     }
 
@@ -137,7 +187,9 @@ impl Book {
 
 #[test]
 fn every_kind_has_its_place_in_the_log_that_the_others_read() {
-    let report = Book::of_all_kinds(2).verify();
+    let mut book = Book::of_all_kinds(2);
+    book.controlled();
+    let report = book.verify();
     assert!(report.finding.is_none(), "{report}");
     for (kind, count) in report.kinds.iter() {
         assert!(count > 0, "no `{}`", kind.name());

@@ -43,6 +43,7 @@ pub(crate) const RESERVATION: Reservation<'_> = Reservation {
 
 pub(crate) fn full_intent() -> Intent<'static> {
     Intent {
+        request: None,
         gs: 7,
         grant: "Gr4nt0000001",
         label: "ci-bot",
@@ -77,6 +78,12 @@ pub(crate) fn full_intent() -> Intent<'static> {
 }
 
 pub(crate) const OUTCOME: Outcome<'_> = Outcome {
+    inspection: tollbook_audit::record::ReplyInspection {
+        inspected: None,
+        finds: &[],
+        delivered_commitment: None,
+        seen: &[],
+    },
     gs: 8,
     grant: "Gr4nt0000001",
     status: "not_sent",
@@ -174,6 +181,7 @@ pub(crate) const ERASE: Erase<'_> = Erase {
 };
 
 pub(crate) const MANIFEST: Manifest<'_> = Manifest {
+    tool: None,
     server: SERVER,
     server_name: "shop",
     tools: 12,
@@ -326,7 +334,9 @@ fn every_kind_is_among_the_golden_and_is_read_back() {
         seen.push(view.kind);
     }
     seen.dedup();
-    assert_eq!(seen, Kind::ALL);
+    // The golden log of tool control has that one.
+    let of_version_1 = Kind::ALL.into_iter().filter(|kind| *kind != Kind::Approval);
+    assert_eq!(seen, Vec::from_iter(of_version_1));
 }
 
 #[test]
@@ -621,6 +631,7 @@ fn longest_lists(long: &str) -> [String; 4] {
     let reservations = vec![reservation; 1_000];
     let some = Some(long);
     let intent = Record::Intent(Intent {
+        request: None,
         gs: u64::MAX,
         grant: long,
         label: long,
@@ -657,6 +668,7 @@ fn longest_lists(long: &str) -> [String; 4] {
         sign_in: None,
     });
     let outcome = Record::Outcome(Outcome {
+        inspection: Default::default(),
         gs: u64::MAX,
         grant: long,
         status: long,
@@ -741,6 +753,7 @@ fn longest_plain(long: &str) -> [String; 8] {
         query: some,
     });
     let manifest = Record::Manifest(Manifest {
+        tool: None,
         server: long,
         server_name: long,
         tools: u32::MAX,

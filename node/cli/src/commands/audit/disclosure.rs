@@ -9,7 +9,7 @@ use clap::Args;
 use http::Method;
 use serde::Deserialize;
 
-use tollbook_audit::commitment::REPLY;
+use tollbook_audit::commitment::{DELIVERED, REPLY};
 use tollbook_audit::dir::{self, ProveError, Wanted};
 use tollbook_audit::disclosure::{Disclosure, DisclosureError};
 use tollbook_audit::evidence::{When, day_of};
@@ -36,7 +36,7 @@ pub(in crate::commands) struct Disclose {
     /// The call's id
     #[arg(long, value_name = "ID")]
     call: String,
-    /// `args.<key>`, `args` for all of them, or `reply`
+    /// `args.<key>`, `args` for all of them, `reply`, or `delivered` for a redacted reply
     #[arg(long)]
     path: String,
     #[command(flatten)]
@@ -106,14 +106,21 @@ pub(super) fn disclose(disclose: Disclose) -> Result<Exit, Failure> {
     if node.dir.is_none() && node.addr.is_none() {
         node.dir = Some(log.clone());
     }
-    let wanted = if path == REPLY {
+    let wanted = if path == REPLY || path == DELIVERED {
         Wanted::Reply(call.clone())
     } else {
         Wanted::Call(call.clone())
     };
     let proof = prove_soon(&log, &wanted).map_err(not_proved)?;
     let commits = View::parse(proof.record.as_bytes());
-    if path != REPLY && commits.is_ok_and(|record| record.commitment_to(&path).is_none()) {
+    if path != REPLY
+        && commits.is_ok_and(|record| {
+            record
+                .delivered_commitment
+                .or_else(|| record.commitment_to(&path))
+                .is_none()
+        })
+    {
         return Err(failure(Exit::NotFound, DisclosureError::None));
     }
     let of: Result<OfGrant, _> = serde_json::from_str(&proof.record);

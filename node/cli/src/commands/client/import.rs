@@ -299,6 +299,7 @@ impl Gate {
             }
         });
         let new = ServerNew {
+            on_change: None,
             name: server.name().to_owned(),
             url: Some(whose(server.url())),
             program: None,

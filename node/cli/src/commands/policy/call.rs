@@ -1,13 +1,14 @@
 //! Calls as files hold them, and what a policy makes of them: all by one grant at one moment.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, Read as _};
 use std::path::Path;
 
 use serde::Serialize;
 
 use tollbook_policy::json::{Json, Kind, ParseError, ProfileLimits, Value, parse};
-use tollbook_policy::{Counters, Explanation, Policy, Verdict, check};
+use tollbook_policy::{Counters, Explanation, Pin, Policy, Schema, check};
 use tollbook_upstream::saved::plain;
 
 use super::{FILE_BYTES_MAX, api_all, open};
@@ -49,6 +50,8 @@ pub(super) struct Trial {
     pub(super) text: String,
     pub(super) policy: Policy,
     pub(super) counters: Counters,
+    /// The accepted schemas, by tool.
+    pub(super) schemas: BTreeMap<String, Schema>,
 }
 
 /// A call that can be judged.
@@ -63,6 +66,7 @@ impl Trial {
             text,
             policy,
             counters: Counters::new(),
+            schemas: BTreeMap::new(),
         }
     }
 
@@ -83,14 +87,9 @@ impl Trial {
 
     /// Decides a call and charges it.
     pub(super) fn judge(&mut self, tool: &str, arguments: Option<Value<'_>>) -> Line {
-        let denied = match self.policy.decide(tool, arguments) {
-            Verdict::Allow(permit) => match self.counters.charge(&self.policy, &permit) {
-                Ok(()) => return Line::allow(),
-                Err((limit, cause)) => self.policy.explain_limit(limit, cause),
-            },
-            Verdict::Deny(cause) => self.policy.explain(cause, tool),
-        };
-        Line::deny(denied)
+        let pin = Pin::Free(self.schemas.get(tool));
+        let admitted = self.counters.admit(&self.policy, tool, arguments, pin);
+        admitted.map_or_else(Line::deny, |()| Line::allow())
     }
 }
 

@@ -1,5 +1,7 @@
 //! `tollbook policy check`: all that is wrong with policy files, and what is worth a look.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -7,7 +9,7 @@ use serde::Serialize;
 
 use tollbook_audit::hex;
 use tollbook_control::admin::api::{Finding, Severity};
-use tollbook_policy::check;
+use tollbook_policy::{check_among, load};
 
 use super::{api_all, read_bytes};
 use crate::commands::{Exit, Failure, Form, findings, note, out};
@@ -39,15 +41,22 @@ struct Checked {
 pub(super) fn run(asked: &Check, form: Form) -> Result<Exit, Failure> {
     let mut all = Vec::new();
     let mut shown = String::new();
-    for path in &asked.files {
-        let bytes = read_bytes(path)?;
+    let files: Vec<_> = asked
+        .files
+        .iter()
+        .map(|path| read_bytes(path))
+        .collect::<Result<_, _>>()?;
+    // A single file says nothing of the labels that other policies give.
+    let labels = LazyCell::new(|| labels(&files));
+    let check = |text| check_among(text, &|label| files.len() == 1 || labels.contains(label));
+    for (path, bytes) in asked.files.iter().zip(&files) {
         let file = path.display().to_string();
         // What is no UTF-8 is shown with marks in its place.
-        let text = String::from_utf8_lossy(&bytes);
-        let (digest, findings) = match str::from_utf8(&bytes).map(check) {
+        let text = String::from_utf8_lossy(bytes);
+        let (digest, findings) = match str::from_utf8(bytes).map(check) {
             Ok(Ok(policy)) => (Some(hex(&policy.digest())), api_all(policy.warnings())),
             Ok(Err(found)) => (None, api_all(&found)),
-            Err(error) => (None, vec![no_utf8(&bytes, error.valid_up_to())]),
+            Err(error) => (None, vec![no_utf8(bytes, error.valid_up_to())]),
         };
         for finding in &findings {
             shown = shown + &findings::render(&file, &text, finding) + "\n";
@@ -95,4 +104,16 @@ fn no_utf8(bytes: &[u8], at: usize) -> Finding {
         message: "a byte that is no UTF-8".to_owned(),
         help: Some(help.to_owned()),
     }
+}
+
+/// The labels that these policies give to results.
+fn labels(files: &[Vec<u8>]) -> BTreeSet<String> {
+    let mut labels = BTreeSet::new();
+    for policy in files
+        .iter()
+        .filter_map(|bytes| load(str::from_utf8(bytes).ok()?).ok())
+    {
+        labels.extend(policy.labels().map(str::to_owned));
+    }
+    labels
 }

@@ -1,11 +1,16 @@
 //! `tollbook policy eval`: what a policy does with calls, all by one grant at one moment.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::Serialize;
 
-use super::call::{ALLOW, Call, Line, Malformed, Trial, each_line, whole};
+use tollbook_policy::json::{Kind, ProfileLimits, parse_any_numbers};
+use tollbook_policy::{Schema, is_label};
+
+use super::call::{ALLOW, Call, Line, Malformed, Trial, each_line, text_of, whole};
 use super::trace;
 use crate::commands::{Exit, Failure, Output, findings, out};
 
@@ -27,6 +32,12 @@ pub(in crate::commands) struct Eval {
     /// The call, `{"tool": …, "arguments": {…}}`; `-` reads standard input
     #[arg(long, value_name = "FILE|-")]
     call: PathBuf,
+    /// The server's answer to `tools/list`, or its array of tools: what `schema` goes by
+    #[arg(long, value_name = "FILE")]
+    tools: Option<PathBuf>,
+    /// What the owner has received under a label before the first call; may be repeated
+    #[arg(long, value_name = "LABEL=BYTES", value_parser = seen)]
+    seen: Vec<(String, u64)>,
     /// One call a line
     #[arg(long)]
     jsonl: bool,
@@ -51,6 +62,12 @@ pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exi
     let Some(mut trial) = Trial::open(&eval.policy)? else {
         return Ok(Exit::Negative);
     };
+    if let Some(path) = &eval.tools {
+        trial.schemas = schemas(path)?;
+    }
+    for (label, bytes) in &eval.seen {
+        trial.counters.add_seen(label.clone(), *bytes);
+    }
     let people = asked == Some(Output::Table);
     let mut exit = Exit::Done;
     let mut print = |bytes| {
@@ -81,7 +98,12 @@ fn judge(
     };
     let (tool, arguments) = (call.tool(), call.arguments());
     let trace = eval.trace.then(|| {
-        let trace = trial.policy.trace(&tool, arguments, &trial.counters);
+        let trace = trial.policy.trace_with_schema(
+            &tool,
+            arguments,
+            &trial.counters,
+            trial.schemas.get(&*tool),
+        );
         trace::Shown::of(&trace, eval.show_values)
     });
     let line = trial.judge(&tool, arguments);
@@ -130,4 +152,35 @@ fn headline(line: &Line, tool: &str) -> String {
         Some(message) => text + "  message: " + &findings::shown(message, 1024) + "\n",
         None => text,
     }
+}
+
+fn seen(text: &str) -> Result<(String, u64), &'static str> {
+    let parts = text.split_once('=').filter(|(label, _)| is_label(label));
+    let read = parts.and_then(|(label, bytes)| Some((label.to_owned(), bytes.parse().ok()?)));
+    read.ok_or("give a label and a whole number, as `public=60000`")
+}
+
+/// The schemas in a file of tools. One that cannot be used is warned of.
+fn schemas(path: &Path) -> Result<BTreeMap<String, Schema>, Failure> {
+    let unreadable = |why: String| Failure::File {
+        path: path.to_owned(),
+        source: io::Error::new(io::ErrorKind::InvalidData, why),
+    };
+    let json = parse_any_numbers(text_of(path)?, &ProfileLimits::CALL)
+        .map_err(|error| unreadable(format!("{error} (at byte {})", error.at)))?;
+    let tools = ["result", "tools"]
+        .iter()
+        .fold(json.root(), |at, key| at.get(key).unwrap_or(at));
+    if tools.kind() != Kind::Array {
+        return Err(unreadable("it has no array of tools".to_owned()));
+    }
+    let named = tools
+        .elements()
+        .filter_map(|tool| tool.get("name")?.as_str().zip(tool.get("inputSchema")));
+    let compiled = named.filter_map(|(name, schema)| {
+        let warn = |fault| out::warn(&format!("{}: {fault}", findings::shown(&name, 60)));
+        let schema = Schema::compile(schema.raw(), &mut 0).map_err(warn).ok()?;
+        Some((name.into_owned(), schema))
+    });
+    Ok(compiled.collect())
 }

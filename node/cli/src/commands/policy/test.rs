@@ -152,29 +152,35 @@ fn run_file(
             note(findings::render(&file, &text, finding).trim_end());
         }
     };
-    let cases = match cases::read(&text) {
+    let folder = path.parent().unwrap_or_else(|| Path::new(""));
+    let Cases { policy, cases } = match cases::read(&text, folder, coverage) {
         Ok(cases) => cases,
         Err(found) => {
             tell(&found);
             return Ok(None);
         }
     };
-    let beside = path
-        .parent()
-        .unwrap_or_else(|| Path::new(""))
-        .join(&cases.policy);
+    let Some((policy, policy_at)) = policy else {
+        return Ok(Some(Tested {
+            file,
+            policy: String::new(),
+            digest: String::new(),
+            cases: cases.into_iter().map(Outcome::of).collect(),
+        }));
+    };
+    let beside = folder.join(&policy);
     let mut trial = match open_policy(&beside) {
         Ok(trial) => trial,
         Err(why) => {
             let help = "`policy` is a file beside this one".to_owned();
             let what = ("TB-TEST-POLICY", why, Some(help));
-            let mut found = cases::finding(&text, None, cases.policy_at, what);
+            let mut found = cases::finding(&text, None, policy_at, what);
             found.pointer.push_str("/policy");
             tell(&[found]);
             return Ok(None);
         }
     };
-    let Cases { policy, cases, .. } = cases;
+
     let digest = hex(&trial.policy.digest());
     let known = coverage.entry(beside.canonicalize().unwrap_or(beside));
     let covered =
@@ -207,18 +213,22 @@ fn open_policy(path: &Path) -> Result<Trial, String> {
 }
 
 /// Counters start at zero and add up over the steps.
-fn run_case(case: Case, trial: &mut Trial, covered: &mut Coverage) -> Outcome {
-    let Case { name, line, steps } = case;
+fn run_case(mut case: Case, trial: &mut Trial, covered: &mut Coverage) -> Outcome {
     trial.counters = tollbook_policy::Counters::new();
-    let steps: Vec<Judged> = steps
-        .into_iter()
-        .map(|step| run_step(step, trial, covered))
-        .collect();
-    Outcome {
-        name,
-        line,
-        ok: steps.iter().all(|step| step.ok),
-        steps,
+    let steps = case.steps.drain(..);
+    case.played
+        .extend(steps.map(|step| run_step(step, trial, covered)));
+    Outcome::of(case)
+}
+
+impl Outcome {
+    fn of(case: Case) -> Self {
+        Self {
+            name: case.name,
+            line: case.line,
+            ok: case.played.iter().all(|step| step.ok),
+            steps: case.played,
+        }
     }
 }
 
@@ -238,27 +248,28 @@ fn run_step(step: Step, trial: &mut Trial, covered: &mut Coverage) -> Judged {
     let why = trace
         .filter(|_| !ok)
         .map(|trace| trace.lines_about(expect.rule.as_deref(), &trial.text));
-    let Expect {
-        verdict,
-        rule,
-        reason,
-        message,
-    } = expect;
     Judged {
-        line,
-        ok,
-        expected: Expected {
-            verdict,
-            rule,
-            reason,
-            message,
-        },
-        got,
         why: why.unwrap_or_default(),
+        ..expect.judge(line, got)
     }
 }
 
 impl Expect {
+    fn judge(self, line: u32, got: Line) -> Judged {
+        Judged {
+            line,
+            ok: self.is_met(&got),
+            expected: Expected {
+                verdict: self.verdict,
+                rule: self.rule,
+                reason: self.reason,
+                message: self.message,
+            },
+            got,
+            why: Vec::new(),
+        }
+    }
+
     fn is_met(&self, got: &Line) -> bool {
         let agrees =
             |wanted: &Option<String>, got: &Option<String>| wanted.is_none() || wanted == got;

@@ -221,6 +221,7 @@ impl ShownCondition {
         } = condition;
         let value = match seen {
             Seen::Value(value) if with_values => Some(shown(value.raw(), VALUE_CHARS)),
+            Seen::Sum(bytes) => Some(bytes.to_string()),
             Seen::Value(_) | Seen::Absent | Seen::Indeterminate | Seen::NoElements => None,
         };
         Self {
@@ -274,6 +275,7 @@ impl ShownCondition {
 fn found(seen: Seen<'_>) -> &'static str {
     match seen {
         Seen::Absent => "absent",
+        Seen::Sum(_) => "number",
         Seen::Indeterminate => "indeterminate",
         Seen::NoElements => "no_elements",
         Seen::Value(value) => kind(value),

@@ -3,10 +3,10 @@
 use clap::{Args, ValueEnum};
 use http::Method;
 
-use tollbook_control::admin::api::{self, Header, Program, ServerNew};
+use tollbook_control::admin::api::{self, Header, OnChange, Program, ServerNew};
 
 use super::Transport;
-use super::{Failure, Node, Output, header, show, warn};
+use super::{Failure, Node, Output, header, one_of, show, warn};
 
 #[derive(Args, Debug)]
 #[command(
@@ -44,6 +44,9 @@ struct Changes {
     /// A network that its address must be in, in place of all that it had; may be repeated
     #[arg(long = "network", value_name = "CIDR", conflicts_with = "stdio")]
     networks: Vec<String>,
+    /// A changed tool is held, kept if only its texts changed, or only noted
+    #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
+    on_change: Option<OnChange>,
     /// The server is a program that each node runs and speaks with over its stdin and stdout
     #[arg(long, requires = "command")]
     stdio: bool,
@@ -119,6 +122,7 @@ fn changed(set: Changes, mut server: api::Server) -> ServerNew {
     ServerNew {
         name: set.rename.unwrap_or(server.name),
         url: set.url.or(server.url),
+        on_change: set.on_change,
         program,
         headers: instead(set.headers, server.headers, without(Part::Header)),
         transport: set.transport.map_or(server.transport, Into::into),

@@ -309,6 +309,8 @@ fn a_stream_outlasts_its_access_token_and_ends_with_the_account() {
         "Authorization: Bearer {}\r\nAccept: text/event-stream\r\n",
         word(&tokens["access_token"])
     );
+    // The gate has asked for the tools; that connection stays unanswered.
+    let _of_inventory = server.accept().unwrap();
     let (send, accepted) = std::sync::mpsc::sync_channel(1);
     std::thread::spawn(move || send.send(server.accept().unwrap().0));
     let mut stream = web::begin("GET", &company.at("/mcp/shop"), &headers, "");

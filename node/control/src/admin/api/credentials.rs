@@ -64,6 +64,12 @@ pub struct Owner {
     pub grants: Vec<Grant>,
     /// Their credentials.
     pub credentials: Vec<Credential>,
+    /// The bytes that the person has received in the last day, by label.
+    #[serde(default)]
+    pub seen: std::collections::BTreeMap<String, u64>,
+    /// The person's role on the admin plane.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<super::StaffRole>,
     /// None: the person has never signed in, and was not removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<OwnerAccount>,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Header, OAuthConnection, Program, Transport};
+use super::{Header, OAuthConnection, OnChange, Program, Transport};
 
 /// An upstream server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,9 @@ pub struct Server {
     /// Names of the clients' headers that it gets too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pass_headers: Vec<String>,
+    /// What happens when its tools change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_change: Option<OnChange>,
     /// 1 for a new one; every change adds 1.
     pub revision: u64,
     /// When it was made.

@@ -109,6 +109,8 @@ pub(super) fn is_cheap(test: &Test) -> bool {
         | Test::Greater(_)
         | Test::Less(_)
         | Test::MemberOf(_)
+        | Test::Has(_)
+        | Test::Seen(_)
         | Test::PathIn(_)
         | Test::UrlIn(_) => true,
     }
@@ -162,6 +164,8 @@ fn named<'d>(condition: Placed<'d, Condition>) -> Option<Vec<Value<'d>>> {
         | Test::Less(_)
         | Test::Matches(_)
         | Test::Not(_)
+        | Test::Has(_)
+        | Test::Seen(_)
         | Test::PathIn(_)
         | Test::UrlIn(_) => None,
     }
@@ -185,7 +189,7 @@ fn judged_kinds(condition: Placed<'_, Condition>) -> Kinds {
         Test::Contains(Constant::Text(_)) => Kinds::of([Kind::String, Kind::Array].into_iter()),
         Test::Contains(_) => Kinds::one(Kind::Array),
         Test::Equals(constant) => Kinds::one(constant.kind()),
-        Test::Exists(_) | Test::Not(_) => Kinds::ALL,
+        Test::Exists(_) | Test::Has(_) | Test::Seen(_) | Test::Not(_) => Kinds::ALL,
         Test::Greater(_) | Test::Less(_) => Kinds::one(Kind::Number),
         Test::Matches(_) | Test::PathIn(_) | Test::UrlIn(_) => Kinds::one(Kind::String),
         Test::MemberOf(_) => {
@@ -214,6 +218,8 @@ fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
                 | Test::Matches(_)
                 | Test::MemberOf(_)
                 | Test::Not(_)
+                | Test::Has(_)
+                | Test::Seen(_)
                 | Test::PathIn(_)
                 | Test::UrlIn(_) => continue,
             },
@@ -222,6 +228,8 @@ fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
             | Test::Exists(_)
             | Test::Matches(_)
             | Test::MemberOf(_)
+            | Test::Has(_)
+            | Test::Seen(_)
             | Test::PathIn(_)
             | Test::UrlIn(_) => continue,
         };

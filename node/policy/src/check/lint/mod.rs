@@ -3,6 +3,7 @@
 //! They look at a document without errors, beside the text that it came from. What a warning says
 //! that a text or value does was tried on the rules themselves.
 
+mod control;
 mod domain;
 mod guard;
 mod limits;
@@ -42,18 +43,25 @@ struct Entry<'d> {
     value: Value<'d>,
     tool: &'d Tool,
     require: Vec<Placed<'d, Rule>>,
+    /// Those that the arguments alone decide.
     deny_if: Vec<Placed<'d, Rule>>,
+    /// The others.
+    deferred: Vec<Placed<'d, Rule>>,
     limits: Vec<Placed<'d, Limit>>,
 }
 
 impl<'d> Entry<'d> {
     fn of((name, value): (Value<'d>, Value<'d>), tool: &'d Tool) -> Self {
+        let (deferred, deny_if) = placed(value, "deny_if", &tool.deny_if)
+            .into_iter()
+            .partition(|rule| rule.read.is_deferred());
         Self {
             name,
             value,
             tool,
             require: placed(value, "require", &tool.require),
-            deny_if: placed(value, "deny_if", &tool.deny_if),
+            deny_if,
+            deferred,
             limits: placed(value, "limits", &tool.limits),
         }
     }
@@ -95,7 +103,12 @@ fn conditions<'d>(
 }
 
 /// Looks over a document in which nothing is wrong.
-pub(super) fn lint<'d>(findings: &mut Findings<'d>, root: Value<'d>, document: &'d Document) {
+pub(super) fn lint<'d>(
+    findings: &mut Findings<'d>,
+    root: Value<'d>,
+    document: &'d Document,
+    is_brought: &dyn Fn(&str) -> bool,
+) {
     let hidden: BTreeSet<&str> = document.hide.iter().map(Box::as_ref).collect();
     let tools = root.get("tools").into_iter().flat_map(Value::entries);
     let entries: Vec<Entry<'d>> = tools
@@ -104,6 +117,7 @@ pub(super) fn lint<'d>(findings: &mut Findings<'d>, root: Value<'d>, document: &
         .collect();
     whole::lint(findings, root, document, &entries, &hidden);
     limits::lint(findings, &entries, &hidden);
+    control::lint(findings, &entries, is_brought);
     let mut patterns = Patterns::of(&entries);
     let star = entries.iter().find(|entry| entry.is_star());
     let mut comparisons = rules::Comparisons::default();

@@ -132,6 +132,8 @@ fn listed<'d>(part: Part<'d>) -> Option<Listed<'d>> {
         | Test::Less(_)
         | Test::Matches(_)
         | Test::MemberOf(_)
+        | Test::Has(_)
+        | Test::Seen(_)
         | Test::PathIn(_)
         | Test::UrlIn(_)) => (test, true),
     };

@@ -55,7 +55,8 @@ pub(super) fn beside_deny<'d>(findings: &mut Findings<'d>, entry: &Entry<'d>) {
     // Lists that say nothing are no rules.
     let silent = [
         ("require", entry.require.is_empty()),
-        ("deny_if", entry.deny_if.is_empty()),
+        ("deny_if", entry.tool.deny_if.is_empty()),
+        ("results", entry.tool.results.is_empty()),
         ("limits", entry.limits.is_empty()),
         ("deny", true),
     ];
@@ -105,7 +106,8 @@ pub(super) fn lint<'d>(
             silent.push(rule.value.offset());
         }
     }
-    let heard = entry.deny_if.iter().copied();
+    let asking = entry.deferred.iter().filter(|rule| !rule.read.reads_seen());
+    let heard = entry.deny_if.iter().chain(asking).copied();
     let heard = heard.filter(|rule| !silent.contains(&rule.value.offset()));
     if !entry.is_star() {
         unguarded(findings, heard, entry, star_rules);
@@ -278,8 +280,9 @@ fn unguarded<'d>(
         let Some(first) = own.peek().copied() else {
             continue;
         };
-        let asks =
-            own.any(|one| matches!(one.read.test, Test::Exists(_)) || guarded(&one.read.path));
+        let asks = own.any(|one| {
+            matches!(one.read.test, Test::Exists(_) | Test::Has(_)) || guarded(&one.read.path)
+        });
         if !asks {
             let known = open.entry(&first.read.path.text).or_insert((first, 0));
             known.1 += 1;
@@ -329,7 +332,7 @@ fn instead(condition: Placed<'_, Condition>, path: &str) -> String {
         Op::NotContains => Some("contains"),
         Op::Regex => Some("not_regex"),
         Op::NotRegex => Some("regex"),
-        Op::Exists | Op::PathIn | Op::UrlIn => None,
+        Op::Exists | Op::Has | Op::PathIn | Op::UrlIn => None,
     };
     let raw = condition.value.get("value").map(Value::raw);
     let short = raw.filter(|raw| raw.len() <= 40 && !raw.contains('\n'));

@@ -16,7 +16,11 @@ const TEMPLATES: [&str; 12] = [
 
 /// Messages that seem to promise that something is filled in.
 pub(super) fn lint<'d>(findings: &mut Findings<'d>, entry: &Entry<'d>) {
-    let rules = entry.require.iter().chain(&entry.deny_if);
+    let rules = entry
+        .require
+        .iter()
+        .chain(&entry.deny_if)
+        .chain(&entry.deferred);
     let values = rules.map(|rule| rule.value);
     let limits = entry.limits.iter().map(|limit| limit.value);
     let messages = values

@@ -1,12 +1,17 @@
 //! Reading a file of cases strictly: whatever nobody would judge is an error with its place.
 
+mod story;
+
 use std::borrow::Cow;
+use std::path::Path;
 
 use tollbook_control::admin::api::{Finding, Severity};
 use tollbook_control::near::nearest;
 use tollbook_policy::json::{Json, Kind, ProfileLimits, Value, line_and_column, parse};
 use tollbook_policy::pointer_of;
 
+use super::Judged;
+use super::coverage::Coverages;
 use crate::commands::findings::shown;
 use crate::commands::policy::FILE_BYTES_MAX;
 use crate::commands::policy::call::{ALLOW, Call, DENY, MALFORMED, Malformed};
@@ -20,10 +25,8 @@ const NODES: usize = 2_000_000;
 /// One file's cases.
 #[derive(Debug)]
 pub(super) struct Cases {
-    /// As it is written; relative to the file.
-    pub(super) policy: String,
-    /// Where that is written.
-    pub(super) policy_at: usize,
+    /// As it is written, relative to the file, and where. A file of stories alone needs none.
+    pub(super) policy: Option<(String, usize)>,
     pub(super) cases: Vec<Case>,
 }
 
@@ -33,6 +36,8 @@ pub(super) struct Case {
     pub(super) name: String,
     pub(super) line: u32,
     pub(super) steps: Vec<Step>,
+    /// What came of the steps of a story, which is played as it is read.
+    pub(super) played: Vec<Judged>,
 }
 
 /// One call and what is expected of it.
@@ -96,7 +101,11 @@ fn token_length(rest: &str) -> usize {
 }
 
 /// Reads a file's text, or says all that is wrong with it.
-pub(super) fn read(text: &str) -> Result<Cases, Vec<Finding>> {
+pub(super) fn read(
+    text: &str,
+    folder: &Path,
+    coverage: &mut Coverages,
+) -> Result<Cases, Vec<Finding>> {
     let limits = ProfileLimits {
         // One byte less than is read of a file, so that a longer one is seen to be.
         document_bytes: usize::try_from(FILE_BYTES_MAX).unwrap_or(usize::MAX) - 1,
@@ -110,6 +119,8 @@ pub(super) fn read(text: &str) -> Result<Cases, Vec<Finding>> {
     })?;
     let mut reader = Reader {
         json: &json,
+        folder,
+        coverage,
         found: Vec::new(),
     };
     let cases = reader.file(json.root());
@@ -125,6 +136,9 @@ pub(super) fn read(text: &str) -> Result<Cases, Vec<Finding>> {
 
 struct Reader<'d> {
     json: &'d Json,
+    /// Where the policies are looked for.
+    folder: &'d Path,
+    coverage: &'d mut Coverages,
     found: Vec<Finding>,
 }
 
@@ -194,8 +208,13 @@ impl<'d> Reader<'d> {
     }
 
     fn file(&mut self, root: Value<'d>) -> Option<Cases> {
-        let known = ["policy", "cases", "description"];
-        let [policy, cases, description] = self.fields(root, "a file of cases", known, 2)?;
+        let all = root.get("cases").filter(|all| !all.is_empty());
+        let only_stories = all.is_some_and(|all| all.elements().all(is_story));
+        let (known, needed) = (
+            ["policy", "cases", "description"],
+            if only_stories { 0 } else { 2 },
+        );
+        let [policy, cases, description] = self.fields(root, "a file of cases", known, needed)?;
         if let Some(description) = description {
             self.text(description, "`description`")?;
         }
@@ -211,13 +230,15 @@ impl<'d> Reader<'d> {
             .filter_map(|case| self.case(case))
             .collect();
         Some(Cases {
-            policy: name?.into_owned(),
-            policy_at: policy?.offset(),
+            policy: name.map(Cow::into_owned).zip(policy.map(Value::offset)),
             cases,
         })
     }
 
     fn case(&mut self, value: Value<'d>) -> Option<Case> {
+        if is_story(value) {
+            return self.story(value);
+        }
         let grouped = value.get("calls").is_some();
         let what = "a case";
         let (name, steps) = if grouped {
@@ -226,7 +247,7 @@ impl<'d> Reader<'d> {
             let steps = calls.unwrap_or_default().into_iter().map(|step| {
                 let known = ["call", "expect", "rule", "reason", "message"];
                 let fields = self.fields(step, "a step of `calls`", known, 2)?;
-                self.step(step, fields)
+                self.step(step, fields, MALFORMED)
             });
             // All of them are read before the first that is wrong ends it, so that all is found.
             let steps: Vec<Option<Step>> = steps.collect();
@@ -234,7 +255,7 @@ impl<'d> Reader<'d> {
         } else {
             let known = ["name", "call", "expect", "rule", "reason", "message"];
             let [name, call, expect, rule, reason, message] = self.fields(value, what, known, 3)?;
-            let step = self.step(value, [call, expect, rule, reason, message]);
+            let step = self.step(value, [call, expect, rule, reason, message], MALFORMED);
             (name, step.map(|step| vec![step]))
         };
         let name = name.and_then(|name| self.text(name, "`name`"));
@@ -242,6 +263,7 @@ impl<'d> Reader<'d> {
             name: name?.into_owned(),
             line: self.line(value),
             steps: steps?,
+            played: Vec::new(),
         })
     }
 
@@ -249,10 +271,15 @@ impl<'d> Reader<'d> {
         line_and_column(self.json.text(), value.offset()).0
     }
 
-    fn step(&mut self, value: Value<'d>, fields: [Option<Value<'d>>; 5]) -> Option<Step> {
+    fn step(
+        &mut self,
+        value: Value<'d>,
+        fields: [Option<Value<'d>>; 5],
+        third: &'static str,
+    ) -> Option<Step> {
         let [call, expect, rule, reason, message] = fields;
         let call = call.and_then(|call| self.call(call));
-        let verdict = expect.and_then(|expect| self.verdict(expect));
+        let verdict = expect.and_then(|expect| self.word(expect, "`expect`", [ALLOW, DENY, third]));
         let mut given = |value: Option<Value<'d>>, what| match value {
             Some(value) => self.text(value, what).map(|text| Some(text.into_owned())),
             None => Some(None),
@@ -277,15 +304,20 @@ impl<'d> Reader<'d> {
         })
     }
 
-    fn verdict(&mut self, value: Value<'d>) -> Option<&'static str> {
-        let words = [ALLOW, DENY, MALFORMED];
-        let given = self.text(value, "`expect`")?;
+    fn word(
+        &mut self,
+        value: Value<'d>,
+        what: &str,
+        words: [&'static str; 3],
+    ) -> Option<&'static str> {
+        let [first, second, third] = words;
+        let given = self.text(value, what)?;
         let word = words.into_iter().find(|word| *word == given);
         if word.is_none() {
             let help =
                 nearest(&given, words.into_iter()).map(|near| format!("did you mean `{near}`?"));
             let message = format!(
-                "`expect` is `allow`, `deny` or `malformed`, not `{}`",
+                "{what} is `{first}`, `{second}` or `{third}`, not `{}`",
                 shown(&given, 60)
             );
             self.error("TB-TEST-VALUE", value, message, help);
@@ -317,4 +349,8 @@ impl<'d> Reader<'d> {
         }
         Some(call)
     }
+}
+
+fn is_story(case: Value<'_>) -> bool {
+    case.get("steps").or_else(|| case.get("policies")).is_some()
 }

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use tollbook_policy::json::{ProfileLimits, Value, parse};
-use tollbook_policy::{Policy, Step, Trace, Truth};
+use tollbook_policy::{Policy, Trace, Truth};
+
+/// By the policy's file.
+pub(super) type Coverages = BTreeMap<std::path::PathBuf, Coverage>;
 
 /// What cases made of one policy's rules, in the order of the document's rows.
 #[derive(Debug, Default, Serialize)]
@@ -102,25 +105,19 @@ impl Coverage {
                 None => {}
             }
         }
-        let (Some(step), Some(denied)) =
-            (trace.steps.iter().find(|step| step.decides), &trace.denied)
-        else {
-            return;
-        };
-        let by_rule = matches!(step.step, Step::Require | Step::DenyIf);
-        let pointer = denied.pointer.as_deref().unwrap_or_default();
-        let pointer = match pointer.rsplit_once("/conditions/") {
-            Some((rule, _)) if by_rule => rule,
-            Some(_) | None => pointer,
-        };
-        // Names of `hide` have no pointer of their own in a verdict.
-        let hidden = step.step == Step::Hide;
-        let decided = self.rules.iter_mut().find(|covered| {
-            if hidden {
-                covered.rule == denied.rule && covered.pointer.starts_with("/hide/")
-            } else {
-                covered.pointer == pointer
-            }
+        if let Some(denied) = &trace.denied {
+            self.count_denial(&denied.rule, denied.pointer.as_deref());
+        }
+    }
+
+    /// Counts the rule that has denied a call.
+    pub(super) fn count_denial(&mut self, rule: &str, pointer: Option<&str>) {
+        let pointer = pointer.unwrap_or_default();
+        let of_rule = pointer.rsplit_once("/conditions/").map(|(rule, _)| rule);
+        let decided = self.rules.iter_mut().find(|covered| match pointer {
+            // Names of `hide` have no pointer of their own in a verdict.
+            "/hide" => covered.rule == rule && covered.pointer.starts_with("/hide/"),
+            _ => covered.pointer == pointer || Some(&*covered.pointer) == of_rule,
         });
         if let Some(covered) = decided {
             covered.denied += 1;

@@ -1,0 +1,179 @@
+//! `tollbook approval …`: calls that wait for a person.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use http::Method;
+
+use tollbook_control::admin::api::{AskedCall, AskedCallInFull, RefusalReason};
+
+use super::{Exit, Failure, Node, Output, note, out, warn};
+use crate::client::Client;
+use crate::text::spelled_out;
+
+/// Between two looks of `list --follow`.
+const FOLLOW_EVERY: Duration = Duration::from_secs(1);
+const HEADS: [&str; 8] = [
+    "id",
+    "status",
+    "owner",
+    "grant",
+    "server",
+    "tool",
+    "approvals",
+    "until",
+];
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ApprovalCommand {
+    /// List the requests whose time is not over
+    List {
+        /// Print each waiting request once, on one line, and go on as new ones come
+        #[arg(long, short)]
+        follow: bool,
+        #[command(flatten)]
+        node: Node,
+    },
+    /// Show a request with its arguments, its rules, and what its owner has seen
+    Show(OneRequest),
+    /// Approve exactly this call; it passes once, when the agent makes it again
+    Give(OneRequest),
+    /// Refuse it, whoever has approved
+    Refuse {
+        #[command(flatten)]
+        request: OneRequest,
+        /// Why; it goes into the book
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
+}
+
+#[derive(Args, Debug)]
+pub(super) struct OneRequest {
+    /// The id that the agent was told
+    id: String,
+    #[command(flatten)]
+    node: Node,
+}
+
+pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Failure> {
+    match command {
+        ApprovalCommand::List { follow, node } => {
+            let client = node.client()?;
+            let all: Vec<AskedCall> = client.get(&["approvals"])?;
+            if follow {
+                return self::follow(&client, all, output);
+            }
+            out::list(output, &all, &HEADS, cells)?;
+        }
+        ApprovalCommand::Show(OneRequest { id, node }) => {
+            show(&node.client()?.get(&["approvals", &id])?, output)?;
+        }
+        ApprovalCommand::Give(OneRequest { id, node }) => {
+            let request: AskedCall =
+                node.client()?
+                    .send(Method::POST, &["approvals", &id, "give"], &())?;
+            out::object(output, &request, &rows(&request))?;
+            if request.status == "approved" {
+                note("the call passes once, when the agent makes it again");
+            }
+        }
+        ApprovalCommand::Refuse {
+            request: OneRequest { id, node },
+            reason,
+        } => {
+            let request: AskedCall = node.client()?.send(
+                Method::POST,
+                &["approvals", &id, "refuse"],
+                &RefusalReason { reason },
+            )?;
+            out::object(output, &request, &rows(&request))?;
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// Outlasts elections and restarts, and ends when the token no longer opens the list.
+fn follow(client: &Client, mut all: Vec<AskedCall>, output: Output) -> Result<Exit, Failure> {
+    let (mut printed, mut is_away) = (BTreeSet::new(), false);
+    loop {
+        for request in all
+            .iter()
+            .filter(|one| one.status == "waiting" && !printed.contains(&one.call))
+        {
+            match output {
+                Output::Table => out::line(&cells(request).join("  "))?,
+                Output::Json | Output::Jsonl => out::json(request)?,
+            }
+        }
+        printed = all.iter().map(|one| one.call.clone()).collect();
+        thread::sleep(FOLLOW_EVERY);
+        match client.get(&["approvals"]).map_err(Failure::from) {
+            Ok(now) => (all, is_away) = (now, false),
+            Err(failure) if !matches!(failure.exit(), Exit::Failed | Exit::Temporary) => {
+                return Err(failure);
+            }
+            Err(failure) if !std::mem::replace(&mut is_away, true) => {
+                warn(&format!("{failure}; trying again each second"));
+            }
+            Err(_told) => {}
+        }
+    }
+}
+
+fn cells(one: &AskedCall) -> Vec<String> {
+    let (owner, approvals) = (
+        out::or_dash(one.owner.as_deref()),
+        format!("{}/{}", one.approvers.len(), one.people),
+    );
+    [
+        &one.id,
+        &one.status,
+        &owner,
+        &one.grant,
+        &one.server,
+        &one.tool,
+        &approvals,
+        &one.until,
+    ]
+    .map(|text| spelled_out(text))
+    .into()
+}
+
+fn rows(request: &AskedCall) -> Vec<(&'static str, String)> {
+    let approvers = request
+        .approvers
+        .iter()
+        .map(|person| ("approved by", spelled_out(person)));
+    let rules = request.rules.iter().map(|rule| ("rule", spelled_out(rule)));
+    HEADS
+        .into_iter()
+        .zip(cells(request))
+        .chain(approvers)
+        .chain(rules)
+        .collect()
+}
+
+fn show(full: &AskedCallInFull, output: Output) -> Result<(), Failure> {
+    let mut rows = rows(&full.request);
+    rows.extend(
+        full.seen
+            .iter()
+            .map(|(label, bytes)| ("has seen", format!("{bytes} bytes of {label}"))),
+    );
+    out::object(output, full, &rows)?;
+    for (name, text) in [
+        ("arguments", &full.arguments),
+        ("other parameters", &full.other_params),
+    ] {
+        if let (Some(text), Output::Table) = (text, output) {
+            // In JSON these stand only between values. Many lines could push a value off the
+            // screen.
+            let text = text.replace(['\n', '\r', '\t'], "");
+            out::line(&format!("\n{name}:\n{}", spelled_out(&text)))?;
+        }
+    }
+    Ok(())
+}

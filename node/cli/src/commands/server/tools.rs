@@ -1,0 +1,201 @@
+//! `tollbook server tools` and `tollbook server accept`.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use http::Method;
+use similar::{Algorithm, capture_diff_slices_deadline};
+
+use tollbook_control::admin::api::{Acceptance, ServerTool, ServerTools};
+use tollbook_policy::json::{ProfileLimits, Value, parse_any_numbers};
+
+use super::{Failure, Named, Output, out, warn};
+use crate::commands::note;
+use crate::text::spelled_out;
+
+/// After this the differences are still complete, but no longer the shortest.
+const DIFF_WITHIN: Duration = Duration::from_secs(2);
+const HASH_CHARS: usize = 12;
+/// Of a tool's name in the table.
+const NAME_CHARS: usize = 128;
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct ListTools {
+    #[command(flatten)]
+    server: Named,
+    /// Show what is not accepted, word by word: `[-removed-]{+added+}`
+    #[arg(long)]
+    diff: bool,
+}
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct AcceptTools {
+    #[command(flatten)]
+    server: Named,
+    /// The hash that `server tools` printed; exit 6 if the tools have changed since
+    #[arg(long, value_name = "H")]
+    hash: String,
+    /// Only this tool; may be repeated
+    #[arg(long = "tool", value_name = "T")]
+    tools: Vec<String>,
+}
+
+pub(super) fn list(ListTools { server, diff }: ListTools, output: Output) -> Result<(), Failure> {
+    let listed = server
+        .node
+        .client()?
+        .get(&["servers", &server.name, "tools"])?;
+    print(&listed, diff, output)
+}
+
+pub(super) fn accept(
+    AcceptTools {
+        server,
+        hash,
+        tools,
+    }: AcceptTools,
+    output: Output,
+) -> Result<(), Failure> {
+    let (client, path) = (server.node.client()?, ["servers", &server.name, "accept"]);
+    let listed = client.send(Method::POST, &path, &Acceptance { hash, tools })?;
+    print(&listed, false, output)
+}
+
+fn print(listed: &ServerTools, diff: bool, output: Output) -> Result<(), Failure> {
+    if output != Output::Table {
+        return out::json(listed);
+    }
+    let ServerTools {
+        server,
+        hash,
+        tools,
+        ..
+    } = listed;
+    out::list(
+        output,
+        tools,
+        &["tool", "state", "hash", "findings", "first seen", "changed"],
+        cells,
+    )?;
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a person waits for the comparison"
+    )]
+    let deadline = Instant::now() + DIFF_WITHIN;
+    let waiting: Vec<_> = tools
+        .iter()
+        .filter(|tool| tool.state != "accepted")
+        .collect();
+    for tool in waiting.iter().filter(|_| diff) {
+        out::line(&format!("\n{} is {}", spelled_out(&tool.name), tool.state))?;
+        for line in tool.findings.iter().chain(&differences(tool, deadline)) {
+            out::line(&format!("  {}", spelled_out(line)))?;
+        }
+    }
+    out::line(&format!(
+        "\non change: {}\nhash: {hash}",
+        listed.on_change.name()
+    ))?;
+    if tools.is_empty() {
+        note("the server has listed no tools yet; its first list will be accepted");
+    }
+    if diff && !waiting.is_empty() {
+        note(&format!(
+            "to accept them: tollbook server accept {server} --hash {hash}"
+        ));
+    } else {
+        listed.warnings.iter().for_each(|warning| warn(warning));
+    }
+    Ok(())
+}
+
+fn cells(tool: &ServerTool) -> Vec<String> {
+    let words: Vec<_> = tool
+        .findings
+        .iter()
+        .filter_map(|one| one.split(':').next())
+        .collect();
+    vec![
+        crate::text::shown(&spelled_out(&tool.name), NAME_CHARS),
+        tool.state.clone(),
+        tool.hash.chars().take(HASH_CHARS).collect(),
+        out::or_dash(Some(&*words.join(",")).filter(|all| !all.is_empty())),
+        tool.first_seen.clone(),
+        out::or_dash(tool.changed.as_deref()),
+    ]
+}
+
+/// One line for each place at which the listed definition is not the accepted one.
+fn differences(tool: &ServerTool, deadline: Instant) -> Vec<String> {
+    if tool.offered.is_none() {
+        return Vec::new();
+    }
+    let mut places: BTreeMap<String, (String, String)> = BTreeMap::new();
+    for (text, is_new) in [(&tool.accepted, false), (&tool.offered, true)] {
+        let Some(Ok(json)) = text
+            .clone()
+            .map(|text| parse_any_numbers(text, &ProfileLimits::CALL))
+        else {
+            continue;
+        };
+        leaves(json.root(), "", &mut |place, value| {
+            let (old, new) = places.entry(place.to_owned()).or_default();
+            *(if is_new { new } else { old }) = value;
+        });
+    }
+    let changed = places.iter().filter(|(_, (old, new))| old != new);
+    changed
+        .map(|(place, (old, new))| format!("{place}: {}", by_words(old, new, deadline)))
+        .collect()
+}
+
+/// Shows each value that holds no other, with its place.
+fn leaves(value: Value<'_>, place: &str, show: &mut dyn FnMut(&str, String)) {
+    if value.is_empty() {
+        show(
+            place,
+            value
+                .as_str()
+                .map_or_else(|| value.raw().to_owned(), |text| format!("\"{text}\"")),
+        );
+    }
+    for (index, element) in value.elements().enumerate() {
+        leaves(element, &format!("{place}[{index}]"), show);
+    }
+    for (key, member) in value.entries() {
+        // No two places may be spelt alike, or one would hide the other.
+        let key = key
+            .as_str()
+            .unwrap_or_default()
+            .replace('~', "~0")
+            .replace('/', "~1")
+            .replace('[', "~2");
+        leaves(member, &format!("{place}/{key}"), show);
+    }
+}
+
+fn by_words(old: &str, new: &str, deadline: Instant) -> String {
+    let [old, new] = [old, new].map(|text| {
+        let words = text
+            .as_bytes()
+            .chunk_by(|a, b| is_in_word(*a) && is_in_word(*b));
+        words.map(String::from_utf8_lossy).collect::<Vec<_>>()
+    });
+    let mut line = String::new();
+    for step in capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(deadline)) {
+        let removed = old.get(step.old_range()).unwrap_or_default().concat();
+        let added = new.get(step.new_range()).unwrap_or_default().concat();
+        if removed == added {
+            line += &added;
+            continue;
+        }
+        line.extend((!removed.is_empty()).then(|| format!("[-{removed}-]")));
+        line.extend((!added.is_empty()).then(|| format!("{{+{added}+}}")));
+    }
+    line
+}
+
+fn is_in_word(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
+}

@@ -1,0 +1,9 @@
+//! Tool control, at real nodes before servers that say what a test wants.
+
+mod approvals;
+mod chaos;
+mod inventory;
+mod office;
+mod results;
+mod roles;
+mod stories;

@@ -1,0 +1,142 @@
+//! A person approves one exact call.
+
+use serde_json::json;
+
+use super::office::{Office, always_asks, assert_has, eventually, request_in, tool};
+use crate::watched::{Watched, hits};
+
+#[test]
+fn only_another_approver_decides_and_the_call_passes_once() {
+    let office = Office::of(1, "");
+    let server = office.server("s", &[json!([tool("a", "")])]);
+    let agent = office.agent("s", &json!({"a": always_asks()}));
+    let [ann, bob, eve] = [
+        ("Ann", "administrator"),
+        ("bob", "approver"),
+        ("eve", "reader"),
+    ]
+    .map(|(name, role)| office.person(name, role).1);
+    let call = || agent.call("a", &json!({"to": "x\u{202e}y"}));
+    let id = request_in(&call());
+    assert_eq!(request_in(&call()), id);
+    assert_has(&office.metrics(), "tollbook_approvals_waiting 1");
+    assert_has(&office.run(&format!("approval list {eve}"), 0), "waiting");
+    assert_has(
+        &office.run(&format!("approval show {id} {bob}"), 0),
+        r#"{"to":"x<U+202E>y"}"#,
+    );
+    let give = |who: &str, code| office.run(&format!("approval give {id} {who}"), code);
+    assert_has(&give("", 5), "only a person");
+    assert_has(&give(&ann, 5), "their own");
+    assert_has(&give(&eve, 5), "needs the role `approver`");
+    give(&bob, 0);
+    assert_has(&give(&bob, 5), "already");
+    assert_eq!(office.last("approval")["person"], "bob");
+    assert!(office.json(&format!("approval show {id}"))["arguments"].is_null());
+    assert_has(&call(), "ran");
+    assert_eq!(office.last("intent")["request"], id);
+    assert_has(&give(&bob, 6), "no such request");
+    office.run(
+        &format!(
+            "approval refuse {} --reason Twice. {bob}",
+            request_in(&call())
+        ),
+        0,
+    );
+    assert_has(&call(), "A person has refused");
+    assert_has(
+        &agent.call("a", &json!({"to": "x".repeat(16 << 10)})),
+        "over 16 KiB",
+    );
+    let params = json!({"name": "a", "arguments": {}});
+    let batch = json!([{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}]);
+    assert_has(
+        &agent.in_session().send("POST", &batch.to_string()),
+        "outside a batch",
+    );
+    assert_eq!(server.lock().heard.len(), 1);
+}
+
+#[test]
+fn waiting_arguments_are_sealed_and_outlast_a_crash_and_a_new_key_but_no_erasure() {
+    let mut office = Office::of(1, "");
+    office.server("s", &[json!([tool("a", "")])]);
+    let (agent, value) = (
+        office.agent("s", &json!({"a": always_asks()})),
+        "c4nary/Zk20+qpW81",
+    );
+    let show = format!(
+        "approval show {}",
+        request_in(&agent.call("a", &json!({"to": value})))
+    );
+    office.nodes[0].write_all();
+    office.nodes[0].kill();
+    assert!(hits(office.home.path(), &[value.to_owned()]).is_empty());
+    office.nodes[0].serve();
+    // The second succeeds only once the first key is gone.
+    for _ in 0..2 {
+        eventually(|| {
+            office.nodes[0]
+                .run_with(&["seal", "rotate"], "")
+                .status
+                .success()
+                .then_some(())
+        });
+    }
+    assert_has(&office.run(&show, 0), value);
+    let day: String = office.json(&show)["asked"]
+        .as_str()
+        .unwrap()
+        .chars()
+        .take(10)
+        .collect();
+    office.run(&format!("audit erase --grant s --day {day}"), 0);
+    let erased = office.json(&show);
+    assert_eq!(
+        (erased["status"].as_str(), erased["arguments"].as_str()),
+        (Some("void"), None)
+    );
+}
+
+#[test]
+fn a_restore_keeps_tools_sums_and_roles_but_no_approval() {
+    let mut office = Office::of(1, "");
+    office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
+    let agent = office.agent(
+        "s",
+        &json!({"a": always_asks(), "b": {"labels": ["public"]}}),
+    );
+    agent.call("b", &json!({}));
+    let id = request_in(&agent.call("a", &json!({})));
+    let give = format!("approval give {id} {}", office.person("bob", "approver").1);
+    office.run(&give, 0);
+    let tools = office.json("server tools s");
+    eventually(|| {
+        office.nodes[0]
+            .dir
+            .join("log/checkpoint")
+            .exists()
+            .then_some(())
+    });
+    office.nodes[0].write_all();
+    let (backup, dir) = (
+        office.nodes[0].dir.with_extension("backup"),
+        office.home.path().join("new"),
+    );
+    let restore = [
+        "backup",
+        "restore",
+        backup.to_str().unwrap(),
+        "--grants=keep",
+        "--dir",
+        dir.to_str().unwrap(),
+    ];
+    office.nodes[0] = Watched::start(dir.clone(), &restore, "");
+    assert_has(&office.run(&give, 6), "no such request");
+    assert_ne!(
+        request_in(&agent.at(&office.nodes[0]).call("a", &json!({}))),
+        id
+    );
+    assert_eq!(office.json("server tools s"), tools);
+    assert_eq!(office.json("owner show ann")["seen"], json!({"public": 4}));
+}

@@ -1,0 +1,120 @@
+//! Sums and approvals on three nodes. `make chaos` runs these at their full size.
+
+use std::collections::BTreeMap;
+use std::sync::Barrier;
+use std::thread;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::office::{
+    Office, always_asks, assert_has, content, eventually, request_in, result, tool, whole,
+};
+
+/// Most calls here are denied.
+const UNLIMITED: &str = "\n[limits]\nrefusals_per_second = 100000\nrefusals_burst = 100000\n";
+const CLIENTS: usize = 64;
+
+fn rounds(short: usize, full: usize) -> usize {
+    std::env::var_os("TOLLBOOK_CHAOS").map_or(short, |_| full)
+}
+
+#[test]
+fn no_post_is_judged_without_the_result_before_it() {
+    let office = Office::of(3, UNLIMITED);
+    let issues = office.server("issues", &[json!([tool("get_issue", "")])]);
+    issues.lock().answer = whole(&result(&content(&"word ".repeat(10_240))));
+    let http = office.server("http", &[json!([tool("http_request.post", "")])]);
+    let urls = json!({"find": "urls", "except": ["https://github.com/acme/"], "do": "redact"});
+    let seen = json!({"path": "seen.public", "op": "gt", "value": 51_200});
+    let rule = json!({"conditions": [seen], "on_deny": "Over 50 KB.", "ask": "1h"});
+    let posting = json!({"http_request.post": {"schema": "closed", "deny_if": [rule]}});
+    assert_has(&office.apply("http", &posting), "TB-POL-121");
+    let reader = office.agent(
+        "issues",
+        &json!({"get_issue": {"labels": ["public"], "results": [urls]}}),
+    );
+    assert!(!office.apply("http", &posting).contains("TB-POL-121"));
+    let poster = office.agent("http", &posting);
+    let ((bob, _), rounds) = (office.person("bob", "approver"), rounds(30, 10_000));
+    for round in 0..rounds {
+        let reader = reader.at(&office.nodes[round % 3]);
+        let poster = poster.at(&office.nodes[(round + 1 + round / 3 % 2) % 3]);
+        assert_has(&reader.call("get_issue", &json!({})), "word word");
+        assert_has(
+            &poster.call("http_request.post", &json!({})),
+            "[APPROVAL NEEDED] Over 50 KB.",
+        );
+        let review = office.api(
+            round % 3,
+            &bob,
+            "POST owners/ann/review",
+            r#"{"label":"public","reason":"read"}"#,
+        );
+        assert_has(&review.body, r#""was":51201"#);
+        assert_has(&poster.call("http_request.post", &json!({})), "ran");
+    }
+    assert_eq!(http.lock().heard.len(), rounds);
+    println!("{rounds} rounds: each post asked after its read, and passed after its review");
+}
+
+#[test]
+fn an_approved_call_passes_once_among_many_clients() {
+    let mut office = Office::of(3, UNLIMITED);
+    let server = office.server("s", &[json!([tool("a", "")])]);
+    let agent = office.agent("s", &json!({"a": always_asks()}));
+    let ((bob, _), rounds) = (office.person("bob", "approver"), rounds(5, 1_000));
+    let mut heard = BTreeMap::new();
+    for round in 0..rounds {
+        let agents = Vec::from_iter(office.nodes.iter().map(|node| agent.at(node)));
+        let id = request_in(&agents[0].call("a", &json!({})));
+        let given = office.api(round % 3, &bob, &format!("POST approvals/{id}/give"), "");
+        assert_eq!(given.status(), 200, "{given:?}");
+        let leader = (round % 50 == 3).then(|| {
+            eventually(|| {
+                usize::try_from(office.json("cluster status")["leader"].as_u64()? - 1).ok()
+            })
+        });
+        let together = Barrier::new(CLIENTS + 1);
+        thread::scope(|scope| {
+            for agent in agents.iter().cycle().take(CLIENTS) {
+                scope.spawn(|| {
+                    together.wait();
+                    agent.call("a", &json!({}))
+                });
+            }
+            together.wait();
+            if let Some(leader) = leader {
+                thread::sleep(Duration::from_millis(round as u64 / 50));
+                office.nodes[leader].kill();
+            }
+        });
+        if let Some(leader) = leader {
+            office.nodes[leader].serve();
+        }
+        // Where a crash took every client's attempt, the first of these uses the approval.
+        let first = agent.at(&office.nodes[0]);
+        eventually(|| {
+            first
+                .call("a", &json!({}))
+                .contains("[APPROVAL")
+                .then_some(())
+        });
+        let count = server.lock().heard.drain(..).count();
+        assert!(
+            count == 1 || count == 0 && leader.is_some(),
+            "round {round}: {count}"
+        );
+        heard.insert(id, count);
+    }
+    let admitted = office
+        .records("intent")
+        .into_iter()
+        .filter(|intent| intent["verdict"] == "allow");
+    let mut used =
+        Vec::from_iter(admitted.map(|intent| intent["request"].as_str().unwrap().to_owned()));
+    used.sort();
+    assert!(used.iter().eq(heard.keys()));
+    let sent: usize = heard.values().sum();
+    println!("{rounds} approvals, each admitted once; {sent} reached the server, none twice");
+}

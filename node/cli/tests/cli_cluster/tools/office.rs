@@ -1,0 +1,305 @@
+//! Nodes, servers whose tools and answers a test sets, agents, and people with roles.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use tollbook_audit::dir::Records;
+
+use crate::node::text;
+use crate::watched::Watched;
+use crate::web::{self, Message};
+
+pub(super) struct Office {
+    pub(super) nodes: Vec<Watched>,
+    pub(super) home: TempDir,
+}
+
+/// What a server says, and has heard.
+#[derive(Default)]
+pub(super) struct Script {
+    /// The pages of its list.
+    pub(super) pages: Vec<Value>,
+    /// Its whole response to everything else.
+    pub(super) answer: String,
+    pub(super) heard: Vec<Message>,
+}
+
+/// A client with a grant.
+#[derive(Clone)]
+pub(super) struct Agent {
+    host: String,
+    path: String,
+    pub(super) headers: String,
+}
+
+pub(super) fn tool(name: &str, description: &str) -> Value {
+    json!({"name": name, "description": description, "inputSchema": {"type": "object"}})
+}
+
+pub(super) fn result(result: &Value) -> Value {
+    json!({"jsonrpc": "2.0", "id": 1, "result": result})
+}
+
+pub(super) fn content(text: &str) -> Value {
+    json!({"content": [{"type": "text", "text": text}]})
+}
+
+pub(super) fn whole(message: &Value) -> String {
+    web::response(200, "", &message.to_string())
+}
+
+/// A rule that asks about each call.
+pub(super) fn always_asks() -> Value {
+    json!({"deny_if": [{"conditions": [{"path": "args", "op": "exists"}], "ask": "1h"}]})
+}
+
+/// The id in an answer that asks for approval.
+pub(super) fn request_in(answer: &str) -> String {
+    let id = answer
+        .split_once("[APPROVAL NEEDED] ")
+        .and_then(|(_, rest)| rest.split_once(" Request "));
+    id.expect(answer).1.chars().take(6).collect()
+}
+
+#[track_caller]
+pub(super) fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "no `{part}` in: {text}");
+}
+
+/// Tries until there is something.
+pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(found) = attempt() {
+            return found;
+        }
+        assert!(began.elapsed() < Duration::from_secs(60), "it did not come");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+impl Office {
+    pub(super) fn of(size: usize, configuration: &str) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let mut office = Self {
+            nodes: vec![Watched::start(
+                home.path().join("n0"),
+                &["init"],
+                configuration,
+            )],
+            home,
+        };
+        for name in (1..size).map(|number| format!("n{number}")) {
+            let token = office.file(
+                "join.token",
+                &office.run("cluster token", 0).lines().next().unwrap(),
+            );
+            let join = [
+                "join",
+                &office.nodes[0].address("peer"),
+                "--name",
+                &name,
+                "--token-file",
+                &token,
+            ];
+            office.nodes.push(Watched::start(
+                office.home.path().join(&name),
+                &join,
+                configuration,
+            ));
+            office.run(&format!("cluster promote {name}"), 0);
+        }
+        office
+    }
+
+    pub(super) fn file(&self, name: &str, text: &impl ToString) -> String {
+        let file = self.home.path().join(name);
+        fs::write(&file, text.to_string()).unwrap();
+        file.to_str().unwrap().to_owned()
+    }
+
+    /// All that a command prints, which must end with this code.
+    #[track_caller]
+    pub(super) fn run(&self, line: &str, code: i32) -> String {
+        let output = self.nodes[0].run_with(&Vec::from_iter(line.split_whitespace()), "value");
+        assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+        text(&output.stdout) + &text(&output.stderr)
+    }
+
+    pub(super) fn json(&self, line: &str) -> Value {
+        self.nodes[0].json(&Vec::from_iter(line.split_whitespace()))
+    }
+
+    /// `words` are the server's name and flags.
+    pub(super) fn server(&self, words: &str, pages: &[Value]) -> Arc<Mutex<Script>> {
+        let script = Arc::new(Mutex::new(Script {
+            pages: pages.to_vec(),
+            answer: whole(&result(&content("ran"))),
+            heard: Vec::new(),
+        }));
+        let own = Arc::clone(&script);
+        let url = web::serve(move |request| own.lock().respond(request));
+        self.run(&format!("server add {words} --url {url}/mcp"), 0);
+        script
+    }
+
+    pub(super) fn apply(&self, name: &str, tools: &Value) -> String {
+        let file = self.file(
+            "policy.json",
+            &json!({"version": "1", "default": "allow", "tools": tools}),
+        );
+        self.run(&format!("policy apply {name} {file}"), 0)
+    }
+
+    /// An agent of `ann`, under a policy and a grant that are named like its server.
+    pub(super) fn agent(&self, name: &str, tools: &Value) -> Agent {
+        self.apply(name, tools);
+        let grant = self.json(&format!(
+            "grant create {name} --server {name} --policy {name} --owner ann"
+        ));
+        let [endpoint, token] = ["endpoint", "token"].map(|key| grant[key].as_str().unwrap());
+        let (host, path) = endpoint
+            .strip_prefix("http://")
+            .unwrap()
+            .split_once('/')
+            .unwrap();
+        Agent {
+            host: host.into(),
+            path: path.into(),
+            headers: format!("Authorization: Bearer {token}\r\n"),
+        }
+    }
+
+    /// Gives a person a role: the token, and the flag by which commands use it.
+    pub(super) fn person(&self, name: &str, role: &str) -> (String, String) {
+        let token = self.json(&format!("admin add {name} --role {role}"))["token"]
+            .as_str()
+            .unwrap()
+            .to_owned();
+        let flag = format!("--token-file={}", self.file(name, &token));
+        (token, flag)
+    }
+
+    /// Asks a node's admin API. `route` is a method and a path.
+    pub(super) fn api(&self, node: usize, token: &str, route: &str, body: &str) -> Message {
+        let (method, path) = route.split_once(' ').unwrap();
+        let base = self.nodes[node].address("admin")
+            + if path.starts_with('/') {
+                ""
+            } else {
+                "/api/v1/"
+            };
+        let headers =
+            format!("Authorization: Bearer {token}\r\nContent-Type: application/json\r\n");
+        web::send(method, &(base + path), &headers, body)
+    }
+
+    pub(super) fn metrics(&self) -> String {
+        let token = fs::read_to_string(self.nodes[0].dir.join("admin.token")).unwrap();
+        self.api(0, token.trim(), "GET /metrics", "").body
+    }
+
+    pub(super) fn records(&self, kind: &str) -> Vec<Value> {
+        let all = Records::open(&self.nodes[0].dir, 0).unwrap();
+        let all = all.map(|record| serde_json::from_slice::<Value>(&record.unwrap().1).unwrap());
+        all.filter(|record| record["k"] == kind).collect()
+    }
+
+    pub(super) fn last(&self, kind: &str) -> Value {
+        self.records(kind).pop().unwrap()
+    }
+}
+
+impl Script {
+    fn respond(&mut self, request: &Message) -> String {
+        let asked: Value = serde_json::from_str(&request.body).unwrap_or_default();
+        let result = match asked["method"].as_str() {
+            Some("initialize") => json!({"protocolVersion": "2025-03-26"}),
+            Some("tools/list") => {
+                let page: usize = asked["params"]["cursor"]
+                    .as_str()
+                    .map_or(0, |page| page.parse().unwrap());
+                let next = (page + 1 < self.pages.len()).then(|| (page + 1).to_string());
+                json!({"tools": self.pages[page], "nextCursor": next})
+            }
+            _ if asked["id"].is_null() && !request.head.starts_with("GET") => {
+                return web::response(202, "", "");
+            }
+            _ => {
+                self.heard.push(request.clone());
+                return self.answer.clone();
+            }
+        };
+        let message = json!({"jsonrpc": "2.0", "id": asked["id"], "result": result});
+        web::response(200, "Mcp-Session-Id: s\r\n", &message.to_string())
+    }
+}
+
+impl Agent {
+    pub(super) fn at(&self, node: &Watched) -> Self {
+        Self {
+            host: node.address("data").replace("http://", ""),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn with(&self, header: &str) -> Self {
+        Self {
+            headers: format!("{}{header}\r\n", self.headers),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn in_session(&self) -> Self {
+        let answer = self.ask("initialize", &json!({"protocolVersion": "2025-03-26"}));
+        self.with(
+            answer
+                .lines()
+                .find(|line| line.starts_with("mcp-session-id"))
+                .expect(&answer),
+        )
+    }
+
+    /// The whole response as it came, or as much as came before the node died.
+    pub(super) fn send(&self, method: &str, body: &str) -> String {
+        let (
+            Self {
+                host,
+                path,
+                headers,
+            },
+            length,
+        ) = (self, body.len());
+        let request = format!(
+            "{method} /{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}\
+             Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+        );
+        let mut response = String::new();
+        drop(TcpStream::connect(host).and_then(|mut stream| {
+            stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+            stream.write_all(request.as_bytes())?;
+            stream.read_to_string(&mut response)
+        }));
+        response
+    }
+
+    pub(super) fn ask(&self, method: &str, params: &Value) -> String {
+        let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+        self.send("POST", &request.to_string())
+    }
+
+    pub(super) fn call(&self, tool: &str, arguments: &Value) -> String {
+        self.ask("tools/call", &json!({"name": tool, "arguments": arguments}))
+    }
+
+    pub(super) fn list(&self) -> String {
+        self.ask("tools/list", &json!({}))
+    }
+}

@@ -1,0 +1,135 @@
+//! A secret that a server sends, by whichever way, reaches no client and no file.
+
+use serde_json::{Value, json};
+
+use super::office::{Agent, Office, assert_has, content, eventually, result, tool, whole};
+use crate::watched::hits;
+use crate::web;
+
+const SECRET: &str = concat!("AKIA", "PLANTED0SECRET07");
+
+fn events(messages: &[&Value]) -> String {
+    let events = (1..)
+        .zip(messages)
+        .map(|(id, message)| format!("id: {id}\ndata: {message}\n\n"));
+    web::response(200, "", &events.collect::<String>()).replacen(
+        "application/json",
+        "text/event-stream",
+        1,
+    )
+}
+
+fn notification(method: &str) -> Value {
+    let params = json!({"taskId": "t1", "message": SECRET});
+    json!({"jsonrpc": "2.0", "method": format!("notifications/{method}"), "params": params})
+}
+
+fn rules(of: &str, action: &str) -> Value {
+    json!({of: {"labels": ["private"], "results": [{"find": "secrets", "do": action}]}})
+}
+
+#[test]
+fn a_planted_secret_arrives_by_no_way() {
+    let mut office = Office::of(1, "\n[http]\nrecord_in_answers = true\n");
+    for (action, mark) in [("redact", "[redacted]"), ("withhold", "[RESULT WITHHELD]")] {
+        let server = office.server(action, &[json!([tool("a", "")])]);
+        let agent = office.agent(action, &rules("a", action)).in_session();
+        let listener = agent.with("Accept: text/event-stream");
+        let says = |answer: String| server.lock().answer = answer;
+        let got = |answer: String, wanted: &str| {
+            assert_has(&answer, wanted);
+            assert!(!answer.contains("PLANTED"), "{answer}");
+        };
+        let (leak, call) = (result(&content(SECRET)), |agent: &Agent| {
+            agent.call("a", &json!({}))
+        });
+        let (progress, log) = (notification("progress"), notification("message"));
+        let error = json!({"jsonrpc": "2.0", "id": 1, "error": {"code": 1, "message": SECRET}});
+        let question =
+            json!({"jsonrpc": "2.0", "id": 9, "method": "roots/list", "params": [SECRET]});
+        let escaped = leak.to_string().replace("AKIA", r"\u0041KIA");
+        for answer in [
+            whole(&leak),
+            whole(&error),
+            web::response(500, "", &error.to_string()),
+            web::response(200, "", &escaped),
+            events(&[&progress, &log, &question, &leak]),
+        ] {
+            says(answer);
+            for form in ["*/*", "application/json", "text/event-stream"] {
+                got(call(&agent.with(&format!("Accept: {form}"))), mark);
+            }
+            let batch = r#"[{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"a"}}]"#;
+            got(agent.send("POST", batch), mark);
+        }
+        // A stream that breaks off, its rest, and the same rest once more.
+        says(events(&[
+            &json!({"jsonrpc": "2.0", "method": "notifications/progress"}),
+        ]));
+        call(&agent);
+        says(events(&[&progress, &leak]));
+        for _ in 0..2 {
+            got(listener.with("Last-Event-ID: 1").send("GET", ""), mark);
+        }
+        says(events(&[&progress, &log]));
+        got(listener.with("Last-Event-ID: 77").send("GET", ""), "200 OK");
+        // A task, whose policy has lost its rules by the time of the result.
+        says(whole(&result(&json!({"task": {"taskId": "t1"}}))));
+        call(&agent);
+        office.apply(action, &json!({}));
+        says(events(&[&notification("tasks/status"), &leak]));
+        for method in ["tasks/get", "tasks/result", "tasks/cancel"] {
+            got(agent.ask(method, &json!({"taskId": "t1"})), mark);
+        }
+        got(listener.send("GET", ""), "200 OK");
+        office.apply(action, &rules("*", action));
+        says(events(&[&log, &leak]));
+        for method in ["resources/read", "prompts/get"] {
+            got(agent.ask(method, &json!({"uri": "x:y", "name": "p"})), mark);
+        }
+        got(listener.send("GET", ""), "200 OK");
+    }
+    office.nodes[0].write_all();
+    office.nodes[0].kill();
+    let found = hits(office.home.path(), &[SECRET.to_owned()]);
+    assert!(found.is_empty(), "{found:?}");
+}
+
+#[test]
+fn the_book_commits_to_what_came_and_to_what_was_delivered() {
+    let office = Office::of(1, "");
+    let server = office.server("s", &[json!([tool("a", "")])]);
+    let (agent, came) = (
+        office.agent("s", &rules("a", "redact")),
+        result(&content(SECRET)),
+    );
+    server.lock().answer = whole(&came);
+    let answer = agent.call("a", &json!({}));
+    assert_has(&answer, r#""_meta":{"tollbook/labels":["private"]}"#);
+    let outcome = office.last("outcome");
+    assert_eq!(outcome["inspected"], "redacted");
+    assert_eq!(outcome["finds"], json!([["/tools/a/results/0", 1]]));
+    assert_eq!(
+        office.json("owner show ann")["seen"],
+        json!({"private": 11})
+    );
+    assert_has(&office.metrics(), "tollbook_results_redacted_total 1");
+    let (dir, call) = (
+        office.nodes[0].dir.to_str().unwrap(),
+        outcome["call"].as_str().unwrap(),
+    );
+    for (path, value) in [
+        ("reply", &*came.to_string()),
+        ("delivered", answer.lines().last().unwrap()),
+    ] {
+        let disclose = ["audit", "disclose", dir, "--call", call, "--path", path];
+        let told = eventually(|| {
+            Some(office.nodes[0].run_with(&disclose, "")).filter(|told| told.status.success())
+        });
+        let file = office.file("disclosure", &String::from_utf8_lossy(&told.stdout));
+        office.run(
+            &format!("audit check-disclosure {file} --trust {dir}/trust.policy --value {value}"),
+            0,
+        );
+    }
+}

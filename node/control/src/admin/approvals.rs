@@ -1,0 +1,202 @@
+//! `/api/v1/approvals` and `/api/v1/owners/{name}/review`: what approvers decide.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Extension, Path, State};
+use axum::response::Response;
+use axum::routing::{get, post};
+use http::StatusCode;
+
+use tollbook_policy::is_label;
+use tollbook_state::command::{Staff, TOOL_CONTROL, ToolCommand};
+use tollbook_state::{
+    ApprovalRequest, CommandResult, Grant, NotDecided, State as ClusterState, limits,
+};
+
+use super::api::{AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed};
+use super::credentials::{check_version, seen};
+use super::guard::Admin;
+use super::problem::{self, Refused};
+use super::respond::Json;
+use super::{Plane, evidence, respond};
+use crate::times;
+
+pub(super) fn routes() -> Router<Arc<Plane>> {
+    Router::new()
+        .route("/approvals", get(list))
+        .route("/approvals/{id}", get(show))
+        .route("/approvals/{id}/give", post(give))
+        .route("/approvals/{id}/refuse", post(refuse))
+        .route("/owners/{name}/review", post(review))
+}
+
+async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+    respond::catch_up(&plane).await?;
+    let now = respond::now(&plane);
+    let all: Vec<_> = plane.replica.read(|state| {
+        let mut live: Vec<_> = state
+            .requests()
+            .filter(|request| now < request.until)
+            .collect();
+        live.sort_by_key(|request| request.asked);
+        live.into_iter()
+            .map(|request| shown(state, request))
+            .collect()
+    });
+    respond::object(StatusCode::OK, &all, None)
+}
+
+async fn show(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Admin>,
+    Path(id): Path<String>,
+) -> Result<Response, Refused> {
+    let request = find(&plane, &id).await?;
+    let mut parts = plane
+        .vault
+        .open_parts(&request)
+        .map_err(Refused::Sealed)?
+        .into_iter();
+    if !request.parts.is_empty() {
+        evidence::told(
+            &plane,
+            &admin,
+            "disclose",
+            format!("request={}", request.id),
+        )
+        .await?;
+    }
+    let now = respond::now(&plane);
+    let full = plane.replica.read(|state| AskedCallInFull {
+        request: shown(state, &request),
+        arguments: parts.next(),
+        other_params: parts.next().filter(|others| others != "{}"),
+        seen: seen(
+            state,
+            state.grant(&request.grant).map(Grant::account).as_ref(),
+            now,
+        ),
+    });
+    respond::object(StatusCode::OK, &full, None)
+}
+
+async fn give(
+    State(plane): State<Arc<Plane>>,
+    Extension(staff): Extension<Option<Staff>>,
+    Path(id): Path<String>,
+) -> Result<Response, Refused> {
+    decide(&plane, staff, &id, None).await
+}
+
+async fn refuse(
+    State(plane): State<Arc<Plane>>,
+    Extension(staff): Extension<Option<Staff>>,
+    Path(id): Path<String>,
+    Json(RefusalReason { reason }): Json<RefusalReason>,
+) -> Result<Response, Refused> {
+    check_reason(&reason)?;
+    decide(&plane, staff, &id, Some(reason)).await
+}
+
+async fn decide(
+    plane: &Plane,
+    staff: Option<Staff>,
+    id: &str,
+    refusal: Option<String>,
+) -> Result<Response, Refused> {
+    let person = staff.ok_or(Refused::NotDecided(NotDecided::NoRole))?.person;
+    let mut request = find(plane, id).await?;
+    let decision = ToolCommand::Decide {
+        person: person.clone(),
+        request: request.id.clone(),
+        refusal,
+    };
+    let result = plane.replica.commit(&decision.into()).await?;
+    if result == CommandResult::NotFound {
+        return Err(Refused::RequestUnknown);
+    }
+    problem::recorded(result)?;
+    // An agent that tries often has used the approval up already.
+    request.approvers.push(person);
+    request.status = tollbook_state::ApprovalStatus::Approved;
+    let decided = plane
+        .replica
+        .read(|state| shown(state, state.request(&request.id).unwrap_or(&request)));
+    respond::object(StatusCode::OK, &decided, None)
+}
+
+async fn review(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Admin>,
+    Path(owner): Path<String>,
+    Json(Review { label, reason }): Json<Review>,
+) -> Result<Response, Refused> {
+    check_reason(&reason)?;
+    if !is_label(&label) {
+        return Err(Refused::Label);
+    }
+    check_version(&plane, TOOL_CONTROL)?;
+    respond::catch_up(&plane).await?;
+    let unknown = |name| Refused::OwnerUnknown { name };
+    let account = plane
+        .replica
+        .read(|state| state.account_named(&owner))
+        .ok_or_else(|| unknown(owner.clone()))?;
+    let review = ToolCommand::Review {
+        actor: admin.0,
+        account,
+        label: label.clone(),
+        reason,
+    };
+    let result = plane.replica.commit(&review.into()).await?;
+    let (was, _) = problem::put(result, &owner, unknown, None)?;
+    respond::object(StatusCode::OK, &Reviewed { owner, label, was }, None)
+}
+
+/// The book must have all of it.
+fn check_reason(reason: &str) -> Result<(), Refused> {
+    let is_good = !reason.trim().is_empty() && tollbook_audit::fits(reason, limits::REASON_BYTES);
+    is_good.then_some(()).ok_or(Refused::Reason)
+}
+
+async fn find(plane: &Plane, id: &str) -> Result<ApprovalRequest, Refused> {
+    respond::catch_up(plane).await?;
+    let request = plane
+        .replica
+        .read(|state| state.request(&id.to_ascii_lowercase()).cloned());
+    request
+        .filter(|request| respond::now(plane) < request.until)
+        .ok_or(Refused::RequestUnknown)
+}
+
+fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCall {
+    let grant = state.grant(&request.grant);
+    let policy = grant
+        .and_then(|grant| state.policy(grant.policy.as_ref()?))
+        .filter(|policy| policy.digest == request.policy);
+    let rules = request
+        .rules
+        .iter()
+        .filter_map(|row| policy?.rules.get(*row as usize));
+    let server = grant.and_then(|grant| state.server(&grant.server));
+    AskedCall {
+        id: request.id.clone(),
+        status: request.status.name().to_owned(),
+        grant: grant.map(|grant| grant.label.clone()).unwrap_or_default(),
+        owner: grant.and_then(|grant| grant.owner.clone()),
+        server: server.map(|server| server.name.clone()).unwrap_or_default(),
+        tool: request.tool.clone(),
+        call: uuid::Uuid::from_bytes(request.call.0).to_string(),
+        rules: rules
+            .map(|row| match &row.message {
+                Some(message) => format!("{}: {message}", row.rule),
+                None => row.rule.clone(),
+            })
+            .collect(),
+        people: request.people,
+        approvers: request.approvers.clone(),
+        asked: times::time(request.asked),
+        until: times::time(request.until),
+    }
+}

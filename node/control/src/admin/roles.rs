@@ -1,0 +1,34 @@
+//! The least role of each route. One that is not named here is for administrators.
+
+use http::Method;
+
+use tollbook_state::command::StaffRole;
+
+/// `path` is as the router reads it: not decoded.
+pub(super) fn least_role(method: &Method, path: &str) -> StaffRole {
+    let reads = matches!(*method, Method::GET | Method::HEAD);
+    let route = path.strip_prefix("/api/v1/").unwrap_or_default();
+    match *route.split('/').collect::<Vec<_>>() {
+        _ if reads && path == "/metrics" => StaffRole::Monitor,
+        ["status"] if reads => StaffRole::Monitor,
+        ["admins" | "approvals" | "backup" | "cluster" | "seal"]
+        | ["sign-in" | "sign-ins"]
+        | ["credentials" | "grants" | "policies" | "servers"]
+        | ["credentials" | "grants" | "policies" | "servers", _]
+        | ["owners", _]
+        | ["servers", _, "tools"]
+        | ["audit", "records"]
+        | ["backup", "segments", _]
+            if reads =>
+        {
+            StaffRole::Reader
+        }
+        ["approvals", _] if reads => StaffRole::Approver,
+        ["approvals", _, "give" | "refuse"] | ["owners", _, "review"] | ["audit", "openings"]
+            if method == Method::POST =>
+        {
+            StaffRole::Approver
+        }
+        _ => StaffRole::Administrator,
+    }
+}

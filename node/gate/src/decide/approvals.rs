@@ -1,0 +1,116 @@
+//! What people must be shown of a call that a rule asks about. Admission makes the request, or uses
+//! its approval up, in the entry of the intent.
+
+use std::fmt;
+use std::sync::Arc;
+
+use tollbook_mcp::Message;
+use tollbook_policy::call_digest;
+use tollbook_policy::json::Value;
+use tollbook_raft::Replica;
+use tollbook_state::command::{CallId, ExactCall};
+use tollbook_upstream::vault::{VALUE_BYTES_MAX, VaultError};
+
+use super::grants::Grant;
+use super::ruling::Ruled;
+use crate::answer::refusal::Refusal;
+use crate::call::Call;
+use crate::sessions::session::SessionKey;
+
+/// Has the key that seals credentials.
+pub trait Sealer: fmt::Debug + Send + Sync {
+    /// Seals one part of a call that waits for approval.
+    fn seal_part(&self, call: CallId, part: u64, text: &str) -> Result<Vec<u8>, VaultError>;
+}
+
+/// Prepares calls for people.
+#[derive(Debug)]
+pub(crate) struct Approvals {
+    replica: Replica,
+    sealer: Arc<dyn Sealer>,
+    /// Keeps readers of the book from trying out arguments against a digest.
+    digest_key: DigestKey,
+}
+
+struct DigestKey([u8; 32]);
+
+impl fmt::Debug for DigestKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DigestKey(..)")
+    }
+}
+
+impl Approvals {
+    pub(crate) fn new(replica: Replica, sealer: Arc<dyn Sealer>, key: &SessionKey) -> Self {
+        Self {
+            replica,
+            sealer,
+            digest_key: DigestKey(key.for_call_digests()),
+        }
+    }
+
+    /// Arguments enter the log only where a rule asks by this node's sums. If those were behind,
+    /// admission has the call decided again.
+    pub(crate) fn prepare(
+        &self,
+        grant: &Grant,
+        calls: &[&Call],
+        rulings: &mut [Ruled],
+    ) -> Result<(), Refusal> {
+        for (call, ruled) in calls.iter().zip(rulings) {
+            let Some(controls) = &mut ruled.controls else {
+                continue;
+            };
+            let matching = self
+                .replica
+                .read(|state| state.matching_rules(&grant.id, &controls.open, &[]));
+            if matching.iter().any(|rule| rule.ask.is_some()) {
+                controls.exact = Some(self.exact(grant, call)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn exact(&self, grant: &Grant, call: &Call) -> Result<ExactCall, Refusal> {
+        let params = call.message().and_then(Message::params);
+        let Some(params) = params.filter(|_| !call.is_in_batch) else {
+            return Ok(ExactCall::InBatch);
+        };
+        let Some(parts) = shown_parts(params) else {
+            return Ok(ExactCall::TooLarge);
+        };
+        let parts = (0..)
+            .zip(&parts)
+            .map(|(at, text)| self.sealer.seal_part(call.id(), at, text));
+        let parts = parts.collect::<Result<_, _>>().map_err(|error| {
+        tracing::warn!(%error, "a call cannot be kept for approval; see `tollbook seal status`");
+        Refusal::NoQuorum
+    })?;
+        let named = [&grant.id.0[..], &call_digest(params)].concat();
+        Ok(ExactCall::Sealed {
+            digest: tollbook_audit::commitment::commit(&self.digest_key.0, &named),
+            parts,
+        })
+    }
+}
+
+/// The arguments, and the other parameters; none where they cannot be shown whole.
+pub(crate) fn shown_parts(params: Value<'_>) -> Option<[String; 2]> {
+    let is_other = |key: Value<'_>| {
+        !["name", "arguments", "_meta"]
+            .iter()
+            .any(|name| key.is_str(name))
+    };
+    let others = params.entries().filter(|(key, _)| is_other(*key));
+    let others: Vec<_> = others
+        .map(|(key, value)| format!("{}:{}", key.raw(), value.raw()))
+        .collect();
+    let parts = [
+        params.get("arguments").map_or("{}", Value::raw).to_owned(),
+        format!("{{{}}}", others.join(",")),
+    ];
+    parts
+        .iter()
+        .all(|part| part.len() <= VALUE_BYTES_MAX)
+        .then_some(parts)
+}

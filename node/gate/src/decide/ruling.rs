@@ -1,0 +1,105 @@
+//! A policy's verdict in the words of the replicated state, which has the last word.
+
+use tollbook_policy::json::Value;
+use tollbook_policy::{self as policy, Permit, Policy, Verdict};
+use tollbook_state::command::{Cause, Charge, Controls, Decision, OpenRule};
+
+use super::tools::PinnedTool;
+
+/// What the policy says of one call.
+#[derive(Debug)]
+pub(crate) struct Ruled {
+    /// Only a permit makes it an allow.
+    decision: Decision,
+    /// Hash of the definition that it was decided under.
+    pub(crate) definition: Option<[u8; 32]>,
+    /// None under a policy without tool control, unless the tool is held.
+    pub(crate) controls: Option<Box<Controls>>,
+}
+
+impl Ruled {
+    pub(crate) fn of_tool(
+        policy: &Policy,
+        tool: &str,
+        arguments: Option<Value<'_>>,
+        pinned: &PinnedTool,
+    ) -> Self {
+        let mut ruled = match policy.decide_pinned(tool, arguments, pinned.pin()) {
+            Verdict::Allow(permit) => Self::allow(&permit),
+            Verdict::Deny(cause) => {
+                let mut ruled = Self::deny(cause);
+                if matches!(
+                    cause,
+                    policy::Cause::Pin { .. } | policy::Cause::Schema { .. }
+                ) {
+                    ruled.controls().message = policy.explain_call(cause, tool, arguments).message;
+                }
+                ruled
+            }
+        };
+        ruled.definition = pinned.hash;
+        ruled
+    }
+
+    pub(crate) fn allow(permit: &Permit) -> Self {
+        let charges = permit.charges().iter().map(|charge| Charge {
+            limit: charge.limit,
+            amount: charge.amount,
+        });
+        let mut ruled = Self::new(Decision::Allow {
+            charges: charges.collect(),
+        });
+        for rule in permit.deferred() {
+            ruled.controls().open.push(OpenRule {
+                rule: rule.rule,
+                indeterminate: rule.indeterminate,
+                seen: rule.seen.clone(),
+                ask: rule.ask.map(|ask| (ask.seconds, ask.people)),
+            });
+        }
+        ruled
+    }
+
+    pub(crate) fn deny(cause: policy::Cause) -> Self {
+        Self::new(Decision::Deny(match cause {
+            policy::Cause::Default => Cause::Default,
+            policy::Cause::Hidden => Cause::Hidden,
+            policy::Cause::Method { listed } => Cause::Method { listed },
+            policy::Cause::NoPolicy => Cause::NoPolicy,
+            policy::Cause::Pin { changed } => Cause::Pin { changed },
+            policy::Cause::Rule {
+                rule,
+                indeterminate,
+            } => Cause::Rule {
+                rule,
+                indeterminate,
+            },
+            policy::Cause::Schema { rule, misfit } => {
+                misfit.map_or(Cause::NoSchema(rule), |misfit| Cause::Rule {
+                    rule,
+                    indeterminate: misfit.indeterminate,
+                })
+            }
+        }))
+    }
+
+    fn new(decision: Decision) -> Self {
+        Self {
+            decision,
+            definition: None,
+            controls: None,
+        }
+    }
+
+    pub(crate) fn controls(&mut self) -> &mut Controls {
+        self.controls.get_or_insert_default()
+    }
+
+    pub(crate) fn allows(&self) -> bool {
+        matches!(self.decision, Decision::Allow { .. })
+    }
+
+    pub(crate) fn into_decision(self) -> Decision {
+        self.decision
+    }
+}

@@ -1,0 +1,124 @@
+//! What a call is held to by its tool's accepted definition.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use tollbook_mcp::ParamHeaders;
+use tollbook_policy::{Pin, Schema, ToolDefinition};
+use tollbook_raft::Replica;
+use tollbook_state::ToolState;
+use tollbook_state::command::ServerId;
+
+use crate::answer::refusal::Refusal;
+
+/// Bytes of compiled definitions that are kept. Beyond them all are compiled again when needed.
+const COMPILED_BYTES_MAX: usize = 256 << 20;
+
+/// A tool as its server's inventory has it.
+#[derive(Debug)]
+pub(crate) struct PinnedTool {
+    pub(crate) state: ToolState,
+    /// Hash of its accepted definition.
+    pub(crate) hash: Option<[u8; 32]>,
+    /// That definition, where the call needs it.
+    pub(crate) compiled: Option<Arc<CompiledTool>>,
+}
+
+/// A definition, ready to judge calls.
+#[derive(Debug)]
+pub(crate) struct CompiledTool {
+    schema: Option<Schema>,
+    pub(crate) headers: ParamHeaders,
+    bytes: usize,
+}
+
+/// The definitions that this node has compiled, by hash.
+#[derive(Debug, Default)]
+pub(crate) struct CompiledTools {
+    known: Mutex<HashMap<[u8; 32], Arc<CompiledTool>>>,
+    /// Held while one is compiled. Counts the bytes of all.
+    compiling: tokio::sync::Mutex<usize>,
+}
+
+impl PinnedTool {
+    pub(crate) fn pin(&self) -> Pin<'_> {
+        if self.state.is_held() {
+            return Pin::Held {
+                changed: self.state == ToolState::Changed,
+            };
+        }
+        Pin::Free(
+            self.compiled
+                .as_ref()
+                .and_then(|compiled| compiled.schema.as_ref()),
+        )
+    }
+}
+
+impl CompiledTool {
+    pub(crate) fn new(definition: String) -> Self {
+        let mut bytes = definition.len();
+        let definition = ToolDefinition::read(definition);
+        let schema = definition.as_ref().and_then(ToolDefinition::input_schema);
+        Self {
+            headers: schema.map(ParamHeaders::of).unwrap_or_default(),
+            schema: schema.and_then(|schema| Schema::compile(schema.raw(), &mut bytes).ok()),
+            bytes,
+        }
+    }
+}
+
+impl CompiledTools {
+    /// How a tool stands now. Admission compares that with the log's own view.
+    pub(crate) async fn pinned(
+        &self,
+        replica: &Replica,
+        server: ServerId,
+        tool: &str,
+        needs_schema: bool,
+    ) -> Result<PinnedTool, Refusal> {
+        let (mut pinned, missing) = replica.read(|state| {
+            let (state, accepted) = state.pin(server, tool);
+            let needed = accepted.filter(|accepted| needs_schema || accepted.has_headers);
+            let compiled = needed.and_then(|accepted| self.find(&accepted.hash));
+            let missing = needed
+                .filter(|_| compiled.is_none())
+                .and_then(|accepted| accepted.text.clone());
+            (
+                PinnedTool {
+                    state,
+                    hash: accepted.map(|accepted| accepted.hash),
+                    compiled,
+                },
+                missing,
+            )
+        });
+        if let Some((text, hash)) = missing.zip(pinned.hash) {
+            pinned.compiled = Some(Box::pin(self.compile(hash, text)).await?);
+        }
+        Ok(pinned)
+    }
+
+    fn find(&self, hash: &[u8; 32]) -> Option<Arc<CompiledTool>> {
+        self.known.lock().get(hash).cloned()
+    }
+
+    async fn compile(&self, hash: [u8; 32], text: String) -> Result<Arc<CompiledTool>, Refusal> {
+        let mut bytes = self.compiling.lock().await;
+        if let Some(compiled) = self.find(&hash) {
+            return Ok(compiled);
+        }
+        let compiled = tokio::task::spawn_blocking(|| CompiledTool::new(text)).await;
+        let compiled = Arc::new(compiled.map_err(|_panicked| Refusal::Stale)?);
+        let mut known = self.known.lock();
+        if *bytes > COMPILED_BYTES_MAX {
+            known.clear();
+            *bytes = 0;
+        }
+        *bytes += compiled.bytes;
+        known.insert(hash, Arc::clone(&compiled));
+        Ok(compiled)
+    }
+}

@@ -1,0 +1,188 @@
+//! A `tools/list`: compared with the server's inventory, and filtered for one grant.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+
+use tollbook_mcp::list::{self, ListEntry, ListReply};
+use tollbook_mcp::{Message, sse};
+use tollbook_policy::Policy;
+use tollbook_state::command::PolicyDigest;
+use tollbook_upstream::headers::Forms;
+
+use super::exchange::{Came, Exchange};
+use super::judge::{form, judge_whole};
+use super::stream::{self, Gathered};
+use super::{get_credentials, unrecorded};
+use crate::answer::refusal::Refusal;
+use crate::answer::reply::{Answer, Reply};
+use crate::call::Call;
+use crate::decide::grants::Grant;
+use crate::gate::Gate;
+use crate::inventory::{self, Extent};
+use crate::record::ledger::Listed;
+
+/// Asks for the server's tools, and takes out those that the grant is not shown: the list for the
+/// book, and what the client gets once it is there.
+pub(crate) async fn list(
+    gate: &Arc<Gate>,
+    grant: &Grant,
+    call: Call,
+) -> Result<(Listed, Reply), Refusal> {
+    gate.health.check_quorum()?;
+    let in_force = gate.policies.in_force(grant).await?;
+    get_credentials(gate, grant).await?;
+    let send_by = gate.clock.moment().after(gate.deadlines.admit);
+    let exchange = Exchange::new(gate, grant, &call).await;
+    let from_first = call.message().and_then(Message::params);
+    let from_first = from_first.is_none_or(|params| params.get("cursor").is_none());
+    // A list is read whole, so no answer begins before it.
+    let (unused, _pending) = Answer::pair();
+    let came = exchange.send(call, send_by, &unused).await;
+    let came = came.map_err(|judged| unrecorded(judged.refusal()))?;
+    let policy = in_force.as_ref().map(|(_, policy)| policy.as_ref());
+    let (head, before, came) = match came {
+        Came::Whole { head, body } => {
+            if !head.reply.status.is_success() {
+                // Its error passes, since a dual-era client falls back on it.
+                let digest = in_force.as_ref().map(|(digest, _)| *digest);
+                let reply = judge_whole(&exchange, head.reply, &body).reply;
+                return Ok(unlisted(digest, reply.map_err(unrecorded)?));
+            }
+            (head.reply, None, Filtered::Body(body))
+        }
+        Came::Stream { head, body } => {
+            let gathered = stream::gather(&exchange, body).await;
+            let Gathered { before, last } = gathered.map_err(Refusal::UpstreamBroken)?;
+            if exchange.forms() == Forms::Json {
+                let list = Filtered::Body(last.data.unwrap_or_default().into());
+                (head.reply, None, list)
+            } else {
+                (head.reply, Some(before), Filtered::Event(last))
+            }
+        }
+    };
+    let filtered = compare_and_filter(&exchange, policy, &came, from_first).await?;
+    let digest = in_force.map(|(digest, _)| digest);
+    let page = match filtered {
+        // Nothing that is gathered asks anything of the client; of a whole error that is not said.
+        ListReply::Error { bytes } => {
+            let reply = match before {
+                Some(before) => head.body([before, bytes].concat()),
+                None => judge_whole(&exchange, head, &bytes)
+                    .reply
+                    .map_err(unrecorded)?,
+            };
+            return Ok(unlisted(digest, reply));
+        }
+        ListReply::Tools(page) => page,
+    };
+    let listed = Listed {
+        policy: digest,
+        offered: page.offered_count,
+        shown: page.shown_count,
+        is_whole: from_first && !page.has_next,
+        offered_hash: Sha256::digest(page.offered.as_bytes()).into(),
+        shown_hash: Sha256::digest(page.shown.as_bytes()).into(),
+    };
+    let reply = match before {
+        Some(before) => head.body([before, page.bytes].concat()),
+        None => form(&exchange, head, page.bytes.into()),
+    };
+    Ok((listed, reply))
+}
+
+enum Filtered {
+    Body(Bytes),
+    Event(sse::Event),
+}
+
+async fn compare_and_filter(
+    exchange: &Exchange<'_>,
+    policy: Option<&Policy>,
+    came: &Filtered,
+    is_first: bool,
+) -> Result<ListReply, Refusal> {
+    // No policy shows nothing.
+    let shows = |tool: &str| policy.is_some_and(|policy| policy.shows(tool));
+    let mut filtered = filter(exchange, came, |tool| shows(tool).into())?;
+    let ListReply::Tools(page) = &mut filtered else {
+        return Ok(filtered);
+    };
+    let extent = Extent {
+        is_first,
+        is_last: !page.has_next,
+    };
+    let definitions = std::mem::take(&mut page.definitions);
+    let mut entries =
+        inventory::compare(exchange.gate, exchange.grant.server, definitions, extent).await?;
+    if page
+        .shown_names
+        .iter()
+        .all(|name| entries.get(name) == Some(&ListEntry::AsListed))
+    {
+        return Ok(filtered);
+    }
+    filter(exchange, came, |tool| {
+        entries
+            .remove(tool)
+            .filter(|_| shows(tool))
+            .unwrap_or(ListEntry::Absent)
+    })
+}
+
+fn filter(
+    exchange: &Exchange<'_>,
+    what: &Filtered,
+    shows: impl FnMut(&str) -> ListEntry,
+) -> Result<ListReply, Refusal> {
+    let Some(id) = exchange.id() else {
+        return Err(Refusal::ListUnreadable);
+    };
+    let filtered = exchange.gate.readers.with_parser(|parser| match what {
+        Filtered::Body(body) => list::filter(parser, body.to_vec(), id, exchange.era(), shows),
+        Filtered::Event(event) => {
+            let filtered = list::filter_event(parser, event, id, exchange.era(), shows);
+            filtered.map(|reply| match reply {
+                ListReply::Error { bytes } => ListReply::Error {
+                    bytes: sse::one_reading(bytes),
+                },
+                ListReply::Tools(page) => ListReply::Tools(list::Page {
+                    bytes: sse::one_reading(page.bytes),
+                    ..page
+                }),
+            })
+        }
+    });
+    let filtered = filtered.map_err(|error| {
+        tracing::warn!(%error, server = exchange.server(), "a list of tools is not shown");
+        Refusal::ListUnreadable
+    })?;
+    match &filtered {
+        ListReply::Tools(page) if !page.left_out.is_empty() => {
+            let (tools, server) = (&page.left_out, exchange.server());
+            tracing::warn!(
+                ?tools,
+                server,
+                "tools that cannot be read in one way are not shown"
+            );
+        }
+        ListReply::Error { .. } | ListReply::Tools(_) => {}
+    }
+    Ok(filtered)
+}
+
+/// The server answered a `tools/list` with an error: nothing is shown, which is on record too.
+fn unlisted(policy: Option<PolicyDigest>, reply: Reply) -> (Listed, Reply) {
+    let nothing = Sha256::digest(b"[]").into();
+    let listed = Listed {
+        policy,
+        offered: 0,
+        shown: 0,
+        is_whole: false,
+        offered_hash: nothing,
+        shown_hash: nothing,
+    };
+    (listed, reply)
+}

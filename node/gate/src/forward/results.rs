@@ -1,0 +1,156 @@
+//! Inspected results: every message of a server passes here before a client has it.
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+
+use tollbook_mcp::inspect::{Seen, inspect};
+use tollbook_mcp::methods::is_task_news;
+use tollbook_mcp::sse::{Event, Splitter, one_reading, with_data};
+use tollbook_policy::Delivery;
+use tollbook_state::command::Removal;
+use tollbook_upstream::headers::is_event_stream;
+
+use super::Forwarded;
+use super::exchange::Exchange;
+use crate::answer::position::Position;
+use crate::answer::refusal::{Asker, Refusal};
+use crate::answer::reply::Answer;
+use crate::answer::trouble::Trouble;
+use crate::commitments::ReplyKey;
+use crate::gate::Gate;
+use crate::inspect::Inspector;
+use crate::record::ledger::{Admitted, Handed};
+
+/// An answer as its client gets it.
+pub(super) struct Delivered {
+    pub(super) message: Bytes,
+    /// To what came; where nothing was removed, with what the gate has added to `_meta`.
+    pub(super) commitment: Option<[u8; 32]>,
+    is_withheld: bool,
+}
+
+impl Forwarded {
+    /// Judges the server's answer by the policy that admitted the call.
+    pub(crate) async fn inspect(&mut self, gate: &Gate, admitted: &Admitted, answer: &Answer) {
+        let (Some(inspector), Ok(reply), true) =
+            (&admitted.inspector, &mut self.reply, self.is_servers)
+        else {
+            return;
+        };
+        let is_event =
+            answer.begun() || reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
+        let event = is_event.then(|| only_event(&reply.body));
+        let came = match &event {
+            None => reply.body.clone(),
+            Some(Some(event)) => event.data.clone().unwrap_or_default().into(),
+            Some(None) => {
+                return self.reply =
+                    Err(Refusal::Unanswered(Trouble::unreadable("a broken event")));
+            }
+        };
+        let (key, position) = (admitted.reply_key(), admitted.position());
+        let delivered = Box::pin(deliver(
+            gate,
+            inspector,
+            came,
+            key.as_ref(),
+            position.as_ref(),
+        ))
+        .await;
+        self.outcome.commitment = delivered.commitment;
+        if delivered.is_withheld {
+            self.outcome.handed = Handed::default();
+        }
+        reply.body = match event.flatten() {
+            Some(event) => holding(event, delivered.message.into()).raw.into(),
+            None => delivered.message,
+        };
+    }
+}
+
+pub(super) async fn deliver(
+    gate: &Gate,
+    inspector: &Inspector,
+    came: Bytes,
+    key: Option<&ReplyKey>,
+    position: Option<&Position>,
+) -> Delivered {
+    let (given, removal) = inspector.answer(came.clone()).await;
+    let message = position
+        .and_then(|at| at.tell(&given))
+        .map_or(given, Bytes::from);
+    if let Some(removal) = removal {
+        gate.metrics.removed(removal);
+        inspector.note_removal(removal, key.map(|key| key.commit_delivered(&message)));
+    }
+    Delivered {
+        commitment: key.map(|key| key.commit(removal.map_or(&message, |_| &came))),
+        is_withheld: removal == Some(Removal::Withheld),
+        message,
+    }
+}
+
+/// An event that is no answer, without what the rules find; none where they withhold it.
+pub(super) async fn of_event(inspector: &Inspector, event: Event) -> Option<Event> {
+    match inspector.examine(event.data.clone()?.into()).await {
+        Delivery::Unchanged => Some(event),
+        Delivery::Redacted(rest) => Some(holding(event, rest.into_bytes())),
+        Delivery::Withheld(_) => None,
+    }
+}
+
+pub(super) fn holding(mut event: Event, message: Vec<u8>) -> Event {
+    if event.data.as_ref() != Some(&message) {
+        event.raw = one_reading(with_data(&event, &message));
+        event.data = Some(message);
+    }
+    event
+}
+
+fn only_event(raw: &[u8]) -> Option<Event> {
+    let events = Splitter::new(usize::MAX).push(raw).ok()?;
+    events.into_iter().find(|event| event.data.is_some())
+}
+
+impl Exchange<'_> {
+    /// Judges a notification or a request of the server; none: it is dropped. Answers and news of
+    /// tasks pass here as they are, and are judged where they are recorded.
+    pub(super) async fn inspected(&self, event: Event) -> Option<Event> {
+        if self.inspector.is_none() && self.policy().is_none_or(|policy| !policy.controls_tools()) {
+            return Some(event);
+        }
+        let (method, id) = match event.data.as_deref().map(inspect) {
+            Some(Seen::Notification { method }) if !is_task_news(&method) => (method, None),
+            Some(Seen::Request { id, method }) if self.lets_through(&method) => (method, Some(id)),
+            Some(_) | None => return Some(event),
+        };
+        if self.may_be_of_another_tool(&method) {
+            return None;
+        }
+        let of_all = self
+            .policy()
+            .and_then(|policy| Inspector::new(policy, None, Asker::UNREAD));
+        let Some(inspector) = self.inspector.as_deref().or(of_all.as_ref()) else {
+            return Some(event);
+        };
+        let rest = Box::pin(of_event(inspector, event)).await;
+        if let (None, Some(id)) = (&rest, id) {
+            self.answer_server(&id, &method);
+        }
+        rest
+    }
+
+    /// Nobody can say which tool a log line or a report is of that comes outside a call, nor a log
+    /// line of a server that has one stream for all calls.
+    fn may_be_of_another_tool(&self, method: &str) -> bool {
+        let is_unplaced = match method {
+            "notifications/message" => !self.is_of_call || self.grant.is_served_here(),
+            "notifications/progress" => !self.is_of_call,
+            _ => false,
+        };
+        is_unplaced
+            && self
+                .policy()
+                .is_some_and(|policy| policy.inspects_named_tools())
+    }
+}

@@ -1,0 +1,117 @@
+//! The rules and labels that judge one call's messages, and what they have found so far.
+
+use std::mem;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use tollbook_mcp::{reply, with_meta};
+use tollbook_policy::{Delivery, Examined, Policy};
+use tollbook_state::command::{Inspected, Removal};
+
+use crate::answer::refusal::Asker;
+
+/// A longer message is judged on another thread, since consensus shares this one.
+const INLINE_BYTES_MAX: usize = 16 << 10;
+
+/// See the module. It keeps the policy that admitted the call.
+#[derive(Debug)]
+pub(crate) struct Inspector {
+    pub(crate) policy: Arc<Policy>,
+    /// Whose rules hold beside those of `*`.
+    pub(crate) tool: Option<String>,
+    pub(crate) labels: Vec<String>,
+    asker: Asker,
+    /// A withheld answer becomes a tool's result, not an error.
+    pub(crate) answers_tool: bool,
+    /// What the next outcome will say.
+    found: Mutex<Inspected>,
+}
+
+impl Inspector {
+    /// None where there are no rules or labels.
+    pub(crate) fn new(policy: &Arc<Policy>, tool: Option<&str>, asker: Asker) -> Option<Self> {
+        let inspection = policy.inspection(tool);
+        (!inspection.is_empty()).then(|| Self {
+            policy: Arc::clone(policy),
+            tool: tool.map(str::to_owned),
+            labels: inspection.labels(),
+            asker,
+            answers_tool: false,
+            found: Mutex::default(),
+        })
+    }
+
+    /// Judges a message, and counts it for the outcome.
+    pub(crate) async fn examine(&self, message: Bytes) -> Delivery {
+        let examined = if message.len() <= INLINE_BYTES_MAX {
+            Ok(self
+                .policy
+                .inspection(self.tool.as_deref())
+                .examine(&message))
+        } else {
+            let (policy, tool) = (Arc::clone(&self.policy), self.tool.clone());
+            tokio::task::spawn_blocking(move || {
+                policy.inspection(tool.as_deref()).examine(&message)
+            })
+            .await
+        };
+        let Ok(Examined {
+            delivery,
+            finds,
+            text_bytes,
+        }) = examined
+        else {
+            return Delivery::Withheld("The answer could not be inspected.".to_owned());
+        };
+        let mut found = self.found.lock();
+        found.text_bytes = found.text_bytes.saturating_add(text_bytes);
+        for (rule, count) in finds {
+            match found.finds.iter_mut().find(|(known, _)| *known == rule) {
+                Some((_, sum)) => *sum = sum.saturating_add(count),
+                None => found.finds.push((rule, count)),
+            }
+        }
+        if delivery != Delivery::Unchanged {
+            found.removal = Some(Removal::Redacted);
+        }
+        delivery
+    }
+
+    /// What the client gets for the message that answers its call, and what that lacks.
+    pub(crate) async fn answer(&self, came: Bytes) -> (Bytes, Option<Removal>) {
+        let (given, removal) = match self.examine(came.clone()).await {
+            Delivery::Unchanged => (came, None),
+            Delivery::Redacted(rest) => (rest.into(), Some(Removal::Redacted)),
+            Delivery::Withheld(reason) => {
+                let Asker { id, era, .. } = &self.asker;
+                let told = reply::withheld(self.answers_tool.then_some(*era), id.as_ref(), &reason);
+                return (told.body.into(), Some(Removal::Withheld));
+            }
+        };
+        if self.labels.is_empty() {
+            return (given, removal);
+        }
+        // Labels have no character that needs an escape.
+        let labels = format!("[\"{}\"]", self.labels.join("\",\""));
+        (
+            with_meta(&given, "tollbook/labels", &labels).map_or(given, Bytes::from),
+            removal,
+        )
+    }
+
+    /// Notes what the answer lacks, and the commitment to what is delivered in its place.
+    pub(crate) fn note_removal(&self, removal: Removal, delivered: Option<[u8; 32]>) {
+        let mut found = self.found.lock();
+        (found.removal, found.delivered) = (Some(removal), delivered);
+    }
+
+    /// What was found since the last outcome.
+    pub(crate) fn take_found(&self) -> Box<Inspected> {
+        Box::new(Inspected {
+            labels: self.labels.clone(),
+            ..mem::take(&mut *self.found.lock())
+        })
+    }
+}

@@ -1,0 +1,169 @@
+//! Compares what a server lists with its inventory, and puts the difference on record.
+
+mod findings;
+
+use std::collections::{HashMap, HashSet};
+
+use tollbook_mcp::list::ListEntry;
+use tollbook_policy::ToolDefinition;
+use tollbook_state::command::{Listing, ServerId, TOOL_CONTROL, ToolCommand};
+use tollbook_state::{CommandResult, State, ToolState, limits};
+use tollbook_upstream::routes::Route;
+use tollbook_upstream::secret::Reference;
+
+use self::findings::{Examiner, Neighbour};
+use crate::answer::refusal::Refusal;
+use crate::gate::Gate;
+
+/// Which part of a list a page is.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Extent {
+    pub(crate) is_first: bool,
+    pub(crate) is_last: bool,
+}
+
+impl Extent {
+    pub(crate) const WHOLE: Self = Self {
+        is_first: true,
+        is_last: true,
+    };
+}
+
+/// One entry of a list.
+#[derive(Debug)]
+pub(crate) struct ListedTool {
+    name: String,
+    hash: [u8; 32],
+    shape: [u8; 32],
+    definition: ToolDefinition,
+}
+
+impl ListedTool {
+    pub(crate) fn read(text: String) -> Option<Self> {
+        let definition = ToolDefinition::read(text)?;
+        Some(Self {
+            name: definition.name().into_owned(),
+            hash: definition.hash(),
+            shape: definition.shape(),
+            definition,
+        })
+    }
+}
+
+/// What a page has that the inventory has not. It is found quickly, while the state is locked.
+pub(crate) struct Difference<'t> {
+    listing: Listing,
+    changed: Vec<&'t ListedTool>,
+    neighbours: Vec<Neighbour>,
+}
+
+impl<'t> Difference<'t> {
+    pub(crate) fn of(
+        state: &State,
+        server: ServerId,
+        page: &'t [ListedTool],
+        extent: Extent,
+    ) -> Option<Self> {
+        let names: HashSet<&str> = page.iter().map(|tool| &*tool.name).collect();
+        let unaccepted = state
+            .tools_of(server)
+            .filter(|tool| tool.accepted.is_none());
+        let gone = unaccepted
+            .filter(|tool| extent.is_first && extent.is_last && !names.contains(&*tool.name));
+        let gone: Vec<String> = gone.map(|tool| tool.name.clone()).collect();
+        let mut room = state.tools_of(server).count() - gone.len()..limits::TOOLS;
+        let changed = page.iter().filter(|tool| {
+            tool.name.len() <= limits::TOOL_NAME_BYTES
+                && !state.is_listed_so(server, &tool.name, &tool.hash)
+                && (state.tool(server, &tool.name).is_some() || room.next().is_some())
+        });
+        let changed: Vec<_> = changed.take(limits::TOOLS).collect();
+        let is_same = changed.is_empty()
+            && gone.is_empty()
+            && !state.inventory(server).is_in_first_list(state.now());
+        (!is_same && state.version() >= TOOL_CONTROL).then(|| Self {
+            listing: Listing {
+                server,
+                tools: Vec::new(),
+                gone,
+                is_last: extent.is_last,
+                is_personal: is_personal(state, server),
+            },
+            changed,
+            neighbours: Neighbour::all(state, server),
+        })
+    }
+
+    /// Looks for findings, which takes as long as compiling the schemas.
+    pub(crate) fn into_command(mut self) -> ToolCommand {
+        let mut examiner = Examiner::new(self.neighbours, &self.changed);
+        self.listing.tools = self
+            .changed
+            .iter()
+            .map(|tool| (tool.name.clone(), examiner.examine(tool)))
+            .collect();
+        ToolCommand::Listed(self.listing)
+    }
+}
+
+/// Whether a server knows who calls, so that its lists may differ by person.
+pub(crate) fn is_personal(state: &State, server: ServerId) -> bool {
+    let is_own = |one: &Reference| matches!(one, Reference::Own(_) | Reference::Exchange(_));
+    let route = state
+        .server(&server)
+        .and_then(|server| Route::new(&server.upstream).ok());
+    route.is_some_and(|route| route.references().any(is_own))
+        || state
+            .connector(&server)
+            .is_some_and(|connector| connector.each_owner)
+}
+
+/// Records what has changed, and says what clients get of each tool.
+pub(crate) async fn compare(
+    gate: &Gate,
+    server: ServerId,
+    definitions: Vec<String>,
+    extent: Extent,
+) -> Result<HashMap<String, ListEntry>, Refusal> {
+    let (turn, replica) = (gate.places.lists.acquire().await, gate.replica.clone());
+    let examined = tokio::task::spawn_blocking(move || {
+        let page: Vec<_> = definitions
+            .into_iter()
+            .filter_map(ListedTool::read)
+            .collect();
+        let difference = replica.read(|state| Difference::of(state, server, &page, extent));
+        (difference.map(Difference::into_command), page)
+    });
+    let (command, page) = examined
+        .await
+        .map_err(|_panicked| Refusal::ListUnreadable)?;
+    drop(turn);
+    if let Some(command) = command {
+        let commit = gate.replica.commit(&command.into());
+        match tokio::time::timeout(gate.deadlines.outcome, commit).await {
+            Ok(Ok(CommandResult::Recorded { .. })) => {}
+            Ok(Ok(CommandResult::NotFound)) => return Err(Refusal::Stale),
+            Ok(Ok(_) | Err(_)) | Err(_) => return Err(Refusal::NoQuorum),
+        }
+    }
+    Ok(gate.replica.read(|state| {
+        page.iter()
+            .map(|tool| (tool.name.clone(), entry(state, server, tool)))
+            .collect()
+    }))
+}
+
+/// By the definition in this very list, whatever another list has said meanwhile.
+fn entry(state: &State, server: ServerId, tool: &ListedTool) -> ListEntry {
+    let (_, accepted) = state.pin(server, &tool.name);
+    match state
+        .inventory(server)
+        .state_of(accepted, Some((tool.hash, tool.shape)))
+    {
+        ToolState::Accepted => ListEntry::AsListed,
+        ToolState::Reworded => accepted
+            .and_then(|accepted| accepted.text.clone())
+            .map_or(ListEntry::Absent, ListEntry::Instead),
+        ToolState::New | ToolState::Changed => ListEntry::Absent,
+    }
+}

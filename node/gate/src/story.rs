@@ -1,0 +1,359 @@
+//! A gate without disk, network or clock, for the stories of `tollbook policy test`. It runs the
+//! same policy code and the same state as a node, so a story cannot end otherwise than a real call.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sha2::{Digest, Sha256};
+
+use tollbook_policy::json::{ProfileLimits, Value, parse};
+use tollbook_policy::{Delivery, Inspection, Policy, call_digest};
+use tollbook_state::command::{
+    Batch, CallId, Command, Element, ExactCall, Genesis, GrantId, GrantPut, Inspected, Intent,
+    Micros, OnChange, Outcome, Place, SPEAKS, ServerId, ServerPut, Staff, StaffRole, Status,
+    TokenHash, ToolCommand, Upstream,
+};
+use tollbook_state::{
+    CommandResult, Denial, ElementResult, EntryMeta, Member, Members, NotDecided, Payload, Role,
+    State, codec,
+};
+
+use crate::decide::approvals::shown_parts;
+use crate::decide::policies::policy_put;
+use crate::decide::ruling::Ruled;
+use crate::decide::tools::{CompiledTool, PinnedTool};
+use crate::inventory::{Difference, Extent, ListedTool};
+
+/// 2026-01-01, 00:00 UTC.
+const START: Micros = Micros(1_767_225_600_000_000);
+const ACTOR: &str = "story";
+
+/// See the module. Servers, grants and policies go by their names.
+#[derive(Debug)]
+pub struct Stage {
+    state: State,
+    policies: BTreeMap<String, Arc<Policy>>,
+    entries: u64,
+    now: Micros,
+}
+
+/// What became of a call.
+#[derive(Debug)]
+pub enum Played {
+    /// It ran. A redaction is the message `{"result": …}`.
+    Allowed(Delivery),
+    /// A rule denied it.
+    Denied(Denial),
+    /// Its grant is revoked.
+    Unauthorised,
+}
+
+/// What became of a step that is no call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// It counts.
+    Done,
+    /// What it is about is void, over, or unknown.
+    Void,
+    /// This person may not do it.
+    NotAllowed,
+}
+
+fn id_of<const N: usize>(name: &str) -> [u8; N] {
+    Sha256::digest(name)
+        .first_chunk()
+        .copied()
+        .unwrap_or([0; N])
+}
+
+impl Default for Stage {
+    fn default() -> Self {
+        let mut stage = Self {
+            state: State::new(),
+            policies: BTreeMap::new(),
+            entries: 1,
+            now: START,
+        };
+        let nodes = vec![Member {
+            node: 1,
+            role: Role::Voter,
+            name: ACTOR.into(),
+            key: ACTOR.into(),
+        }];
+        stage
+            .state
+            .apply(stage.meta(), Payload::Membership(&Members { nodes }));
+        stage.commit(Command::Genesis(Genesis {
+            origin: ACTOR.into(),
+            log_key: ACTOR.into(),
+            members: Vec::new(),
+            software: ACTOR.into(),
+            prior: None,
+        }));
+        stage.commit(Command::NodeStart {
+            software: ACTOR.into(),
+            start: 1,
+            speaks: SPEAKS,
+        });
+        stage.commit(Command::Version { version: SPEAKS });
+        stage
+    }
+}
+
+impl Stage {
+    fn meta(&self) -> EntryMeta {
+        EntryMeta {
+            term: 1,
+            log_index: self.entries,
+            node: 1,
+            stamp: Some(self.now),
+        }
+    }
+
+    fn commit(&mut self, command: Command) -> Option<CommandResult> {
+        self.entries += 1;
+        let place = Place {
+            node: 1,
+            boot: 1,
+            sequence: self.entries,
+        };
+        let batch = codec::encode_batch(&Batch {
+            place,
+            commands: vec![command],
+        });
+        let effects = self.state.apply(self.meta(), Payload::Batch(&batch));
+        self.now = effects.t;
+        effects.receipts?.results.pop()
+    }
+
+    fn change(&mut self, command: impl Into<Command>) -> Effect {
+        match self.commit(command.into()) {
+            Some(CommandResult::Put { .. } | CommandResult::Recorded { .. }) => Effect::Done,
+            Some(
+                CommandResult::NotFound
+                | CommandResult::NotDecided(NotDecided::Void | NotDecided::Refused),
+            ) => Effect::Void,
+            Some(_) | None => Effect::NotAllowed,
+        }
+    }
+
+    /// Lets time pass.
+    pub fn wait(&mut self, time: Duration) {
+        self.now.0 = self
+            .now
+            .0
+            .saturating_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
+    }
+
+    /// Puts a policy in force.
+    pub fn apply(&mut self, name: &str, policy: Arc<Policy>) -> Effect {
+        let put = policy_put(ACTOR, name, "", &policy);
+        self.policies.insert(name.to_owned(), policy);
+        self.change(Command::PolicyPut(put))
+    }
+
+    /// Adds a server, unless there is one of this name.
+    pub fn add_server(&mut self, name: &str, on_change: OnChange) {
+        let upstream = Upstream::Http {
+            url: String::new(),
+            headers: Vec::new(),
+        };
+        let put = ServerPut {
+            actor: ACTOR.into(),
+            server: ServerId(id_of(name)),
+            name: name.into(),
+            upstream,
+            expected: 0,
+        };
+        self.change(ToolCommand::ServerPut(put, on_change));
+    }
+
+    /// Adds a grant.
+    pub fn add_grant(
+        &mut self,
+        name: &str,
+        server: &str,
+        policy: &str,
+        owner: Option<&str>,
+    ) -> Effect {
+        self.change(Command::GrantPut(GrantPut {
+            actor: ACTOR.into(),
+            grant: GrantId(id_of(name)),
+            label: name.into(),
+            owner: owner.map(str::to_owned),
+            server: ServerId(id_of(server)),
+            policy: Some(policy.into()),
+            token: TokenHash(id_of(name)),
+            not_before: None,
+            expires: None,
+            expected: 0,
+        }))
+    }
+
+    /// Revokes a grant.
+    pub fn revoke(&mut self, name: &str) -> Effect {
+        self.change(Command::GrantRevoke {
+            actor: ACTOR.into(),
+            grant: GrantId(id_of(name)),
+            expected: None,
+        })
+    }
+
+    /// A server lists these tools, which are all that it has.
+    pub fn list(&mut self, server: &str, tools: Value<'_>) -> Effect {
+        let page: Vec<_> = tools
+            .elements()
+            .filter_map(|tool| ListedTool::read(tool.raw().into()))
+            .collect();
+        let difference = Difference::of(&self.state, ServerId(id_of(server)), &page, Extent::WHOLE);
+        difference.map_or(Effect::Done, |difference| {
+            self.change(difference.into_command())
+        })
+    }
+
+    /// Accepts one tool as it is listed, or all.
+    pub fn accept(&mut self, server: &str, tool: Option<&str>) -> Effect {
+        let server = ServerId(id_of(server));
+        self.change(ToolCommand::Accept {
+            actor: ACTOR.into(),
+            server,
+            hash: self.state.inventory_hash(server),
+            tools: tool.into_iter().map(str::to_owned).collect(),
+        })
+    }
+
+    /// An approver decides on a request.
+    pub fn decide(&mut self, request: &str, person: &str, approves: bool) -> Effect {
+        let staff = Staff {
+            person: person.into(),
+            role: StaffRole::Approver,
+            token: TokenHash(id_of(person)),
+            expires: Micros(u64::MAX),
+        };
+        self.change(ToolCommand::RolePut {
+            actor: ACTOR.into(),
+            staff,
+            replaces: None,
+        });
+        self.change(ToolCommand::Decide {
+            person: person.into(),
+            request: request.into(),
+            refusal: (!approves).then(String::new),
+        })
+    }
+
+    /// A person reviews an owner, or a grant that has none.
+    pub fn review(&mut self, owner: &str, label: &str, person: &str) -> Effect {
+        let Some(account) = self.state.account_named(owner) else {
+            return Effect::Void;
+        };
+        self.change(ToolCommand::Review {
+            actor: person.into(),
+            account,
+            label: label.into(),
+            reason: String::new(),
+        })
+    }
+
+    /// Makes a call that the server answers with `result`. None: the gate has no room for it.
+    pub fn call(
+        &mut self,
+        grant: &str,
+        tool: &str,
+        arguments: Option<Value<'_>>,
+        result: &str,
+    ) -> Option<Played> {
+        let grant = self.state.grant(&GrantId(id_of(grant)))?;
+        let name = grant.policy.as_ref()?;
+        let policy = Arc::clone(self.policies.get(name)?);
+        let (state, accepted) = self.state.pin(grant.server, tool);
+        let pinned = PinnedTool {
+            state,
+            hash: accepted.map(|one| one.hash),
+            compiled: accepted.and_then(|one| Some(Arc::new(CompiledTool::new(one.text.clone()?)))),
+        };
+        let mut ruled = Ruled::of_tool(&policy, tool, arguments, &pinned);
+        let (inspection, mut controls) = (policy.inspection(Some(tool)), ruled.controls().clone());
+        (controls.labels, controls.exact) = (inspection.labels(), exact(arguments));
+        let call = CallId(u128::from(self.entries).to_be_bytes());
+        let element = Element {
+            call,
+            method: "tools/call".into(),
+            tool: Some(tool.into()),
+            tool_definition: pinned.hash,
+            decision: ruled.into_decision(),
+            argument_keys: Vec::new(),
+            argument_keys_more: 0,
+            commitments: Vec::new(),
+            traceparent: None,
+            rpc_id: None,
+        };
+        let intent = Intent {
+            grant: grant.id,
+            server: grant.server,
+            grant_revision: grant.revision,
+            server_revision: self.state.server(&grant.server)?.revision,
+            policy: Some(self.state.policy(name)?.digest),
+            client: ACTOR.into(),
+            session: None,
+            elements: vec![element],
+        };
+        match self.commit(Command::IntentControlled(
+            Box::new(intent.into()),
+            None,
+            vec![controls],
+        )) {
+            Some(CommandResult::Admitted(_)) => {
+                Some(Played::Allowed(self.answer(call, inspection, result)))
+            }
+            Some(CommandResult::Denied(mut all)) => match all.pop()? {
+                ElementResult::Denied(denial) => Some(Played::Denied(denial)),
+                ElementResult::NotRun(_) => None,
+            },
+            Some(CommandResult::Unauthorised(_)) => Some(Played::Unauthorised),
+            Some(_) | None => None,
+        }
+    }
+
+    fn answer(&mut self, call: CallId, inspection: Inspection<'_>, result: &str) -> Delivery {
+        let examined = inspection.examine(format!(r#"{{"result":{result}}}"#).as_bytes());
+        let outcome = Outcome {
+            call,
+            status: Status::Ok,
+            never_reached: false,
+            bytes: 0,
+            duration_us: 0,
+            result_commitment: None,
+        };
+        let inspected = Box::new(Inspected {
+            labels: inspection.labels(),
+            text_bytes: examined.text_bytes,
+            ..Inspected::default()
+        });
+        self.commit(Command::OutcomeInspected {
+            outcome,
+            cause: None,
+            asks: None,
+            credentials: Vec::new(),
+            inspected,
+        });
+        examined.delivery
+    }
+}
+
+/// Nobody looks at the arguments here, so they are not kept.
+fn exact(arguments: Option<Value<'_>>) -> Option<ExactCall> {
+    let member = arguments.map(|all| format!(r#""arguments":{}"#, all.raw()));
+    let params = parse(
+        format!("{{{}}}", member.unwrap_or_default()),
+        &ProfileLimits::CALL,
+    )
+    .ok()?;
+    Some(
+        shown_parts(params.root()).map_or(ExactCall::TooLarge, |_| ExactCall::Sealed {
+            digest: call_digest(params.root()),
+            parts: Vec::new(),
+        }),
+    )
+}

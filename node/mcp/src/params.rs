@@ -1,0 +1,65 @@
+//! Arguments that a tool's schema wants repeated in `Mcp-Param-*` headers. Others on the way may
+//! route by those headers, so they must say what the policy has judged.
+
+use tollbook_policy::json::{Kind, Value};
+
+use crate::headers::{HeaderFault, decode};
+
+const HEADER: &str = "Mcp-Param-*";
+
+/// Each header's name, in lower case, with the path of its argument.
+#[derive(Clone, Debug, Default)]
+pub struct ParamHeaders(Vec<(String, Vec<String>)>);
+
+impl ParamHeaders {
+    /// Finds each `x-mcp-header` that is reached through `properties` alone.
+    pub fn of(schema: Value<'_>) -> Self {
+        let mut found = Self::default();
+        found.add(schema, &mut Vec::new());
+        found
+    }
+
+    /// The depth of a document bounds the recursion.
+    fn add(&mut self, schema: Value<'_>, path: &mut Vec<String>) {
+        for (key, property) in schema
+            .get("properties")
+            .into_iter()
+            .flat_map(Value::entries)
+        {
+            path.push(key.as_str().unwrap_or_default().into_owned());
+            match property.get("x-mcp-header").and_then(Value::as_str) {
+                Some(name) => self.0.push((
+                    format!("mcp-param-{name}").to_ascii_lowercase(),
+                    path.clone(),
+                )),
+                None => self.add(property, path),
+            }
+            path.pop();
+        }
+    }
+
+    /// Whether the schema wants none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Compares a request's headers, which `header` gives by name, with its arguments.
+    pub fn check<'h>(
+        &self,
+        arguments: Option<Value<'_>>,
+        header: impl Fn(&str) -> Option<&'h [u8]>,
+    ) -> Result<(), HeaderFault> {
+        self.0.iter().try_for_each(|(name, path)| {
+            let value = arguments.and_then(|all| path.iter().try_fold(all, |at, key| at.get(key)));
+            let value = value
+                .filter(|value| matches!(value.kind(), Kind::Bool | Kind::Number | Kind::String));
+            match (value, header(name).map(decode)) {
+                (None, None) => Ok(()),
+                (Some(value), Some(Some(text))) if value.is_said_by(&text) => Ok(()),
+                (Some(_), None) => Err(HeaderFault::Absent { header: HEADER }),
+                (_, Some(None)) => Err(HeaderFault::Unreadable { header: HEADER }),
+                (_, Some(Some(_))) => Err(HeaderFault::Mismatch { header: HEADER }),
+            }
+        })
+    }
+}

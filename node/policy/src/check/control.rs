@@ -1,0 +1,283 @@
+//! The words of tool control: `schema`, `results`, `labels`, `seen`, `ask` and `has`.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::fields::{Checker, quoted};
+use crate::constant::number;
+use crate::detect::Detector;
+use crate::finding::code;
+use crate::goregex::Finder;
+use crate::json::Value;
+use crate::limits::{AUTOMATON_BYTES, LABEL_BYTES, LABELS, RESULT_RULES};
+use crate::model::{Ask, Condition, Find, Operator, ResultRule, SchemaMode, Test, Tool};
+use crate::path::Path;
+use crate::place::Places;
+
+/// Whether a text can be a label.
+pub fn is_label(text: &str) -> bool {
+    let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-');
+    (1..=LABEL_BYTES).contains(&text.len()) && text.bytes().all(is_allowed)
+}
+
+/// The seconds of an `ask`, if it is a time from a minute to a week.
+pub(crate) fn ask_seconds(time: Value<'_>) -> Option<u32> {
+    let text = time.as_str()?;
+    let units = [('m', 60), ('h', 3_600), ('d', 86_400)];
+    let (count, unit) = units
+        .iter()
+        .find_map(|(sign, unit)| Some((text.strip_suffix(*sign)?, unit)))?;
+    let count: u32 = count
+        .parse()
+        .ok()
+        .filter(|_| !count.starts_with(['+', '0']))?;
+    count
+        .checked_mul(*unit)
+        .filter(|seconds| *seconds <= 7 * 86_400)
+}
+
+impl<'d> Checker<'d> {
+    /// Passes `read` on, and reports the fault where it is none.
+    fn or_error<T>(
+        &mut self,
+        read: Option<T>,
+        code: &'static str,
+        at: Value<'d>,
+        fault: &str,
+    ) -> Option<T> {
+        if read.is_none() {
+            self.findings.error(code, at, fault.into());
+        }
+        read
+    }
+
+    pub(super) fn schema(&mut self, value: Value<'d>) -> Option<SchemaMode> {
+        self.controls_tools = true;
+        let words = [("match", SchemaMode::Match), ("closed", SchemaMode::Closed)];
+        self.word(value, "`schema`", code::WORD, &words)
+    }
+
+    pub(super) fn has(&mut self, value: Value<'d>) -> Option<Test> {
+        self.controls_tools = true;
+        let words = [("secrets", Detector::Secrets), ("hidden", Detector::Hidden)];
+        self.word(value, "the `value` of `has`", code::WORD, &words)
+            .map(Test::Has)
+    }
+
+    pub(super) fn labels(&mut self, value: Value<'d>) -> Vec<String> {
+        self.controls_tools = true;
+        if self.filled_list(value, "`labels`").is_empty() {
+            return Vec::new();
+        }
+        self.names(value, "`labels`")
+            .iter()
+            .filter_map(|(place, name)| self.label(*place, name))
+            .collect()
+    }
+
+    fn label(&mut self, place: Value<'d>, name: &str) -> Option<String> {
+        let fault = format!(
+            "{} is no label: use 1 to {LABEL_BYTES} of `a-z 0-9 _ -`",
+            quoted(name)
+        );
+        let label = is_label(name).then(|| name.into());
+        self.or_error(label, code::LABEL, place, &fault)
+    }
+
+    /// A condition whose path begins with `seen.`.
+    pub(super) fn seen(&mut self, condition: Value<'d>, path: Value<'d>) -> Option<Condition> {
+        self.controls_tools = true;
+        let text = path.as_str()?;
+        self.label(path, text.strip_prefix("seen.")?)?;
+        let words = [("gt", Operator::Gt), ("gte", Operator::Gte)];
+        let operator = self.word(
+            condition.get("op")?,
+            "the `op` of `seen`",
+            code::SEEN,
+            &words,
+        )?;
+        let value = condition.get("value");
+        let bound = value.and_then(|value| number(value)?.as_whole());
+        let fault = "`seen` needs a `value` that is a whole number of bytes";
+        let bound = self.or_error(bound, code::SEEN, value.unwrap_or(condition), fault)?;
+        Some(Condition {
+            path: Path {
+                text: text.into(),
+                steps: Box::default(),
+            },
+            operator,
+            test: Test::Seen(bound + u64::from(operator == Operator::Gt)),
+        })
+    }
+
+    pub(super) fn ask(
+        &mut self,
+        time: Option<Value<'d>>,
+        people: Option<Value<'d>>,
+        in_deny_if: bool,
+    ) -> Option<Ask> {
+        let place = time.or(people)?;
+        self.controls_tools = true;
+        let time = self.or_error(time, code::ASK, place, "`people` needs an `ask` beside it")?;
+        let fault = "only a rule of `deny_if` can ask";
+        self.or_error(in_deny_if.then_some(()), code::ASK, time, fault)?;
+        let fault = "`ask` is a time from \"1m\" to \"7d\", such as \"4h\"";
+        let seconds = self.or_error(ask_seconds(time), code::ASK, time, fault);
+        let people = people.map_or(Some(1), |people| {
+            let count = number(people).and_then(|count| u8::try_from(count.as_whole()?).ok());
+            self.or_error(
+                count.filter(|count| (1..=5).contains(count)),
+                code::ASK,
+                people,
+                "`people` is a whole number from 1 to 5",
+            )
+        });
+        Some(Ask {
+            seconds: seconds?,
+            people: people?,
+        })
+    }
+
+    pub(super) fn results(&mut self, value: Value<'d>) -> Vec<ResultRule> {
+        self.controls_tools = true;
+        let rules = self.list(value, "`results`").into_iter();
+        rules.filter_map(|rule| self.result_rule(rule)).collect()
+    }
+
+    fn result_rule(&mut self, rule: Value<'d>) -> Option<ResultRule> {
+        let what = "a rule of `results`";
+        let [find, value, except, action, on_deny] =
+            self.fields(rule, what, ["find", "value", "except", "do", "on_deny"])?;
+        for name in ["find", "do"] {
+            if rule.get(name).is_none() {
+                self.missing(rule, what, name);
+            }
+        }
+        let on_deny = on_deny.and_then(|message| self.message(message, "`on_deny`"));
+        let actions = [("redact", false), ("withhold", true)];
+        let withholds = action.and_then(|action| self.word(action, "`do`", code::WORD, &actions));
+        let find = self.find(find?, value, except)?;
+        if matches!(find, Find::Size(_)) && !withholds? {
+            let message = "`size` finds nothing to redact; write `withhold`".into();
+            self.findings.error(code::FIND, action?, message);
+        }
+        Some(ResultRule {
+            name: String::new(),
+            find,
+            withholds: withholds?,
+            on_deny,
+        })
+    }
+
+    fn find(
+        &mut self,
+        find: Value<'d>,
+        value: Option<Value<'d>>,
+        except: Option<Value<'d>>,
+    ) -> Option<Find> {
+        let words =
+            ["size", "regex", "secrets", "hidden", "urls", "emails"].map(|word| (word, word));
+        let word = self.word(find, "`find`", code::WORD, &words)?;
+        let (place, fault) = match (word, value, except) {
+            ("size", Some(value), None) => {
+                return self
+                    .whole(value, "the `value` of `size`", 0)
+                    .map(Find::Size);
+            }
+            ("regex", Some(value), None) => return self.finder(value).map(Find::Regex),
+            ("secrets", None, None) => return Some(Find::Secrets),
+            ("hidden", None, None) => return Some(Find::Hidden),
+            ("urls", None, except) => {
+                return Some(Find::Urls(except.and_then(|list| self.addresses(list))));
+            }
+            ("emails", None, except) => {
+                return Some(Find::Emails(
+                    except.map(|list| self.hosts(list)).unwrap_or_default(),
+                ));
+            }
+            (_, None, None) => (find, "needs a `value`"),
+            ("size" | "regex", _, Some(except)) | (_, None, Some(except)) => {
+                (except, "takes no `except`")
+            }
+            (_, Some(value), _) => (value, "takes no `value`"),
+        };
+        self.findings
+            .error(code::FIND, place, format!("`{word}` {fault}"));
+        None
+    }
+
+    fn finder(&mut self, value: Value<'d>) -> Option<Arc<Finder>> {
+        let pattern = self.text(value, "the `value` of `regex`")?;
+        // Over the limit the policy has its error already, and nothing more is compiled.
+        if !self.finders.contains_key(&*pattern) && self.regexes.made_bytes() <= AUTOMATON_BYTES {
+            let compiled = self.regexes.finder(&pattern);
+            self.are_patterns_within(value);
+            let finder = compiled
+                .map_err(|error| self.no_pattern(value, &pattern, &error))
+                .ok()?;
+            self.finders.insert((*pattern).into(), Arc::new(finder));
+        }
+        self.finders.get(&*pattern).cloned()
+    }
+
+    fn exceptions(&mut self, list: Value<'d>) -> Vec<(Value<'d>, String)> {
+        let all = self.filled_list(list, "`except`").into_iter();
+        all.filter_map(|one| Some((one, self.text(one, "an entry of `except`")?.into())))
+            .collect()
+    }
+
+    fn addresses(&mut self, list: Value<'d>) -> Option<Places> {
+        let texts = self.exceptions(list);
+        let refuse = |(index, fault): (usize, _)| {
+            let place = texts.get(index).map_or(list, |(place, _)| *place);
+            self.findings
+                .error(code::FIND, place, format!("no address to list: {fault}"));
+        };
+        Places::of(texts.iter().map(|(_, text)| &**text))
+            .map_err(refuse)
+            .ok()
+    }
+
+    fn hosts(&mut self, list: Value<'d>) -> Vec<Box<str>> {
+        let is_part = |part: &str| {
+            !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+        };
+        let fault = "this is no host; write `acme.com` or `*.acme.com`";
+        let listed = self.exceptions(list).into_iter();
+        let hosts = listed.filter_map(|(place, host)| {
+            let mut parts = host.strip_prefix("*.").unwrap_or(&host).split('.');
+            let is_host = host.contains('.') && parts.all(is_part);
+            let host = is_host.then(|| host.to_ascii_lowercase().into());
+            self.or_error(host, code::FIND, place, fault)
+        });
+        hosts.collect()
+    }
+
+    /// No answer may meet more rules or labels than a record can name.
+    pub(super) fn met_by_one_answer(&mut self, entries: Value<'d>, tools: &[Tool]) {
+        let star = tools.iter().find(|tool| *tool.name == *"*");
+        for ((name, _), tool) in entries.entries().zip(tools) {
+            let both = star
+                .filter(|_| *tool.name != *"*")
+                .into_iter()
+                .chain([tool]);
+            let rules: usize = both.clone().map(|tool| tool.results.len()).sum();
+            let labels: BTreeSet<_> = both
+                .flat_map(|tool| tool.labels.iter().take(LABELS + 1))
+                .collect();
+            for (count, most, what) in [
+                (rules, RESULT_RULES, "rules of `results`"),
+                (labels.len(), LABELS, "labels"),
+            ] {
+                if count > most {
+                    let message = format!("an answer would meet more than {most} {what}");
+                    self.findings.error(code::RESULTS_LIMIT, name, message);
+                }
+            }
+        }
+    }
+}

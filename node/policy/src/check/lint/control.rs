@@ -1,0 +1,120 @@
+//! Rules of tool control that can never have an effect.
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+
+use super::{Entry, Placed, conditions, placed};
+use crate::constant::number;
+use crate::digest::digest;
+use crate::finding::{Findings, code};
+use crate::json::Value;
+use crate::model::{Condition, Operator, Rule};
+
+/// Bytes that are compared over all tools of a policy. What comes after gets no such warnings.
+const COMPARED_BYTES_MAX: usize = 8 << 20;
+
+pub(super) fn lint<'d>(
+    findings: &mut Findings<'d>,
+    entries: &[Entry<'d>],
+    is_brought: &dyn Fn(&str) -> bool,
+) {
+    let star = entries.iter().find(|entry| entry.is_star());
+    let labels = entries.iter().flat_map(|entry| &entry.tool.labels);
+    let mut known: BTreeSet<&str> = labels.map(|label| &**label).collect();
+    let mut left = COMPARED_BYTES_MAX;
+    for entry in entries {
+        if entry.deferred.is_empty() && entry.tool.results.is_empty() {
+            continue;
+        }
+        for condition in entry.deferred.iter().copied().flat_map(conditions) {
+            if let Some((label, _)) = condition.read.seen()
+                && known.insert(label)
+                && !is_brought(label)
+            {
+                let message =
+                    format!("no policy gives a result the label `{label}`, so its sum stays 0");
+                let help = "add it to `labels` of the tools that bring such data";
+                findings.warning(code::WARN_NO_LABEL, condition.value, message, help);
+            }
+        }
+        let both = star.filter(|_| !entry.is_star()).into_iter().chain([entry]);
+        let bytes: usize = both.clone().map(|one| one.value.raw().len()).sum();
+        let parts: usize = both
+            .clone()
+            .map(|one| one.conditions() + one.tool.results.len())
+            .sum();
+        let Some(rest) = left.checked_sub(bytes.saturating_mul(parts)) else {
+            continue;
+        };
+        left = rest;
+        for other in both {
+            useless_asks(findings, entry, other);
+            useless_redactions(findings, entry, other);
+        }
+    }
+}
+
+fn useless_asks<'d>(findings: &mut Findings<'d>, entry: &Entry<'d>, other: &Entry<'d>) {
+    for asking in entry.deferred.iter().filter(|rule| rule.read.ask.is_some()) {
+        let covers = |plain: &&Placed<'d, Rule>| {
+            plain.read.ask.is_none()
+                && conditions(**plain)
+                    .all(|wide| conditions(*asking).any(|narrow| implies(narrow, wide)))
+        };
+        if let Some(plain) = other.deny_if.iter().chain(&other.deferred).find(covers) {
+            let line = findings.line_of(plain.value);
+            let message =
+                format!("nobody is ever asked: the rule on line {line} denies these calls first");
+            let help = "narrow that rule, or take this one out";
+            findings.warning(code::WARN_USELESS_ASK, asking.value, message, help);
+        }
+    }
+}
+
+/// Whether `wide` is certainly true where `narrow` is.
+fn implies(narrow: Placed<'_, Condition>, wide: Placed<'_, Condition>) -> bool {
+    use Operator::{Gt, Gte, In, Lt, Lte};
+    if narrow.read.path.text != wide.read.path.text {
+        return false;
+    }
+    let (one, two) = (narrow.value.get("value"), wide.value.get("value"));
+    let order = one.and_then(number).cmp(&two.and_then(number));
+    match (narrow.read.operator, wide.read.operator) {
+        (Gte, Gt) => order.is_gt(),
+        (Gt | Gte, Gt | Gte) => order.is_ge(),
+        (Lte, Lt) => order.is_lt(),
+        (Lt | Lte, Lt | Lte) => order.is_le(),
+        (In, In) => members(one).is_subset(&members(two)),
+        (Operator::Eq, In) => one.is_some_and(|one| members(two).contains(&digest(one))),
+        (first, second) => first == second && one.map(digest) == two.map(digest),
+    }
+}
+
+fn useless_redactions<'d>(findings: &mut Findings<'d>, entry: &Entry<'d>, other: &Entry<'d>) {
+    let rules = |of: &Entry<'d>, withholds: bool| {
+        let all = placed(of.value, "results", &of.tool.results).into_iter();
+        all.filter(move |rule| rule.read.withholds == withholds)
+            .map(|rule| rule.value)
+    };
+    let sought = |rule: Value<'_>| ["find", "value"].map(|key| rule.get(key).map(digest));
+    for redact in rules(entry, false) {
+        let covers = |withhold: &Value<'d>| {
+            sought(*withhold) == sought(redact)
+                && members(withhold.get("except")).is_subset(&members(redact.get("except")))
+        };
+        if let Some(withhold) = rules(other, true).find(covers) {
+            let line = findings.line_of(withhold);
+            let message =
+                format!("nothing is left to redact: the rule on line {line} withholds it all");
+            let help = "take one of the two out";
+            findings.warning(code::WARN_USELESS_REDACT, redact, message, help);
+        }
+    }
+}
+
+fn members(list: Option<Value<'_>>) -> BTreeSet<[u8; 32]> {
+    list.into_iter()
+        .flat_map(Value::elements)
+        .map(digest)
+        .collect()
+}

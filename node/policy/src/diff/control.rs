@@ -1,0 +1,151 @@
+//! The words of tool control, before and after.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+
+use super::{Changes, Direction, member, pointer};
+use crate::check::{ask_seconds, shortened};
+use crate::constant::number;
+use crate::digest::digest;
+use crate::json::Value;
+
+impl Changes {
+    /// A tool's own `match` can loosen the `closed` of `*`, so what holds is compared.
+    pub(super) fn schema(&mut self, tool: &str, old: Value<'_>, new: Value<'_>) {
+        let word = |root: Value<'_>, tool| {
+            member(root, tool, Some("schema")).map(|word| word.is_str("closed"))
+        };
+        if word(old, tool) == word(new, tool) {
+            return;
+        }
+        let [before, after] = [old, new].map(|root| word(root, tool).or_else(|| word(root, "*")));
+        let name = |closed| match closed {
+            None => "unchecked",
+            Some(false) => "`match`",
+            Some(true) => "`closed`",
+        };
+        let places = [old, new].map(|root| word(root, tool).map(|_| pointer(tool, "/schema")));
+        let text = format!("`schema`: {} becomes {}", name(before), name(after));
+        let direction = stricter_if_greater(after.cmp(&before));
+        self.add(direction, Some(tool), places.into(), text);
+    }
+
+    /// `labels` or `results`: each further entry lets less through.
+    pub(super) fn entries(&mut self, tool: &str, list: &str, old: Value<'_>, new: Value<'_>) {
+        let [before, after] = [old, new].map(|root| {
+            member(root, tool, Some(list))
+                .into_iter()
+                .flat_map(Value::elements)
+        });
+        let mut add = |direction, indexes: [Option<usize>; 2], text: &str| {
+            let places = indexes.map(|index| Some(pointer(tool, &format!("/{list}/{}", index?))));
+            self.add(
+                direction,
+                Some(tool),
+                places.into(),
+                format!("`{list}` {text}"),
+            );
+        };
+        let mut left: Vec<_> = after.enumerate().collect();
+        let mut redactions = Vec::new();
+        for (index, one) in before.enumerate() {
+            let Some(at) = left
+                .iter()
+                .position(|(_, two)| meaning(*two) == meaning(one))
+            else {
+                add(
+                    Direction::Loosens,
+                    [Some(index), None],
+                    &format!("dropped: {}", entry_text(one)),
+                );
+                continue;
+            };
+            let (other, two) = left.remove(at);
+            if digest(one) != digest(two) {
+                add(
+                    Direction::Neutral,
+                    [Some(index), Some(other)],
+                    "changes: another message",
+                );
+            }
+            redactions.extend(redacts(one).then_some(other));
+        }
+        for (index, one) in left {
+            // A redaction can take away a part of what a later one looks for.
+            let is_before = redacts(one) && redactions.iter().any(|other| index < *other);
+            let direction = if is_before {
+                Direction::Changes
+            } else {
+                Direction::Tightens
+            };
+            add(
+                direction,
+                [None, Some(index)],
+                &format!("added: {}", entry_text(one)),
+            );
+        }
+        if !redactions.is_sorted() {
+            add(Direction::Changes, [None, None], "redacts in another order");
+        }
+    }
+}
+
+fn redacts(entry: Value<'_>) -> bool {
+    entry.get("do").is_some_and(|word| word.is_str("redact"))
+}
+
+/// A label, or the members of a rule but its message.
+fn parts(entry: Value<'_>) -> impl Iterator<Item = Value<'_>> {
+    let members = ["do", "find", "value", "except"]
+        .into_iter()
+        .filter_map(move |key| entry.get(key));
+    members.chain(entry.chars().map(|_| entry))
+}
+
+fn meaning(entry: Value<'_>) -> Vec<[u8; 32]> {
+    parts(entry).map(digest).collect()
+}
+
+fn entry_text(entry: Value<'_>) -> String {
+    let words = parts(entry).map(|part| match part.as_str() {
+        Some(text) => shortened(&text),
+        None if part.is_empty() => shortened(part.raw()),
+        None => format!("except {}", shortened(part.raw())),
+    });
+    format!("`{}`", Vec::from_iter(words).join(" "))
+}
+
+fn stricter_if_greater(order: Ordering) -> Direction {
+    match order {
+        Ordering::Greater => Direction::Tightens,
+        Ordering::Equal => Direction::Neutral,
+        Ordering::Less => Direction::Loosens,
+    }
+}
+
+/// What changes in whom two rules ask, if anything does.
+pub(super) fn compare_ask(one: Value<'_>, two: Value<'_>) -> Option<(Direction, String)> {
+    let people = |rule: Value<'_>| {
+        rule.get("people")
+            .and_then(|count| number(count)?.as_whole())
+            .unwrap_or(1)
+    };
+    match (one.get("ask"), two.get("ask")) {
+        (None, None) => None,
+        (None, Some(_)) => Some((Direction::Loosens, "a person may let a call pass".into())),
+        (Some(_), None) => Some((Direction::Tightens, "nobody is asked any more".into())),
+        (Some(old), Some(new)) => {
+            let (before, after) = (people(one), people(two));
+            let time = stricter_if_greater(ask_seconds(old).cmp(&ask_seconds(new)));
+            let text = format!(
+                "asks {after} within {}, not {before} within {}",
+                new.raw(),
+                old.raw()
+            );
+            (before != after || digest(old) != digest(new))
+                .then(|| (time.and(stricter_if_greater(after.cmp(&before))), text))
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! What one rule of `results` finds in the texts of one message.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::texts::Texts;
+use crate::detect::Detector;
+use crate::goregex::{Finder, SEARCH_STEPS_MAX};
+use crate::limits::{PLACE_TEXT_BYTES, REGEX_TEXT_BYTES, STEPS_PER_BYTE};
+use crate::model::{Find, ResultRule};
+
+/// One rule at work on one message.
+pub(super) struct Search<'p> {
+    pub(super) rule: &'p ResultRule,
+    pub(super) count: u64,
+    steps: usize,
+}
+
+impl<'p> Search<'p> {
+    pub(super) fn new(rule: &'p ResultRule) -> Self {
+        Self {
+            rule,
+            count: 0,
+            steps: SEARCH_STEPS_MAX,
+        }
+    }
+
+    /// Counts what a `withhold` finds, and what any rule finds in a key: keys cannot be redacted,
+    /// since two of them could become one.
+    pub(super) fn count_reasons_to_withhold(&mut self, texts: &Texts<'_>) {
+        let strings = texts.strings.iter().map(|(_, text)| text);
+        if let Find::Size(most) = self.rule.find {
+            self.count = u64::from(strings.map(|text| text.len() as u64).sum::<u64>() > most);
+            return;
+        }
+        // These two match no key of the protocol.
+        let in_all_keys = matches!(self.rule.find, Find::Hidden | Find::Secrets);
+        let keys = texts
+            .keys
+            .iter()
+            .filter(|(_, is_data)| *is_data || in_all_keys);
+        let withholds = self.rule.withholds;
+        for text in strings
+            .filter(|_| withholds)
+            .chain(keys.map(|(key, _)| key))
+        {
+            self.each(text, &mut |_| {});
+        }
+    }
+
+    /// The text without its finds; none if it has none.
+    pub(super) fn redact(&mut self, text: &str) -> Option<String> {
+        let mark = if matches!(self.rule.find, Find::Hidden) {
+            ""
+        } else {
+            "[redacted]"
+        };
+        let (mut rest, mut copied) = (String::new(), 0);
+        self.each(text, &mut |found| {
+            rest.reserve(text.len() - copied);
+            rest.extend(text.get(copied..found.start));
+            rest.push_str(mark);
+            copied = found.end;
+        });
+        (copied > 0).then(|| rest + text.get(copied..).unwrap_or_default())
+    }
+
+    fn each(&mut self, text: &str, show: &mut dyn FnMut(Range<usize>)) {
+        let part = |found: &Range<usize>| text.get(found.clone()).unwrap_or_default();
+        let mut show = |found| {
+            self.count += 1;
+            show(found);
+        };
+        match &self.rule.find {
+            Find::Emails(hosts) => Detector::Emails.each(text, &mut |found| {
+                if !is_at(hosts, part(&found)) {
+                    show(found);
+                }
+            }),
+            Find::Hidden => Detector::Hidden.each(text, &mut show),
+            Find::Regex(finder) => match matches(finder, text, &mut self.steps) {
+                Some(found) => found.into_iter().for_each(show),
+                None => show(0..text.len()),
+            },
+            Find::Secrets => Detector::Secrets.each(text, &mut show),
+            Find::Size(_) => {}
+            Find::Urls(except) => Detector::Urls.each(text, &mut |found| {
+                let except = except.as_ref().filter(|_| found.len() <= PLACE_TEXT_BYTES);
+                if !except.is_some_and(|places| places.have(part(&found))) {
+                    show(found);
+                }
+            }),
+        }
+    }
+}
+
+/// None: the text cannot be searched, so all of it counts as found.
+fn matches(finder: &Finder, text: &str, steps: &mut usize) -> Option<Vec<Range<usize>>> {
+    let mut found = Vec::new();
+    if text.is_empty() || text.len() > REGEX_TEXT_BYTES {
+        let is_base64 = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'/' | b'=');
+        return text.bytes().all(is_base64).then_some(found);
+    }
+    *steps += STEPS_PER_BYTE * text.len();
+    finder.each(text, steps, &mut |one| found.push(one)).ok()?;
+    Some(found)
+}
+
+fn is_at(hosts: &[Box<str>], address: &str) -> bool {
+    let host = address
+        .rsplit('@')
+        .next()
+        .unwrap_or_default()
+        .to_ascii_lowercase();
+    hosts.iter().any(|listed| match listed.strip_prefix('*') {
+        Some(ending) => host.ends_with(ending),
+        None => host == **listed,
+    })
+}

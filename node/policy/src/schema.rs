@@ -1,0 +1,129 @@
+//! JSON Schema 2020-12 and draft 7, judged on arguments as the policy has read them.
+//!
+//! Schemas come from servers. One that is not understood in every part is not used at all, and
+//! compiling and judging both have bounds.
+
+mod build;
+mod equal;
+mod references;
+mod validate;
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+use core::ops::RangeInclusive;
+
+use regex_automata::util::pool::Pool;
+use thiserror::Error;
+
+use crate::finding::pointer_of;
+use crate::goregex::Finder;
+use crate::json::{Json, Kind, Value};
+use crate::number::Decimal;
+
+/// Characters of a place in the arguments that a denial names.
+const PLACE_CHARS_MAX: usize = 200;
+
+/// A schema, ready to judge.
+#[derive(Debug)]
+pub struct Schema {
+    json: Json,
+    /// The checks of each schema in it, each with its keyword. The whole schema is the first.
+    nodes: Vec<Vec<(&'static str, Check)>>,
+    patterns: Vec<Finder>,
+    /// Room for a string without its escapes.
+    scratch: Pool<String>,
+}
+
+/// Why a schema cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("`{keyword}` at `#{place}` {why}")]
+pub struct Unusable {
+    /// The keyword, safe to show.
+    pub keyword: String,
+    /// A JSON pointer into the schema, safe to show.
+    pub place: String,
+    /// The rest of the sentence.
+    pub why: &'static str,
+}
+
+/// Why arguments do not pass a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Misfit {
+    /// The keyword that says so.
+    pub keyword: &'static str,
+    /// Servers could differ over whether they fit.
+    pub indeterminate: bool,
+    /// Byte offset of the value in the call.
+    at: u32,
+}
+
+impl Misfit {
+    /// Place and keyword, never the value.
+    pub(crate) fn message(self, arguments: Option<Value<'_>>) -> String {
+        let place = arguments
+            .map(|all| pointer_of(all, self.at as usize))
+            .unwrap_or_default();
+        let place: String = place.chars().take(PLACE_CHARS_MAX).collect();
+        let verb = if self.indeterminate {
+            "cannot be judged by"
+        } else {
+            "does not fit"
+        };
+        format!(
+            "`arguments{place}` {verb} the tool's schema (`{}`).",
+            self.keyword
+        )
+    }
+}
+
+/// A place in [`Schema::nodes`].
+type NodeIndex = usize;
+
+/// What one keyword asks, with those that only qualify it.
+#[derive(Debug)]
+enum Check {
+    All(Vec<NodeIndex>),
+    /// A number must compare so with a bound: exact where it can be, and as a float.
+    Bound(Option<Decimal>, f64, fn(Ordering) -> bool),
+    Conditional(NodeIndex, Option<NodeIndex>, Option<NodeIndex>),
+    Contains(NodeIndex, RangeInclusive<u64>),
+    /// How many of these must fit.
+    Count(Vec<NodeIndex>, RangeInclusive<u64>),
+    /// What holds for an object that has this key.
+    Dependent(Name, Box<Self>),
+    /// Indexes of values in the schema's document.
+    Enum(Vec<u32>),
+    /// The first elements, and all others.
+    Items(Vec<NodeIndex>, Option<NodeIndex>),
+    Length(Kind, RangeInclusive<u64>),
+    MultipleOf(Decimal),
+    Never,
+    /// A place in [`Schema::patterns`].
+    Pattern(usize),
+    Properties(Properties),
+    PropertyNames(NodeIndex),
+    Required(Vec<Name>),
+    /// A bit for each [`Kind`], and [`INTEGER`].
+    Type(u8),
+    Unique,
+}
+
+const INTEGER: u8 = 1 << 7;
+
+#[derive(Debug, Default)]
+struct Properties {
+    named: Vec<(Name, NodeIndex)>,
+    /// Each with a place in [`Schema::patterns`].
+    patterned: Vec<(usize, NodeIndex)>,
+    additional: Option<NodeIndex>,
+}
+
+/// The name of a property.
+#[derive(Debug)]
+struct Name {
+    exact: Box<str>,
+    folded: Box<str>,
+}

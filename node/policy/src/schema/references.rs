@@ -1,0 +1,98 @@
+//! Which schema a `$ref` means. Nothing is ever fetched.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use url::Url;
+
+use crate::json::{Kind, Value};
+use crate::subschemas::{Holds, holds};
+
+/// The address of a schema that names none.
+const BASE: &str = "schema://tool/";
+/// Bytes of the address that a schema gives itself.
+const ADDRESS_BYTES_MAX: usize = 1_024;
+
+/// The addresses within one schema.
+pub(super) struct References<'d> {
+    is_draft_7: bool,
+    named: BTreeMap<Url, Value<'d>>,
+    /// The base address of each schema that has a `$ref`, by its index.
+    bases: BTreeMap<u32, Url>,
+}
+
+impl<'d> References<'d> {
+    /// None: an `$id` or anchor is no address, or stands twice.
+    pub(super) fn of(root: Value<'d>, is_draft_7: bool) -> Option<Self> {
+        let base = Url::parse(BASE).ok()?;
+        let named = [(base.clone(), root)].into();
+        let mut references = Self {
+            is_draft_7,
+            named,
+            bases: BTreeMap::new(),
+        };
+        references.add(root, &base)?;
+        Some(references)
+    }
+
+    /// The depth of the document bounds the recursion.
+    fn add(&mut self, schema: Value<'d>, base: &Url) -> Option<()> {
+        if schema.kind() != Kind::Object {
+            return schema.elements().try_for_each(|one| self.add(one, base));
+        }
+        let (mut base, refers) = (base.clone(), schema.get("$ref").is_some());
+        if let Some(id) = schema.get("$id").filter(|_| !(self.is_draft_7 && refers)) {
+            base = base.join(id.as_str()?.trim_end_matches('#')).ok()?;
+            self.name(&base, schema)?;
+        }
+        for anchor in ["$anchor", "$dynamicAnchor"]
+            .iter()
+            .filter_map(|key| schema.get(key))
+        {
+            base.set_fragment(Some(&anchor.as_str()?));
+            self.name(&base, schema)?;
+        }
+        base.set_fragment(None);
+        for (key, value) in schema.entries() {
+            match holds(&key.as_str()?) {
+                Some(Holds::Directly) => self.add(value, &base)?,
+                Some(Holds::ByName) => value
+                    .entries()
+                    .try_for_each(|(_, one)| self.add(one, &base))?,
+                None => {}
+            }
+        }
+        self.bases.extend(refers.then_some((schema.index(), base)));
+        Some(())
+    }
+
+    fn name(&mut self, address: &Url, schema: Value<'d>) -> Option<()> {
+        let first = self.named.entry(address.clone()).or_insert(schema);
+        (first.index() == schema.index() && address.as_str().len() <= ADDRESS_BYTES_MAX)
+            .then_some(())
+    }
+
+    /// What the `$ref` of a schema means, if that is in this document.
+    pub(super) fn target(&self, schema: Value<'d>) -> Option<Value<'d>> {
+        let base = self.bases.get(&schema.index())?;
+        let mut address = base.join(&schema.get("$ref")?.as_str()?).ok()?;
+        let fragment = percent_decoded(address.fragment().unwrap_or_default())?;
+        if !fragment.is_empty() && !fragment.starts_with('/') {
+            return self.named.get(&address).copied();
+        }
+        address.set_fragment(None);
+        self.named.get(&address)?.pointed(&fragment)
+    }
+}
+
+fn percent_decoded(text: &str) -> Option<String> {
+    let mut parts = text.split('%');
+    let mut bytes = Vec::from(parts.next()?);
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend(rest.bytes());
+    }
+    String::from_utf8(bytes).ok()
+}

@@ -1,0 +1,301 @@
+//! Whether a value fits a schema. Doubt ends the whole judgement, so no `not` or `anyOf` can turn
+//! it into a pass.
+
+use core::ops::RangeInclusive;
+
+use super::equal::{all, equal, is_unique};
+use super::{Check, INTEGER, Misfit, Name, NodeIndex, Properties, Schema};
+use crate::constant::number;
+use crate::fold::folds_to;
+use crate::json::{Kind, Value};
+use crate::limits::{REGEX_TEXT_BYTES, SCHEMA_DEPTH, SCHEMA_STEPS, STEPS_PER_BYTE};
+
+/// One value on its way through one schema.
+struct Validation<'s> {
+    schema: &'s Schema,
+    steps: usize,
+    depth: usize,
+}
+
+impl Schema {
+    /// Judges a value of the strict profile.
+    pub fn validate(&self, value: Value<'_>) -> Result<(), Misfit> {
+        let steps = SCHEMA_STEPS + STEPS_PER_BYTE * value.span().len();
+        Validation {
+            schema: self,
+            steps,
+            depth: 0,
+        }
+        .node(0, "false", value)
+    }
+
+    /// Also refuses a member that the schema's own `properties` does not name.
+    pub fn validate_closed(&self, value: Value<'_>) -> Result<(), Misfit> {
+        self.validate(value)?;
+        let mut checks = self.nodes.first().into_iter().flatten();
+        let named = checks.find_map(|(_, check)| {
+            if let Check::Properties(properties) = check {
+                Some(&*properties.named)
+            } else {
+                None
+            }
+        });
+        value.entries().try_for_each(|(key, member)| {
+            let is_named = named
+                .unwrap_or_default()
+                .iter()
+                .any(|(name, _)| key.is_str(&name.exact));
+            verdict(Some(is_named), "closed", member)
+        })
+    }
+}
+
+/// `fits` is none where that cannot be said.
+fn verdict(fits: Option<bool>, keyword: &'static str, value: Value<'_>) -> Result<(), Misfit> {
+    if fits == Some(true) {
+        Ok(())
+    } else {
+        Err(Misfit {
+            indeterminate: fits.is_none(),
+            ..doubt(keyword, value)
+        })
+    }
+}
+
+fn doubt(keyword: &'static str, value: Value<'_>) -> Misfit {
+    Misfit {
+        keyword,
+        indeterminate: true,
+        at: u32::try_from(value.offset()).unwrap_or(0),
+    }
+}
+
+/// What it takes to compare a key with one name, exactly and folded.
+fn key_cost(key: Value<'_>) -> usize {
+    if key.is_simple() {
+        1
+    } else {
+        4 * key.span().len()
+    }
+}
+
+impl Validation<'_> {
+    fn spend(&mut self, steps: usize) -> Option<()> {
+        self.steps = self.steps.checked_sub(steps)?;
+        Some(())
+    }
+
+    /// `under` is the keyword that holds the schema.
+    fn node(
+        &mut self,
+        index: NodeIndex,
+        under: &'static str,
+        value: Value<'_>,
+    ) -> Result<(), Misfit> {
+        let checks = self
+            .schema
+            .nodes
+            .get(index)
+            .filter(|_| self.depth < SCHEMA_DEPTH);
+        let checks = checks.ok_or_else(|| doubt(under, value))?;
+        let each = value.number_text().map_or(1, str::len);
+        self.spend(1 + checks.len() * each)
+            .ok_or_else(|| doubt(under, value))?;
+        self.depth += 1;
+        let judged = checks.iter().try_for_each(|(keyword, check)| {
+            let is_false = matches!(check, Check::Never);
+            self.check(if is_false { under } else { keyword }, check, value)
+        });
+        self.depth -= 1;
+        judged
+    }
+
+    fn fits(
+        &mut self,
+        index: NodeIndex,
+        under: &'static str,
+        value: Value<'_>,
+    ) -> Result<bool, Misfit> {
+        match self.node(index, under, value) {
+            Err(misfit) if misfit.indeterminate => Err(misfit),
+            judged => Ok(judged.is_ok()),
+        }
+    }
+
+    fn check(
+        &mut self,
+        keyword: &'static str,
+        check: &Check,
+        value: Value<'_>,
+    ) -> Result<(), Misfit> {
+        let fits = match (check, value.kind()) {
+            (Check::All(nodes), _) => {
+                return nodes
+                    .iter()
+                    .try_for_each(|at| self.node(*at, keyword, value));
+            }
+            (Check::Conditional(test, then, otherwise), _) => {
+                let branch = if self.fits(*test, keyword, value)? {
+                    then
+                } else {
+                    otherwise
+                };
+                return branch.map_or(Ok(()), |at| self.node(at, keyword, value));
+            }
+            (Check::Count(nodes, wanted), _) => {
+                Some(self.count(keyword, nodes.iter().map(|at| (*at, value)), wanted)?)
+            }
+            (Check::Contains(at, wanted), Kind::Array) => {
+                Some(self.count(keyword, value.elements().map(|one| (*at, one)), wanted)?)
+            }
+            (Check::Dependent(name, then), _) => match self.has(value, name) {
+                Some(true) => return self.check(keyword, then, value),
+                has => has.map(|_| true),
+            },
+            (Check::Items(first, rest), _) => {
+                let mut pairs = first
+                    .iter()
+                    .chain(rest.iter().cycle())
+                    .zip(value.elements());
+                return pairs.try_for_each(|(at, element)| self.node(*at, keyword, element));
+            }
+            (Check::Properties(properties), _) => return self.properties(properties, value),
+            (Check::PropertyNames(at), _) => {
+                return value
+                    .entries()
+                    .try_for_each(|(key, _)| self.node(*at, keyword, key));
+            }
+            _ => self.assertion(check, value),
+        };
+        verdict(fits, keyword, value)
+    }
+
+    /// A check that holds no schema. One that is about another type holds.
+    #[inline]
+    fn assertion(&mut self, check: &Check, value: Value<'_>) -> Option<bool> {
+        let bit: u8 = 1 << value.kind() as u8;
+        match (check, value.kind()) {
+            (Check::Never, _) => Some(false),
+            (Check::Type(bits), Kind::Number) if bits & (bit | INTEGER) != 0 => {
+                Some(number(value)?.is_integer() || bits & bit != 0)
+            }
+            (Check::Type(bits), _) => Some(bits & bit != 0),
+            (Check::Bound(Some(bound), _, holds), Kind::Number) => {
+                Some(holds(number(value)?.cmp(bound)))
+            }
+            (Check::Bound(None, bound, holds), Kind::Number) => {
+                let near: f64 = number(value).and_then(|_| value.raw().parse().ok())?;
+                near.partial_cmp(bound)
+                    .filter(|order| order.is_ne())
+                    .map(holds)
+            }
+            (Check::MultipleOf(step), Kind::Number) => Some(number(value)?.is_multiple_of(*step)),
+            (Check::Enum(members), _) => {
+                let members = members.iter().map(|index| self.schema.json.value(*index));
+                let differences = members.map(|one| Some(!equal(one, value, &mut self.steps)?));
+                Some(!all(differences)?)
+            }
+            (Check::Length(Kind::String, wanted), Kind::String) => {
+                self.spend(value.span().len() / 2)?;
+                let length = match value.as_plain_str() {
+                    Some(plain) => plain.chars().count(),
+                    None => value.chars()?.count(),
+                };
+                Some(wanted.contains(&(length as u64)))
+            }
+            (Check::Length(of, wanted), kind) if *of == kind => {
+                Some(wanted.contains(&(value.len() as u64)))
+            }
+            (Check::Pattern(at), Kind::String) => self.matches(*at, value),
+            (Check::Required(names), Kind::Object) => {
+                all(names.iter().map(|name| self.has(value, name)))
+            }
+            (Check::Unique, Kind::Array) => is_unique(value, &mut self.steps),
+            _ => Some(true),
+        }
+    }
+
+    /// Whether as many of the values fit their schemas as are wanted.
+    fn count<'d>(
+        &mut self,
+        keyword: &'static str,
+        pairs: impl Iterator<Item = (NodeIndex, Value<'d>)>,
+        wanted: &RangeInclusive<u64>,
+    ) -> Result<bool, Misfit> {
+        let mut count = 0;
+        for (at, value) in pairs {
+            count += u64::from(self.fits(at, keyword, value)?);
+            if *wanted.end() == u64::MAX && wanted.contains(&count) {
+                break;
+            }
+        }
+        Ok(wanted.contains(&count))
+    }
+
+    fn has(&mut self, object: Value<'_>, name: &Name) -> Option<bool> {
+        self.spend(1 + object.len())?;
+        let mut folds = false;
+        for (key, _) in object.entries_of_length([name.exact.len(), name.folded.len()]) {
+            if key.is_str(&name.exact) {
+                return Some(true);
+            }
+            self.spend(key_cost(key))?;
+            folds |= folds_to(key, &name.folded);
+        }
+        (!folds).then_some(false)
+    }
+
+    fn matches(&mut self, pattern: usize, text: Value<'_>) -> Option<bool> {
+        self.spend(text.span().len())?;
+        let finder = self
+            .schema
+            .patterns
+            .get(pattern)
+            .filter(|_| text.span().len() <= REGEX_TEXT_BYTES)?;
+        if let Some(plain) = text.as_plain_str() {
+            return finder.is_match(plain, &mut self.steps).ok();
+        }
+        let mut plain = self.schema.scratch.get();
+        plain.clear();
+        text.chars()?.append_to(&mut plain);
+        finder.is_match(&plain, &mut self.steps).ok()
+    }
+
+    fn properties(&mut self, properties: &Properties, object: Value<'_>) -> Result<(), Misfit> {
+        let (named, mut judged) = (&properties.named, Ok(()));
+        // After a misfit the other keys are still looked at: a server may read one in its place.
+        for (key, member) in object.entries() {
+            let in_doubt = || doubt("properties", member);
+            self.spend(1 + named.len() * key_cost(key) / 4)
+                .ok_or_else(in_doubt)?;
+            let own = named.iter().find(|(name, _)| key.is_str(&name.exact));
+            if own.is_none() && named.iter().any(|(name, _)| folds_to(key, &name.folded)) {
+                return Err(in_doubt());
+            }
+            judged =
+                judged.and_then(|()| self.member(properties, own.map(|(_, at)| *at), key, member));
+        }
+        judged
+    }
+
+    fn member(
+        &mut self,
+        properties: &Properties,
+        own: Option<NodeIndex>,
+        key: Value<'_>,
+        member: Value<'_>,
+    ) -> Result<(), Misfit> {
+        own.map_or(Ok(()), |at| self.node(at, "properties", member))?;
+        let mut additional = properties.additional.filter(|_| own.is_none());
+        for (pattern, at) in &properties.patterned {
+            if self
+                .matches(*pattern, key)
+                .ok_or_else(|| doubt("patternProperties", member))?
+            {
+                additional = None;
+                self.node(*at, "patternProperties", member)?;
+            }
+        }
+        additional.map_or(Ok(()), |at| self.node(at, "additionalProperties", member))
+    }
+}

@@ -1,0 +1,213 @@
+//! `results`: each find against the pattern that defines it, and which strings are text.
+
+use proptest::prelude::*;
+use proptest::test_runner::{Config, RngSeed};
+use regex_automata::meta::Regex;
+use serde_json::{Value, json};
+
+use tollbook_policy::{Delivery, Examined, Policy, check};
+
+use crate::control::document;
+
+const SECRETS: [&str; 11] = [
+    concat!(
+        r"-----BEGIN [A-Z0-9 ]{0,40}PRIVATE KEY-----(?s:.*?)",
+        r"(?:-----END [A-Z0-9 ]{0,40}PRIVATE KEY-----|\z)"
+    ),
+    r"\b(?:AKIA|ASIA)[0-9A-Z]{16}\b",
+    r"\bgh[pousr]_[0-9A-Za-z]{36,}",
+    r"\bgithub_pat_[0-9A-Za-z_]{50,}",
+    r"\bglpat-[0-9A-Za-z_-]{20,}",
+    r"\bxox[abeoprs]-[0-9A-Za-z-]{10,}",
+    r"\b[rs]k_live_[0-9A-Za-z]{16,}",
+    r"\bsk-[0-9A-Za-z_-]{20,}",
+    r"\bAIza[0-9A-Za-z_-]{35}",
+    r"\btb[a-z]_[0-9A-Za-z]{12}_[0-9A-Za-z]{38}",
+    r"\beyJ[0-9A-Za-z_-]{8,}\.eyJ[0-9A-Za-z_-]{8,}\.[0-9A-Za-z_-]{8,}",
+];
+const URLS: &str = r#"[A-Za-z][0-9A-Za-z+.-]*://[^ \t\r\n<>"')\]]+"#;
+const EMAILS: &str = r"[0-9A-Za-z._%+-]+@[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)+";
+const HIDDEN: &str = concat!(
+    r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200b\u202a-\u202e\u2060-\u2064\u2066-\u206f",
+    r"\ufeff\x{e0000}-\x{e007f}\x{e0100}-\x{e01ef}]"
+);
+
+fn policy(rules: &[Value]) -> Policy {
+    check(&document(&json!({"results": rules}))).unwrap()
+}
+
+fn redact(find: &str) -> Value {
+    json!({"find": find, "do": "redact"})
+}
+
+fn pattern(value: &str) -> Value {
+    json!({"find": "regex", "value": value, "do": "redact"})
+}
+
+fn examine(policy: &Policy, result: &impl std::fmt::Display) -> Examined {
+    policy
+        .inspection(Some("t"))
+        .examine(format!(r#"{{"id":"1","result":{result}}}"#).as_bytes())
+}
+
+/// What a client gets of a result that is one string; none if it is withheld.
+fn given(policy: &Policy, text: &str) -> Option<String> {
+    match examine(policy, &json!(text)).delivery {
+        Delivery::Unchanged => Some(text.to_owned()),
+        Delivery::Redacted(message) => serde_json::from_str::<Value>(&message).unwrap()["result"]
+            .as_str()
+            .map(str::to_owned),
+        Delivery::Withheld(_) => None,
+    }
+}
+
+fn reference(pattern: &str) -> Regex {
+    Regex::new(&pattern.replace(r"\b", r"(?-u:\b)")).unwrap()
+}
+
+fn replaced(regex: &Regex, text: &str, with: impl Fn(&str) -> String) -> String {
+    let mut rest = text.to_owned();
+    for found in Vec::from_iter(regex.find_iter(text))
+        .iter()
+        .rev()
+        .filter(|found| !found.is_empty())
+    {
+        rest.replace_range(found.range(), &with(text.get(found.range()).unwrap()));
+    }
+    rest
+}
+
+fn seeded(cases: u32) -> Config {
+    Config {
+        cases,
+        rng_seed: RngSeed::Fixed(21),
+        failure_persistence: None,
+        ..Config::default()
+    }
+}
+
+#[test]
+fn each_find_is_what_its_pattern_matches() {
+    for (find, pattern) in [
+        ("secrets", &*SECRETS.join("|")),
+        ("urls", URLS),
+        ("emails", EMAILS),
+        ("hidden", HIDDEN),
+    ] {
+        let (policy, regex) = (policy(&[redact(find)]), reference(pattern));
+        let matching = pattern.replace(r"\b", "").replace(r"\z", "");
+        let piece =
+            prop::string::string_regex(&format!(r#"(?:{matching})|[-_. @é\n"\\a1]|://|eyJ|\PC"#))
+                .unwrap();
+        let pieces = prop::collection::vec((piece, 0..4_usize), 0..8);
+        let mark = |found: &str| match find {
+            "hidden" => String::new(),
+            "urls" => found.replacen(
+                found.trim_end_matches(|c| ".,;:!?".contains(c)),
+                "[redacted]",
+                1,
+            ),
+            _ => "[redacted]".to_owned(),
+        };
+        let agrees = |pieces: Vec<(String, usize)>| {
+            // Some pieces lose their last character.
+            let text: String = pieces
+                .iter()
+                .flat_map(|(piece, cut)| piece.chars().take(piece.chars().count() - cut / 3))
+                .collect();
+            prop_assert_eq!(given(&policy, &text), Some(replaced(&regex, &text, mark)));
+            Ok(())
+        };
+        prop::test_runner::TestRunner::new(seeded(4_000))
+            .run(&pieces, agrees)
+            .unwrap();
+    }
+}
+
+proptest! {
+    #![proptest_config(seeded(1_500))]
+    #[test]
+    fn a_pattern_redacts_what_another_engine_finds(
+        value in r"(\\b|\^)?((a|b|é|\.|\(a\|ab\))([*+?]\??)?\|?){1,4}(\\b|\$)?",
+        text in "[abé ]{0,12}",
+    ) {
+        let wanted = replaced(&reference(&value), &text, |_| "[redacted]".to_owned());
+        prop_assert_eq!(given(&policy(&[pattern(&value)]), &text), Some(wanted));
+    }
+}
+
+#[test]
+fn exceptions_are_read_as_addresses_and_hosts() {
+    let policy = policy(&[
+        json!({"find": "urls", "except": ["https://a.com/x/"], "do": "redact"}),
+        json!({"find": "emails", "except": ["a.com", "*.B.com"], "do": "redact"}),
+    ]);
+    for kept in ["(https://a.com/x/1).", "me@A.com", "me@x.b.com"] {
+        assert_eq!(given(&policy, kept).unwrap(), kept);
+    }
+    for gone in [
+        "https://a.com/x/../y",
+        "https://a.com.evil/x/",
+        "me@x.a.com",
+        "me@xb.com",
+    ] {
+        assert_eq!(given(&policy, gone).unwrap(), "[redacted]");
+    }
+}
+
+#[test]
+fn words_of_the_protocol_are_no_text_and_keys_of_data_withhold() {
+    let policy = policy(&[pattern("text|complete")]);
+    let plain = examine(
+        &policy,
+        &r#"{"content":[{"type":"text","text":"\u00e9"}],"resultType":"complete","n":1e999}"#,
+    );
+    assert_eq!((plain.delivery, plain.text_bytes), (Delivery::Unchanged, 2));
+    let data = examine(
+        &policy,
+        &json!({"structuredContent": {"content": [{"type": "text text"}]}}),
+    );
+    assert_eq!(
+        (data.finds, data.text_bytes),
+        (vec![("/tools/t/results/0".into(), 2)], 21)
+    );
+    for result in [
+        r#"{"structuredContent":[{"text":1}]}"#,
+        r#"{"a":{"b":1,"b":2}}"#,
+        r#""\ud800""#,
+    ] {
+        assert!(
+            matches!(examine(&policy, &result).delivery, Delivery::Withheld(_)),
+            "{result}"
+        );
+    }
+}
+
+#[test]
+fn texts_that_are_made_to_take_long_come_to_an_end() {
+    let all = policy(&["hidden", "secrets", "urls", "emails"].map(redact));
+    for (piece, is_found) in [
+        ("eyJ-", false),
+        ("eyJ-AKIAAAAAAAAAAAAAAAAA-", true),
+        ("a@", false),
+        ("1://", false),
+    ] {
+        let result = format!("\"{}\"", piece.repeat((16 << 20) / piece.len()));
+        assert_eq!(examine(&all, &result).finds.len(), usize::from(is_found));
+    }
+    let quadratic = policy(&[pattern(".*x|a")]);
+    assert_eq!(
+        given(&quadratic, &"a".repeat(100_000)).unwrap(),
+        "[redacted]"
+    );
+    assert_eq!(
+        given(&quadratic, &"b ".repeat(1 << 20)).unwrap(),
+        "[redacted]"
+    );
+    assert_eq!(
+        given(&quadratic, &"ax".repeat(1 << 20)).unwrap().len(),
+        2 << 20
+    );
+    let growing = examine(&policy(&vec![pattern("."); 16]), &json!(vec!["a"; 1000]));
+    assert!(matches!(growing.delivery, Delivery::Withheld(_)));
+}

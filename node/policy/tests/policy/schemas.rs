@@ -1,0 +1,143 @@
+//! `schema`: the JSON Schema Test Suite, doubt, and schemas that are made to hurt.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use tollbook_policy::Schema;
+use tollbook_policy::json::{ProfileLimits, parse_syntax};
+
+use crate::control::read;
+
+/// The keywords that the language leaves unjudged.
+const EXCLUDED: [&str; 3] = ["$dynamicRef", "unevaluatedItems", "unevaluatedProperties"];
+
+/// `valid`, `invalid`, `indeterminate`, or the keyword for which the schema cannot be used.
+fn verdict(schema: &str, data: &str) -> String {
+    let data = parse_syntax(data.to_owned(), &ProfileLimits::CALL).unwrap();
+    match Schema::compile(schema, &mut 0).map(|schema| schema.validate(data.root())) {
+        Ok(Ok(())) => "valid".into(),
+        Ok(Err(misfit)) if misfit.indeterminate => "indeterminate".into(),
+        Ok(Err(_)) => "invalid".into(),
+        Err(unusable) => unusable.keyword,
+    }
+}
+
+/// The suite is by Julian Berman and others (MIT). `make test` fetches it and sets the variable.
+#[test]
+fn no_verdict_is_opposite_to_the_public_suite() {
+    let Some(suite) = std::env::var_os("TOLLBOOK_SCHEMA_SUITE") else {
+        return println!("not run: TOLLBOOK_SCHEMA_SUITE is not set");
+    };
+    for (draft, dialect) in [
+        ("draft2020-12", "{"),
+        (
+            "draft7",
+            r#"{"$schema":"http://json-schema.org/draft-07/schema#","#,
+        ),
+    ] {
+        let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+        let files = fs::read_dir(Path::new(&suite).join(draft))
+            .unwrap()
+            .map(|file| file.unwrap().path());
+        for file in files.filter(|file| file.is_file()) {
+            let groups =
+                parse_syntax(fs::read_to_string(&file).unwrap(), &ProfileLimits::CALL).unwrap();
+            for group in groups.root().elements() {
+                let schema = group.get("schema").unwrap();
+                let is_unnamed = !schema.is_empty() && schema.get("$schema").is_none();
+                let schema = schema.raw().replacen('{', dialect, usize::from(is_unnamed));
+                for case in group.get("tests").unwrap().elements() {
+                    let got = verdict(&schema, case.get("data").unwrap().raw());
+                    let is_valid = case.get("valid").unwrap().as_bool().unwrap();
+                    assert_ne!(
+                        got,
+                        if is_valid { "invalid" } else { "valid" },
+                        "{schema} {}",
+                        case.raw()
+                    );
+                    *counts.entry(got).or_default() += 1;
+                }
+            }
+        }
+        let (all, judged) = (
+            counts.values().sum::<usize>(),
+            counts["valid"] + counts["invalid"],
+        );
+        let excluded: usize = EXCLUDED
+            .iter()
+            .filter_map(|keyword| counts.get(*keyword))
+            .sum();
+        println!("{draft}: {judged} of {all} judged: {counts:?}");
+        assert!(judged * 10 >= (all - excluded) * 9);
+    }
+}
+
+#[test]
+fn doubt_never_becomes_a_pass() {
+    let text = json!({"properties": {"a": {"type": "string"}}});
+    for (schema, data) in [
+        (text.clone(), r#"{"A":1}"#),
+        (json!({"not": text}), r#"{"a":1,"A":"x"}"#),
+        (json!({"not": {"required": ["admin"]}}), r#"{"Admin":1}"#),
+        (json!({"anyOf": [{"maximum": 5}, true]}), "9007199254740993"),
+        (json!({"not": {"const": 1}}), "1.00000000000000000001"),
+    ] {
+        assert_eq!(
+            verdict(&schema.to_string(), data),
+            "indeterminate",
+            "{schema}"
+        );
+    }
+    assert_eq!(
+        verdict(r#"{"type":"integer","maximum":9223372036854775807}"#, "1.0"),
+        "valid"
+    );
+}
+
+#[test]
+fn a_schema_that_would_not_end_is_refused_with_its_place_or_runs_out_of_steps() {
+    let patterns = (0..65).map(|n| json!({"pattern": n.to_string()}));
+    for (schema, wanted) in [
+        (json!({"$ref": "#"}), "`$ref` at `#` leads back"),
+        (
+            json!({"items": {"not": {"$ref": "#/items"}}}),
+            "`$ref` at `#/items` leads back",
+        ),
+        (json!({"$ref": "https://example.com/s"}), "names nothing"),
+        (
+            json!({"items": {"pattern": "(a{1000}){1000}"}}),
+            "`pattern` at `#/items`",
+        ),
+        (
+            json!({"allOf": Vec::from_iter(patterns)}),
+            "`#/allOf/64` is over the limit",
+        ),
+        (json!({"allOf": vec![true; 5000]}), "over the limit"),
+        (json!({"nullable": true}), "`nullable`"),
+    ] {
+        let fault = Schema::compile(&schema.to_string(), &mut 0).unwrap_err();
+        assert!(fault.to_string().contains(wanted), "{fault}");
+    }
+    let doubling =
+        (1..60).map(|n| json!({"allOf": vec![json!({"$ref": format!("#/allOf/{n}")}); 2]}));
+    let doubling: Vec<Value> = doubling.chain([json!(true)]).collect();
+    assert_eq!(
+        verdict(&json!({"allOf": doubling}).to_string(), "1"),
+        "indeterminate"
+    );
+}
+
+#[test]
+fn a_long_valid_list_stays_within_its_steps() {
+    let item = json!({"properties": {"n": {"type": "integer"}}, "required": ["n"]});
+    let schema = Schema::compile(
+        &json!({"items": item, "uniqueItems": true}).to_string(),
+        &mut 0,
+    )
+    .unwrap();
+    let list = Value::from_iter((0..50_000).map(|n| json!({"n": n})));
+    assert_eq!(schema.validate(read(&list).root()), Ok(()));
+}

@@ -1,0 +1,124 @@
+//! A client whose calls have labels, read `seen` or ask, and the people who decide on them.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use tollbook_state::command::{
+    Account, Command, Controls, ExactCall, Inspected, Micros, OpenRule, Staff, StaffRole,
+    TOOL_CONTROL, TokenHash, ToolCommand,
+};
+use tollbook_state::{CommandResult, State};
+
+use super::Gateway;
+use crate::rng::Rng;
+use crate::workload::{self, LABEL, LAST_GRANT, PEOPLE, SEEN_LIMIT};
+
+impl Gateway {
+    /// It uses the one grant that nobody changes, and takes nothing of its quota.
+    pub(super) async fn controlled_client(self, mut rng: Rng) {
+        loop {
+            sleep(Duration::from_millis(rng.between(1, 700))).await;
+            if self.cluster.read(State::version) < TOOL_CONTROL {
+                continue;
+            }
+            let rule = |seen, ask| {
+                vec![OpenRule {
+                    rule: 0,
+                    indeterminate: false,
+                    seen,
+                    ask,
+                }]
+            };
+            let mut controls = Controls::default();
+            let tool = match rng.below(10) {
+                0..=1 => {
+                    controls.labels.push(LABEL.into());
+                    "read"
+                }
+                2..=3 => {
+                    controls.open = rule(vec![(LABEL.into(), SEEN_LIMIT)], None);
+                    "send"
+                }
+                4..=6 => {
+                    controls.open = rule(Vec::new(), Some((10, PEOPLE)));
+                    controls.exact = Some(ExactCall::Sealed {
+                        digest: [1; 32],
+                        parts: Vec::new(),
+                    });
+                    "refund"
+                }
+                _ => {
+                    let decision = self.cluster.read(|state| decision(state, &mut rng));
+                    drop(self.commit(&decision.into()).await);
+                    continue;
+                }
+            };
+            self.controlled_call(tool, controls, &mut rng).await;
+        }
+    }
+
+    async fn controlled_call(&self, tool: &str, controls: Controls, rng: &mut Rng) {
+        let (call, labels) = (self.numbers.call(), controls.labels.clone());
+        let Some(intent) = self
+            .cluster
+            .read(|state| workload::controlled_intent(state, call, tool, controls))
+        else {
+            return;
+        };
+        if let Some(Ok(CommandResult::Admitted(_))) = self.commit(&intent).await
+            && let Command::Outcome(outcome) = workload::outcome(call, rng)
+        {
+            self.history.sent(call, self.trace.now_us());
+            let text_bytes = if outcome.never_reached {
+                0
+            } else {
+                rng.between(1, SEEN_LIMIT)
+            };
+            let inspected = Box::new(Inspected {
+                labels,
+                text_bytes,
+                ..Inspected::default()
+            });
+            let outcome = Command::OutcomeInspected {
+                outcome,
+                cause: None,
+                asks: None,
+                credentials: Vec::new(),
+                inspected,
+            };
+            drop(self.commit(&outcome).await);
+        }
+    }
+}
+
+/// What a person does next, by what this node knows.
+fn decision(state: &State, rng: &mut Rng) -> ToolCommand {
+    let person = format!("approver-{}", rng.below(3));
+    if state.staff_member(&person).is_none() {
+        let staff = Staff {
+            person,
+            role: StaffRole::Approver,
+            token: TokenHash([0; 32]),
+            expires: Micros(u64::MAX),
+        };
+        return ToolCommand::RolePut {
+            actor: "sim".into(),
+            staff,
+            replaces: None,
+        };
+    }
+    match state.requests().next() {
+        Some(request) => ToolCommand::Decide {
+            person,
+            request: request.id.clone(),
+            refusal: rng.chance(30).then(|| "no".into()),
+        },
+        None => ToolCommand::Review {
+            actor: person,
+            account: Account::Ownerless(LAST_GRANT),
+            label: LABEL.into(),
+            reason: "looked".into(),
+        },
+    }
+}

@@ -1,0 +1,30 @@
+//! A call that a rule asks about passes only if enough different people approved and none refused,
+//! and each approval lets one call pass.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Evidence, Witness};
+use crate::workload::PEOPLE;
+
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
+    let mut approvers: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    let mut closed = BTreeSet::new();
+    for (index, entry) in evidence.book.entries.iter().enumerate() {
+        let request = entry.text("request");
+        let people = approvers.entry(request).or_default();
+        match entry.text("decision") {
+            "approve" => people.extend([entry.text("person")]),
+            "refuse" => closed.extend([request]),
+            _ => {}
+        }
+        if entry.is_admission()
+            && entry.text("tool") == "refund"
+            && (people.len() < usize::from(PEOPLE) || !closed.insert(request))
+        {
+            return Err(format!(
+                "record {index} passes by `{request}`, which is used up, refused or not approved"
+            ));
+        }
+    }
+    Ok(())
+}

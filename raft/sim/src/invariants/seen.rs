@@ -1,0 +1,33 @@
+//! No call is judged by a sum below what was delivered to its owner before it.
+
+use super::{Evidence, Witness};
+use crate::workload::SEEN_LIMIT;
+
+/// What is younger than this always counts.
+const DAY_US: u64 = 86_400_000_000;
+
+pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
+    let mut delivered: Vec<(u64, u64)> = Vec::new();
+    for (index, entry) in evidence.book.entries.iter().enumerate() {
+        let now = entry.number("t");
+        delivered.extend(
+            entry
+                .list("seen")
+                .iter()
+                .filter_map(|pair| Some((now, pair.get(1)?.as_u64()?))),
+        );
+        if entry.text("action") == "owner_review" {
+            delivered.clear();
+        }
+        if entry.is_admission() && entry.text("tool") == "send" {
+            delivered.retain(|(then, _)| now.saturating_sub(*then) < DAY_US);
+            let sum: u64 = delivered.iter().map(|(_, bytes)| bytes).sum();
+            if sum >= SEEN_LIMIT {
+                return Err(format!(
+                    "record {index} admits a call after {sum} bytes were delivered"
+                ));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,231 @@
+//! What admission decides before limits: the pin, rules that read `seen`, and rules that ask.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::{Judged, Parties, Ruling, cause_ruling, judge, row};
+use crate::applying::within;
+use crate::command::{
+    Cause, Controls, Decision, Element, ExactCall, GrantId, Micros, OpenRule, ServerId,
+};
+use crate::effects::{CommandResult, Rejection};
+use crate::quota::Tally;
+use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
+use crate::rows::{Policy, Vault};
+use crate::vault::sealed_by;
+use crate::{State, limits};
+
+/// Rules whose messages one denial repeats.
+const MESSAGES_MAX: usize = 8;
+
+/// What the open rules of a call come to.
+enum Clearance {
+    /// It goes on to its limits, by this approved request if it needed one.
+    Cleared(Option<String>),
+    Stopped(Box<Ruling>),
+}
+
+impl State {
+    /// The open rules that match now. Each call `earlier` in the same intent counts its 1.
+    #[must_use]
+    pub fn matching_rules<'r>(
+        &self,
+        grant: &GrantId,
+        open: &'r [OpenRule],
+        earlier: &[Controls],
+    ) -> Vec<&'r OpenRule> {
+        let Some(grant) = self.grant(grant).filter(|_| !open.is_empty()) else {
+            return Vec::new();
+        };
+        let seen = self.seen_by(&grant.account(), self.now());
+        let has_seen = |(label, least): &(String, u64)| {
+            let sum = seen
+                .iter()
+                .find(|(known, _)| known == label)
+                .map_or(0, |(_, sum)| *sum);
+            let pending = earlier.iter().filter(|of| of.labels.contains(label));
+            pending.fold(sum, |sum, _| sum.saturating_add(1)) >= *least
+        };
+        open.iter()
+            .filter(|rule| rule.seen.iter().all(has_seen))
+            .collect()
+    }
+
+    /// Judges each element. `controls` has one entry for each, or none at all.
+    pub(super) fn judge_all(
+        &self,
+        parties: Parties<'_>,
+        tally: &mut Tally<'_>,
+        elements: &[Element],
+        controls: &[Controls],
+    ) -> Result<Vec<Judged>, CommandResult> {
+        if !controls.is_empty() && controls.len() != elements.len() {
+            return Err(Rejection::Decision.into());
+        }
+        let mut all = Vec::with_capacity(elements.len());
+        for (at, element) in elements.iter().enumerate() {
+            if !self.is_pinned_so(parties.grant.server, element) {
+                return Err(CommandResult::Stale);
+            }
+            let Some((own, earlier)) = controls.get(..=at).and_then(<[_]>::split_last) else {
+                all.push(judge(parties.policy, tally, element)?);
+                continue;
+            };
+            within(
+                "labels",
+                own.labels.iter().map(String::len).sum(),
+                limits::LABELS_BYTES,
+            )?;
+            let matching = self.matching_rules(&parties.grant.id, &own.open, earlier);
+            // One approval must not serve two elements.
+            let exact = if elements.len() > 1 {
+                Some(&ExactCall::InBatch)
+            } else {
+                own.exact.as_ref()
+            };
+            all.push(match self.clear(parties, element, &matching, exact)? {
+                Clearance::Stopped(ruling) => Judged::Deny(*ruling),
+                Clearance::Cleared(request) => match judge(parties.policy, tally, element)? {
+                    Judged::Allow(held, _) => Judged::Allow(held, request),
+                    Judged::Deny(ruling) => Judged::Deny(Ruling {
+                        message: own.message.clone().or(ruling.message),
+                        ..ruling
+                    }),
+                },
+            });
+        }
+        Ok(all)
+    }
+
+    /// Whether the tool stands as it did when the call was decided.
+    fn is_pinned_so(&self, server: ServerId, element: &Element) -> bool {
+        let has_list = |_: &&str| self.inventory(server).first_list_ends.is_some();
+        let Some(tool) = element.tool.as_deref().filter(has_list) else {
+            return true;
+        };
+        let (state, accepted) = self.pin(server, tool);
+        let agrees = match element.decision {
+            Decision::Allow { .. } => !state.is_held(),
+            Decision::Deny(Cause::Pin { .. }) => state.is_held(),
+            Decision::Deny(_) => true,
+        };
+        agrees && accepted.map(|accepted| accepted.hash) == element.tool_definition
+    }
+
+    fn clear(
+        &self,
+        parties: Parties<'_>,
+        element: &Element,
+        matching: &[&OpenRule],
+        exact: Option<&ExactCall>,
+    ) -> Result<Clearance, CommandResult> {
+        let asks = |rule: &OpenRule| rule.ask.is_some() && !rule.indeterminate;
+        let Some(first) = matching.iter().min_by_key(|rule| asks(rule)) else {
+            return Ok(Clearance::Cleared(None));
+        };
+        let policy = parties.policy.ok_or(Rejection::Decision)?;
+        let cause = Cause::Rule {
+            rule: first.rule,
+            indeterminate: first.indeterminate,
+        };
+        let mut ruling = Box::new(cause_ruling(Some(policy), element, cause)?);
+        if !asks(first) {
+            return Ok(Clearance::Stopped(ruling));
+        }
+        // The proposer's sums were behind, so it has not sent what people would have to see.
+        let reason = match exact.ok_or(CommandResult::Stale)? {
+            ExactCall::InBatch => "batch",
+            ExactCall::TooLarge => "too_large",
+            ExactCall::Sealed { digest, parts } => {
+                let draft = self.draft(parties.grant.id, policy, element, matching, *digest);
+                ruling.request = self.find_or_make(draft, parts)?.map(Box::new);
+                match ruling
+                    .request
+                    .as_deref()
+                    .map(|request| (request.status, &request.id))
+                {
+                    Some((ApprovalStatus::Approved, id)) => {
+                        return Ok(Clearance::Cleared(Some(id.clone())));
+                    }
+                    Some((ApprovalStatus::Refused, _)) => "refused",
+                    Some((ApprovalStatus::Waiting | ApprovalStatus::Void, _)) => "ask",
+                    None => "too_many",
+                }
+            }
+        };
+        let rows = matching
+            .iter()
+            .filter_map(|rule| row(&policy.rules, rule.rule).ok());
+        let messages: Vec<_> = rows
+            .filter_map(|row| row.message.as_deref())
+            .take(MESSAGES_MAX)
+            .collect();
+        ruling.message = (!messages.is_empty()).then(|| messages.join(" "));
+        ruling.reason = Some(reason);
+        Ok(Clearance::Stopped(ruling))
+    }
+
+    /// One request for all rules that ask: the most people, the shortest time.
+    fn draft(
+        &self,
+        grant: GrantId,
+        policy: &Policy,
+        element: &Element,
+        asking: &[&OpenRule],
+        digest: [u8; 32],
+    ) -> ApprovalRequest {
+        let asks = asking.iter().filter_map(|rule| rule.ask);
+        let (seconds, people) = asks.fold((u32::MAX, 1), |all, one| {
+            (all.0.min(one.0), all.1.max(one.1))
+        });
+        let time = u64::from(seconds).saturating_mul(1_000_000);
+        ApprovalRequest {
+            id: String::new(),
+            grant,
+            call: element.call,
+            tool: element.tool.clone().unwrap_or_default(),
+            digest,
+            policy: policy.digest,
+            definition: element.tool_definition,
+            rules: asking.iter().map(|rule| rule.rule).collect(),
+            people,
+            asked: self.now(),
+            until: Micros(self.now().0.saturating_add(time)),
+            approvers: Vec::new(),
+            status: ApprovalStatus::Waiting,
+            parts: Vec::new(),
+        }
+    }
+
+    /// The request about exactly this call; none where there is no room for a new one.
+    fn find_or_make(
+        &self,
+        draft: ApprovalRequest,
+        parts: &[Vec<u8>],
+    ) -> Result<Option<ApprovalRequest>, CommandResult> {
+        let same = self.requests_of(draft.grant).find(|known| {
+            known.status != ApprovalStatus::Void
+                && self.now() < known.until
+                && (known.digest, known.policy, known.definition)
+                    == (draft.digest, draft.policy, draft.definition)
+                && (&known.tool, &known.rules) == (&draft.tool, &draft.rules)
+        });
+        if same.is_some() {
+            return Ok(same.cloned());
+        }
+        within("parts", parts.len(), 2)?;
+        for part in parts {
+            within("arguments", part.len(), limits::SEALED_BYTES)?;
+            if sealed_by(part) != self.vault().and_then(Vault::newest) {
+                return Err(CommandResult::Stale);
+            }
+        }
+        let id = self.next_request_id(draft.grant, draft.call);
+        Ok(id.map(|id| ApprovalRequest {
+            id,
+            parts: parts.to_vec(),
+            ..draft
+        }))
+    }
+}

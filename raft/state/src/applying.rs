@@ -1,0 +1,57 @@
+//! What commands share that are applied in several steps.
+
+use crate::State;
+use crate::book::Entry;
+use crate::effects::CommandResult;
+use crate::genesis::too_large;
+use crate::grants::Change;
+
+/// A command's result; as an error, one that changed nothing.
+pub(crate) type Applying = Result<CommandResult, CommandResult>;
+
+/// The result of a change to something that has no revision.
+pub(crate) const DONE: CommandResult = CommandResult::Put {
+    revision: 0,
+    changed: true,
+};
+
+impl State {
+    /// Records a change to something that has no revision.
+    pub(crate) fn admin_record(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        action: &str,
+        target: &str,
+        name: &str,
+    ) -> CommandResult {
+        let first = self.next_index(entry);
+        let change = Change {
+            actor,
+            action,
+            target,
+            name,
+            revision: 0,
+            before: None,
+            after: None,
+        };
+        self.change(entry, &change);
+        self.recorded_since(entry, first)
+    }
+}
+
+pub(crate) fn within(what: &'static str, size: usize, limit: usize) -> Result<(), CommandResult> {
+    too_large(what, size, limit).map_err(CommandResult::Rejected)
+}
+
+/// Goes on only where a part of a command was applied.
+pub(crate) fn applied(result: CommandResult) -> Applying {
+    if matches!(
+        result,
+        CommandResult::Put { .. } | CommandResult::Recorded { .. }
+    ) {
+        Ok(result)
+    } else {
+        Err(result)
+    }
+}

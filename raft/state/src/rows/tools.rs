@@ -1,0 +1,116 @@
+//! The rows of tool control that no command carries whole, and the keys of all its rows.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::joined;
+use crate::command::{Account, CallId, GrantId, Handle, Micros, PolicyDigest, ServerId};
+use crate::times::micros;
+
+/// One call that people are asked about, until it passes or its time is over.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApprovalRequest {
+    /// What people call it.
+    pub id: String,
+    /// The grant that the call is made under.
+    pub grant: GrantId,
+    /// Its first attempt.
+    pub call: CallId,
+    /// The tool.
+    pub tool: String,
+    /// Digest of its parameters.
+    pub digest: [u8; 32],
+    /// The policy that asks.
+    pub policy: PolicyDigest,
+    /// Hash of the tool's accepted definition.
+    pub definition: Option<[u8; 32]>,
+    /// The rows of the rules that ask.
+    pub rules: Vec<u32>,
+    /// How many must approve.
+    pub people: u8,
+    /// When it was first attempted.
+    #[serde(with = "micros")]
+    pub asked: Micros,
+    /// When it ends.
+    #[serde(with = "micros")]
+    pub until: Micros,
+    /// Who has approved.
+    pub approvers: Vec<String>,
+    /// How it stands.
+    pub status: ApprovalStatus,
+    /// As in [`crate::command::ExactCall::Sealed`]; empty once it no longer waits.
+    pub parts: Vec<Vec<u8>>,
+}
+
+/// How a request stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ApprovalStatus {
+    /// More people must approve.
+    Waiting,
+    /// The call passes once.
+    Approved,
+    /// The call is denied until the time is over.
+    Refused,
+    /// What it was asked under has changed. The next attempt is judged anew.
+    Void,
+}
+
+impl ApprovalStatus {
+    /// The word for it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Approved => "approved",
+            Self::Refused => "refused",
+            Self::Void => "void",
+        }
+    }
+}
+
+/// The text of a policy that tasks were begun under.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TaskPolicy {
+    pub(crate) digest: PolicyDigest,
+    pub(crate) text: String,
+    #[serde(with = "micros")]
+    pub(crate) kept: Micros,
+}
+
+/// Names one row.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ToolRow {
+    Inventory(ServerId),
+    Request(String),
+    Staff(String),
+    Sums(Account),
+    Task(GrantId, Handle),
+    TaskPolicy(PolicyDigest),
+    Tool(ServerId, String),
+}
+
+pub(crate) const REQUEST: u8 = b'A';
+pub(crate) const SUMS: u8 = b'B';
+pub(crate) const INVENTORY: u8 = b'I';
+pub(crate) const TASK: u8 = b'J';
+pub(crate) const TASK_POLICY: u8 = b'K';
+pub(crate) const STAFF: u8 = b'M';
+pub(crate) const TOOL: u8 = b'T';
+
+impl ToolRow {
+    pub(super) fn key(&self) -> Vec<u8> {
+        match self {
+            Self::Inventory(server) => joined(INVENTORY, &server.0),
+            Self::Request(id) => joined(REQUEST, id.as_bytes()),
+            Self::Staff(person) => joined(STAFF, person.as_bytes()),
+            Self::Sums(account) => {
+                postcard::to_extend(account, joined(SUMS, &[])).expect("plain data always encodes")
+            }
+            Self::Task(grant, handle) => [&[TASK][..], &grant.0, &handle.0].concat(),
+            Self::TaskPolicy(digest) => joined(TASK_POLICY, &digest.0),
+            Self::Tool(server, name) => [&[TOOL][..], &server.0, name.as_bytes()].concat(),
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Inventories, sums, requests, roles and tasks: their tables, and which command goes where.
+
+mod approvals;
+pub(crate) mod inventory;
+mod staff;
+mod sums;
+mod tasks;
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::State;
+use crate::book::Entry;
+use crate::codec::{CodecError, decode, encode};
+use crate::command::{
+    Account, GrantId, Handle, Inventory, Micros, PolicyDigest, ServerId, Staff, TaskOrigin, Tool,
+    ToolCommand,
+};
+use crate::effects::CommandResult;
+use crate::rows::tools::{self as rows, ApprovalRequest, TaskPolicy, ToolRow};
+
+/// All rows, and what is made from them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct ToolTables {
+    inventories: BTreeMap<ServerId, Inventory>,
+    /// No server has an empty map.
+    listed: BTreeMap<ServerId, BTreeMap<String, Tool>>,
+    requests: BTreeMap<String, ApprovalRequest>,
+    requests_by_grant: BTreeSet<(GrantId, String)>,
+    requests_by_end: BTreeSet<(Micros, String)>,
+    request_bytes: usize,
+    /// Encoded, since there are many and most numbers are small.
+    sums: BTreeMap<Account, Box<[u8]>>,
+    /// By the newest hour of each.
+    sums_by_hour: BTreeSet<(u64, Account)>,
+    staff: BTreeMap<String, Staff>,
+    tasks: BTreeMap<(GrantId, Handle), TaskOrigin>,
+    task_policies: BTreeMap<PolicyDigest, TaskPolicy>,
+}
+
+impl ToolTables {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = ToolRow> {
+        let tools = self.listed.values().flat_map(BTreeMap::values);
+        tools
+            .map(|tool| ToolRow::Tool(tool.server, tool.name.clone()))
+            .chain(self.inventories.keys().copied().map(ToolRow::Inventory))
+            .chain(self.requests.keys().cloned().map(ToolRow::Request))
+            .chain(self.sums.keys().cloned().map(ToolRow::Sums))
+            .chain(self.staff.keys().cloned().map(ToolRow::Staff))
+            .chain(self.tasks.keys().map(|key| ToolRow::Task(key.0, key.1)))
+            .chain(self.task_policies.keys().copied().map(ToolRow::TaskPolicy))
+    }
+
+    pub(crate) fn value(&self, row: &ToolRow) -> Option<Vec<u8>> {
+        match row {
+            ToolRow::Inventory(server) => self.inventories.get(server).map(encode),
+            ToolRow::Request(id) => self.requests.get(id).map(encode),
+            ToolRow::Staff(person) => self.staff.get(person).map(encode),
+            ToolRow::Sums(account) => self.sums.get(account).map(|sums| encode(&(account, sums))),
+            ToolRow::Task(grant, handle) => self.tasks.get(&(*grant, *handle)).map(encode),
+            ToolRow::TaskPolicy(digest) => self.task_policies.get(digest).map(encode),
+            ToolRow::Tool(server, name) => self.listed.get(server)?.get(name).map(encode),
+        }
+    }
+
+    /// Takes one row in and says which one it is; none: it is of no table here.
+    pub(crate) fn load(&mut self, key: &[u8], value: &[u8]) -> Result<Option<ToolRow>, CodecError> {
+        Ok(Some(match key.first().copied() {
+            Some(rows::INVENTORY) => self.insert_inventory(decode(value)?),
+            Some(rows::REQUEST) => self.insert_request(decode(value)?),
+            Some(rows::STAFF) => self.insert_staff(decode(value)?),
+            Some(rows::SUMS) => self.insert_sums(decode(value)?)?,
+            Some(rows::TASK) => self.insert_task(decode(value)?),
+            Some(rows::TASK_POLICY) => self.insert_task_policy(decode(value)?),
+            Some(rows::TOOL) => self.insert_tool(decode(value)?),
+            Some(_) | None => return Ok(None),
+        }))
+    }
+}
+
+impl State {
+    pub(crate) fn tool_command(
+        &mut self,
+        entry: &mut Entry,
+        command: ToolCommand,
+    ) -> CommandResult {
+        let (Ok(result) | Err(result)) = match command {
+            ToolCommand::ServerPut(put, on_change) => self.server_put_with(entry, put, on_change),
+            ToolCommand::Listed(listing) => self.tools_listed(entry, listing),
+            ToolCommand::Accept {
+                actor,
+                server,
+                hash,
+                tools,
+            } => self.tools_accept(entry, &actor, server, hash, tools),
+            ToolCommand::RolePut {
+                actor,
+                staff,
+                replaces,
+            } => self.role_put(entry, &actor, staff, replaces),
+            ToolCommand::RoleRemove { actor, person } => {
+                Ok(self.role_remove(entry, &actor, &person))
+            }
+            ToolCommand::Decide {
+                person,
+                request,
+                refusal,
+            } => self.decide(entry, person, &request, refusal.as_deref()),
+            ToolCommand::Review {
+                actor,
+                account,
+                label,
+                reason,
+            } => self.review(entry, &actor, account, &label, &reason),
+            ToolCommand::TaskPut(origin, text) => self.task_put(entry, origin, text),
+            ToolCommand::InventoryRestore(inventory, tools) => {
+                self.inventory_restore(entry, inventory, tools)
+            }
+            ToolCommand::SumsRestore(account, sums) => self.sums_restore(entry, account, &sums),
+        };
+        result
+    }
+}
+
+/// Whether two names may be one person's. Letter case does not make another person.
+fn is_same_person(one: &str, two: &str) -> bool {
+    one.trim().to_lowercase() == two.trim().to_lowercase()
+}

@@ -1,0 +1,262 @@
+//! Requests for approval: how they are kept, decided, made void and forgotten.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use sha2::{Digest, Sha256};
+
+use tollbook_audit::record::Approval;
+use tollbook_audit::{Record, hex};
+
+use super::{ToolTables, is_same_person};
+use crate::applying::{Applying, within};
+use crate::book::Entry;
+use crate::command::{CallId, CredentialId, GrantId, Resealed, StaffRole};
+use crate::effects::{CommandResult, NotDecided};
+use crate::evidence::day_of;
+use crate::rows::Row;
+use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ToolRow};
+use crate::{State, limits, text};
+
+/// The characters of an id: none is easily taken for another.
+const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
+const ID_CHARS: usize = 6;
+
+impl ApprovalRequest {
+    /// Whether it has arguments of this day, counted from the Unix epoch.
+    #[must_use]
+    pub fn has_arguments_of(&self, day: u32) -> bool {
+        !self.parts.is_empty() && day_of(self.asked) == day
+    }
+
+    fn bytes(&self) -> usize {
+        self.parts
+            .iter()
+            .map(Vec::len)
+            .chain([size_of_val(&*self.rules)])
+            .sum()
+    }
+}
+
+impl ToolTables {
+    pub(super) fn insert_request(&mut self, request: ApprovalRequest) -> ToolRow {
+        let id = request.id.clone();
+        self.remove_request(&id);
+        self.requests_by_grant.insert((request.grant, id.clone()));
+        self.requests_by_end.insert((request.until, id.clone()));
+        self.request_bytes = self.request_bytes.saturating_add(request.bytes());
+        self.requests.insert(id.clone(), request);
+        ToolRow::Request(id)
+    }
+
+    fn remove_request(&mut self, id: &str) {
+        if let Some(request) = self.requests.remove(id) {
+            self.request_bytes = self.request_bytes.saturating_sub(request.bytes());
+            self.requests_by_grant.remove(&(request.grant, id.into()));
+            self.requests_by_end.remove(&(request.until, request.id));
+        }
+    }
+}
+
+impl State {
+    /// All requests, ordered by id. Those whose time is over go with one of the next entries.
+    pub fn requests(&self) -> impl Iterator<Item = &ApprovalRequest> {
+        self.tools.requests.values()
+    }
+
+    /// The request with this id.
+    #[must_use]
+    pub fn request(&self, id: &str) -> Option<&ApprovalRequest> {
+        self.tools.requests.get(id)
+    }
+
+    /// The requests of one grant.
+    pub fn requests_of(&self, grant: GrantId) -> impl Iterator<Item = &ApprovalRequest> {
+        let from = self.tools.requests_by_grant.range((grant, String::new())..);
+        from.take_while(move |(of, _)| *of == grant)
+            .filter_map(|(_, id)| self.request(id))
+    }
+
+    /// Everything that a data key seals, each with the id and version of its place.
+    pub fn sealed_values(&self) -> impl Iterator<Item = (CredentialId, u64, &[u8])> {
+        let parts = self.requests().flat_map(|request| {
+            (0..)
+                .zip(&request.parts)
+                .map(|(at, part)| (CredentialId(request.call.0), at, &**part))
+        });
+        self.credentials()
+            .map(|one| (one.id, one.version, &*one.sealed))
+            .chain(parts)
+    }
+
+    /// The id for one more request of a grant; none where there is no room for it.
+    pub(crate) fn next_request_id(&self, grant: GrantId, call: CallId) -> Option<String> {
+        let waits = |request: &&ApprovalRequest| {
+            request.status == ApprovalStatus::Waiting && self.now() < request.until
+        };
+        let has_room = self.requests_of(grant).filter(waits).count() < limits::WAITING_PER_GRANT
+            && self.tools.requests.len() < limits::REQUESTS
+            && self.tools.request_bytes < limits::REQUESTS_BYTES;
+        let letter = |byte: &u8| {
+            ALPHABET
+                .get(usize::from(byte & 31))
+                .copied()
+                .map(char::from)
+        };
+        let random = Sha256::digest(call.0);
+        let mut ids = random
+            .windows(ID_CHARS)
+            .map(|bytes| bytes.iter().filter_map(letter).collect());
+        ids.find(|id: &String| has_room && self.request(id).is_none())
+    }
+
+    /// Arguments are kept only while somebody has to look at them.
+    pub(crate) fn request_put(&mut self, entry: &mut Entry, mut request: ApprovalRequest) {
+        if request.status != ApprovalStatus::Waiting {
+            request.parts.clear();
+        }
+        entry.touch(Row::Tools(self.tools.insert_request(request)));
+    }
+
+    pub(crate) fn request_remove(&mut self, entry: &mut Entry, id: String) {
+        self.tools.remove_request(&id);
+        entry.touch(Row::Tools(ToolRow::Request(id)));
+    }
+
+    pub(super) fn decide(
+        &mut self,
+        entry: &mut Entry,
+        person: String,
+        id: &str,
+        refusal: Option<&str>,
+    ) -> Applying {
+        within("reason", refusal.map_or(0, str::len), limits::REASON_BYTES)?;
+        let request = self.request(id).filter(|request| entry.t < request.until);
+        let mut request = request.ok_or(CommandResult::NotFound)?.clone();
+        self.may_decide(&person, &request, refusal.is_none())
+            .map_err(CommandResult::NotDecided)?;
+        let definition = text::hex_option(request.definition.as_ref());
+        let record = Approval {
+            grant: &text::grant(&request.grant),
+            request: id,
+            person: &person,
+            decision: refusal.map_or("approve", |_| "refuse"),
+            reason: refusal,
+            call_digest: &hex(&request.digest),
+            policy_digest: &hex(&request.policy.0),
+            tool_definition: definition.as_deref(),
+        };
+        let first = self.write(entry, Some(&request.call), &Record::Approval(record));
+        if refusal.is_some() {
+            request.status = ApprovalStatus::Refused;
+        } else {
+            request.approvers.push(person);
+            if request.approvers.len() >= usize::from(request.people) {
+                request.status = ApprovalStatus::Approved;
+            }
+        }
+        self.request_put(entry, request);
+        Ok(CommandResult::Recorded { first, count: 1 })
+    }
+
+    /// Who has approved may still refuse: that can only stop a call.
+    fn may_decide(
+        &self,
+        person: &str,
+        request: &ApprovalRequest,
+        approves: bool,
+    ) -> Result<(), NotDecided> {
+        let staff = self
+            .staff_member(person)
+            .filter(|staff| self.now() < staff.expires);
+        let owner = self
+            .grant(&request.grant)
+            .and_then(|grant| grant.owner.as_ref());
+        let is_person = |name: &String| is_same_person(name, person);
+        Err(
+            if staff.is_none_or(|staff| staff.role < StaffRole::Approver) {
+                NotDecided::NoRole
+            } else if request.status == ApprovalStatus::Void || !self.is_current(request) {
+                NotDecided::Void
+            } else if owner.is_some_and(is_person) {
+                NotDecided::Owner
+            } else if request.status == ApprovalStatus::Refused {
+                NotDecided::Refused
+            } else if approves && request.approvers.iter().any(is_person) {
+                NotDecided::Twice
+            } else {
+                return Ok(());
+            },
+        )
+    }
+
+    /// Whether grant, policy and tool are as they were when it asked.
+    fn is_current(&self, request: &ApprovalRequest) -> bool {
+        self.grant(&request.grant).is_some_and(|grant| {
+            let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
+            let (state, accepted) = self.pin(grant.server, &request.tool);
+            grant.end().is_none_or(|end| self.now() < end)
+                && policy.map(|policy| policy.digest) == Some(request.policy)
+                && !state.is_held()
+                && accepted.map(|accepted| accepted.hash) == request.definition
+        })
+    }
+
+    /// After a change of one grant, or of what many share. Changing it back revives nothing.
+    pub(crate) fn void_outdated_requests(&mut self, entry: &mut Entry, of: Option<GrantId>) {
+        let is_outdated = |request: &&ApprovalRequest| {
+            request.status != ApprovalStatus::Void && !self.is_current(request)
+        };
+        let outdated = match of {
+            Some(grant) => self
+                .requests_of(grant)
+                .filter(is_outdated)
+                .cloned()
+                .collect(),
+            None => self.requests().filter(is_outdated).cloned().collect(),
+        };
+        self.void(entry, outdated);
+    }
+
+    /// Deletes the arguments of a grant's day, and says whether there were any.
+    pub(crate) fn erase_requests(&mut self, entry: &mut Entry, grant: GrantId, day: u32) -> bool {
+        let of_day: Vec<_> = self
+            .requests_of(grant)
+            .filter(|request| request.has_arguments_of(day))
+            .cloned()
+            .collect();
+        let had_any = !of_day.is_empty();
+        self.void(entry, of_day);
+        had_any
+    }
+
+    fn void(&mut self, entry: &mut Entry, requests: Vec<ApprovalRequest>) {
+        for mut request in requests {
+            request.status = ApprovalStatus::Void;
+            self.request_put(entry, request);
+        }
+    }
+
+    pub(crate) fn reseal_request(&mut self, entry: &mut Entry, value: Resealed) -> Option<()> {
+        let mut request = self
+            .requests()
+            .find(|request| request.call.0 == value.credential.0)?
+            .clone();
+        *request
+            .parts
+            .get_mut(usize::try_from(value.version).ok()?)? = value.sealed;
+        self.request_put(entry, request);
+        Some(())
+    }
+
+    pub(crate) fn forget_requests(&mut self, entry: &mut Entry) {
+        let oldest = self.tools.requests_by_end.iter().take(limits::FORGET_ROWS);
+        let over: Vec<_> = oldest
+            .take_while(|(until, _)| *until <= entry.t)
+            .cloned()
+            .collect();
+        for (_, id) in over {
+            self.request_remove(entry, id);
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! Tool control where stories do not reach: races, refunds, bounds, and the stored bytes.
+
+use std::collections::BTreeMap;
+
+use tollbook_state::command::{
+    Account, Cause, Command, Controls, Definition, Element, ExactCall, Handle, Inspected,
+    Inventory, Listing, Micros, OnChange, OpenRule, Outcome, Removal, Staff, StaffRole, Status,
+    TOOL_CONTROL, TaskOrigin, TokenHash, ToolCommand,
+};
+use tollbook_state::{CommandResult, ToolState, limits};
+
+use crate::world::{
+    DIGEST, GRANT, HOUR, SERVER, START, World, allow, call, deny, ended, intent, server_put,
+};
+
+fn listed(name: &str, hash: u8, is_last: bool) -> Command {
+    let definition = Definition {
+        hash: [hash; 32],
+        shape: [hash; 32],
+        text: Some("{}".into()),
+        findings: Vec::new(),
+        has_headers: false,
+    };
+    ToolCommand::Listed(Listing {
+        server: SERVER,
+        tools: vec![(name.into(), definition)],
+        gone: vec!["gone".into()],
+        is_last,
+        is_personal: false,
+    })
+    .into()
+}
+
+fn hold() -> Command {
+    let mut put = server_put();
+    put.expected = 1;
+    ToolCommand::ServerPut(put, OnChange::Hold).into()
+}
+
+fn controlled(elements: Vec<Element>, controls: Vec<Controls>) -> Command {
+    Command::IntentControlled(Box::new(intent(elements).into()), None, controls)
+}
+
+fn one(id: u8, controls: Controls) -> Command {
+    controlled(vec![allow(id, vec![])], vec![controls])
+}
+
+fn labelled() -> Controls {
+    Controls {
+        labels: vec!["public".into()],
+        ..Controls::default()
+    }
+}
+
+fn after_reading(ask: Option<(u32, u8)>, digest: Option<u8>) -> Controls {
+    Controls {
+        open: vec![OpenRule {
+            rule: 0,
+            indeterminate: false,
+            seen: vec![("public".into(), 1)],
+            ask,
+        }],
+        exact: digest.map(|byte| ExactCall::Sealed {
+            digest: [byte; 32],
+            parts: Vec::new(),
+        }),
+        ..Controls::default()
+    }
+}
+
+fn brought(id: u8, status: Status, text_bytes: u64) -> Command {
+    let inspected = Inspected {
+        labels: labelled().labels,
+        text_bytes,
+        removal: Some(Removal::Redacted),
+        finds: vec![("/tools/*/results/0".into(), 1)],
+        delivered: Some([4; 32]),
+    };
+    Command::OutcomeInspected {
+        outcome: Outcome {
+            never_reached: status == Status::NotSent,
+            ..ended(call(id), status)
+        },
+        cause: None,
+        asks: None,
+        credentials: Vec::new(),
+        inspected: Box::new(inspected),
+    }
+}
+
+fn review(account: Account) -> Command {
+    ToolCommand::Review {
+        actor: "bob".into(),
+        account,
+        label: "public".into(),
+        reason: "read".into(),
+    }
+    .into()
+}
+
+impl World {
+    fn account(&self) -> Account {
+        self.state.grant(&GRANT).unwrap().account()
+    }
+
+    fn seen(&self) -> u64 {
+        self.state
+            .seen_by(&self.account(), self.state.now())
+            .iter()
+            .map(|(_, sum)| sum)
+            .sum()
+    }
+}
+
+pub(crate) fn commands() -> Vec<(&'static str, Command)> {
+    let (actor, ann) = (|| "admin".to_owned(), || Account::Owner("nobody".into()));
+    let staff = Staff {
+        person: "bob".into(),
+        role: StaffRole::Approver,
+        token: TokenHash([3; 32]),
+        expires: Micros(START + HOUR),
+    };
+    let origin = TaskOrigin {
+        grant: GRANT,
+        handle: Handle([5; 16]),
+        tool: Some("post".into()),
+        policy: DIGEST,
+    };
+    let inventory = Inventory {
+        server: SERVER,
+        on_change: OnChange::Text,
+        first_list_ends: Some(Micros(START)),
+        decisions: 2,
+    };
+    let mut all = commands_of_calls(ann());
+    let of_tools = [
+        (
+            "role_put",
+            ToolCommand::RolePut {
+                actor: actor(),
+                staff,
+                replaces: None,
+            },
+        ),
+        (
+            "role_remove",
+            ToolCommand::RoleRemove {
+                actor: actor(),
+                person: "eve".into(),
+            },
+        ),
+        (
+            "decide",
+            ToolCommand::Decide {
+                person: "bob".into(),
+                request: "7f3k2m".into(),
+                refusal: Some("no".into()),
+            },
+        ),
+        ("task_put", ToolCommand::TaskPut(origin, Some("{}".into()))),
+        (
+            "tools_accept",
+            ToolCommand::Accept {
+                actor: actor(),
+                server: SERVER,
+                hash: [6; 32],
+                tools: vec!["post".into()],
+            },
+        ),
+        (
+            "inventory_restore",
+            ToolCommand::InventoryRestore(inventory, Vec::new()),
+        ),
+        ("sums_restore", ToolCommand::SumsRestore(ann(), vec![0])),
+    ];
+    all.extend(of_tools.map(|(name, command)| (name, command.into())));
+    all.extend([
+        ("server_put_mode", hold()),
+        ("tools_listed", listed("post", 1, true)),
+    ]);
+    all
+}
+
+fn commands_of_calls(account: Account) -> Vec<(&'static str, Command)> {
+    let denied = vec![
+        deny(3, Cause::Pin { changed: true }),
+        deny(4, Cause::NoSchema(0)),
+    ];
+    vec![
+        ("intent_labelled", one(1, labelled())),
+        ("outcome_inspected", brought(1, Status::Ok, 300)),
+        ("intent_asks", one(2, after_reading(Some((60, 2)), Some(1)))),
+        ("intent_held", controlled(denied, Vec::new())),
+        ("review", review(account)),
+    ]
+}
+
+pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
+    let mut world = World::of_version(TOOL_CONTROL);
+    for (_, command) in commands() {
+        world.one(command);
+    }
+    let names = [
+        (b'A', "request"),
+        (b'B', "sums"),
+        (b'I', "inventory"),
+        (b'J', "task"),
+        (b'K', "task_policy"),
+        (b'M', "staff"),
+        (b'T', "tool"),
+    ];
+    let row = |letter| {
+        world
+            .rows
+            .clone()
+            .into_iter()
+            .find(|(key, _)| key[0] == letter)
+    };
+    names
+        .map(|(letter, name)| (name, row(letter).expect(name)))
+        .into()
+}
+
+#[test]
+fn a_call_that_was_decided_before_its_tool_changed_is_stale() {
+    let mut world = World::of_version(TOOL_CONTROL);
+    world.run(vec![hold(), listed("post", 1, true)]);
+    let under = |id, tool_definition| {
+        Command::Intent(intent(vec![Element {
+            tool: Some("post".into()),
+            tool_definition,
+            ..allow(id, vec![])
+        }]))
+    };
+    assert_eq!(world.one(under(1, None)), CommandResult::Stale);
+    assert!(matches!(
+        world.one(under(2, Some([1; 32]))),
+        CommandResult::Admitted(_)
+    ));
+    world.one(listed("post", 2, true));
+    assert_eq!(world.one(under(3, Some([1; 32]))), CommandResult::Stale);
+}
+
+#[test]
+fn a_list_without_end_does_not_stay_the_first() {
+    let mut world = World::of_version(TOOL_CONTROL);
+    world.run(vec![hold(), listed("a", 1, false), listed("b", 2, false)]);
+    world.wait(limits::FIRST_LIST_US * 2);
+    world.one(listed("c", 3, false));
+    assert_eq!(
+        ["b", "c"].map(|name| world.state.pin(SERVER, name).0),
+        [ToolState::Accepted, ToolState::New]
+    );
+}
+
+#[test]
+fn a_call_that_was_never_sent_gives_back_its_own_1_and_no_other() {
+    let mut world = World::of_version(TOOL_CONTROL);
+    world.run(vec![one(1, labelled()), one(2, labelled())]);
+    world.wait(HOUR);
+    world.one(brought(1, Status::NotSent, 0));
+    assert_eq!(world.seen(), 1);
+    world.run(vec![
+        one(3, labelled()),
+        review(world.account()),
+        one(4, labelled()),
+    ]);
+    world.run(vec![
+        brought(3, Status::NotSent, 0),
+        brought(4, Status::Unknown, 0),
+    ]);
+    assert_eq!(world.seen(), 1);
+    world.one(brought(4, Status::Ok, 70));
+    assert_eq!(world.seen(), 71);
+    world.wait(25 * HOUR);
+    world.one(Command::Seal);
+    assert_eq!(world.state.stored_sums().count(), 0);
+}
+
+#[test]
+fn a_read_counts_for_the_calls_behind_it_in_its_batch() {
+    let mut world = World::of_version(TOOL_CONTROL);
+    for (ask, reason) in [(None, None), (Some((60, 1)), Some("batch"))] {
+        world.one(controlled(
+            vec![allow(1, vec![]), allow(2, vec![])],
+            vec![labelled(), after_reading(ask, Some(1))],
+        ));
+        assert_eq!(world.last()["verdict"], "deny");
+        assert_eq!((world.last()["reason"].as_str(), world.seen()), (reason, 0));
+    }
+}
+
+#[test]
+fn a_grant_has_32_requests_waiting_and_they_go_when_their_time_is_over() {
+    let mut world = World::of_version(TOOL_CONTROL);
+    world.one(one(100, labelled()));
+    assert_eq!(
+        world.one(one(101, after_reading(Some((3600, 1)), None))),
+        CommandResult::Stale
+    );
+    for id in 1..=33 {
+        world.one(one(id, after_reading(Some((3600, 1)), Some(id))));
+        assert_eq!(
+            world.last()["reason"],
+            if id < 33 { "ask" } else { "too_many" }
+        );
+    }
+    world.wait(2 * HOUR);
+    world.one(Command::Seal);
+    assert_eq!(world.state.requests().count(), 0);
+}
