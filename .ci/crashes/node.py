@@ -1,6 +1,7 @@
 """A real node with callers before it and a server behind it, and what its book must say of both."""
 
 import collections
+import contextlib
 import http.client
 import http.server
 import itertools
@@ -14,6 +15,8 @@ import struct
 import subprocess
 import threading
 import time
+
+from tools import RULES, Tools
 
 PATIENCE = 30
 CALLERS = 4
@@ -42,9 +45,11 @@ class Upstream(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        if request["method"] == "tools/call":
+        if request["method"] == "tools/call" and request["params"]["name"] != "asks":
             self.seen.append(request["params"]["arguments"]["number"])
         result = {"content": [], "isError": False, "resultType": "complete"}
+        if request["method"] == "tools/list":
+            result = {"tools": [{"name": name, "inputSchema": {}} for name in RULES]}
         reply = json.dumps({"jsonrpc": "2.0", "id": request.get("id"), "result": result}).encode()
         head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n"
         self.wfile.write(f"{head}Content-Length: {len(reply)}\r\n\r\n".encode() + reply)
@@ -83,10 +88,11 @@ class Node:
         self.run("init", "--listen", self.data, "--admin", self.admin, "--peer", self.peer)
         self.start()
         self.run("server", "add", "witness", "--url", f"http://127.0.0.1:{server.server_port}/mcp")
-        (home / "free.json").write_text('{"version":"1","default":"deny","tools":{"count":{}}}')
+        (home / "free.json").write_text(json.dumps({"version": "1", "tools": RULES}))
         self.run("policy", "apply", "free", str(home / "free.json"))
         grant = ["grant", "create", "caller", "--server", "witness", "--policy", "free"]
-        self.grant = json.loads(self.run(*grant, "--output", "json"))
+        self.grant = json.loads(self.run(*grant, "--owner", "ann", "--output", "json"))
+        self.tools = Tools(self.run, self.send, home)
         self.stop()
 
     def run(self, *words, may_fail=False):
@@ -149,11 +155,16 @@ class Node:
             self.tracer = None
         return self.process.returncode
 
-    def call(self, line):
-        """One call; every eighth is of a tool that the policy denies."""
+    def send(self, tool: str, argument: int) -> str:
+        """One call on a connection of its own; the answer."""
+        with contextlib.closing(http.client.HTTPConnection(self.data, timeout=PATIENCE)) as line:
+            return str(self.call(line, tool, argument))
+
+    def call(self, line, tool=None, argument=None):
+        """One call; unless a tool is named, every eighth is of one that the policy denies."""
         number = next(self.numbers)
-        tool = "other" if number % 8 == 0 else "count"
-        params = {"name": tool, "arguments": {"number": number}, "_meta": META}
+        tool = tool or ("other" if number % 8 == 0 else "count")
+        params = {"name": tool, "arguments": {"number": argument or number}, "_meta": META}
         body = {"jsonrpc": "2.0", "id": number, "method": "tools/call", "params": params}
         line.request("POST", "/mcp/" + self.grant["endpoint"].split("/mcp/")[1], json.dumps(body), {
             "Authorization": f"Bearer {self.grant['token']}",
@@ -171,6 +182,7 @@ class Node:
             self.answers[number] = "denied" if body["result"]["isError"] else "ok"
         else:
             self.refusals[f"{reply.status} {body.get('error', {}).get('message', '')}"] += 1
+        return body
 
     def calls(self, enough, pause):
         """Calls until `enough` is set or the node is gone."""
@@ -209,6 +221,7 @@ class Node:
         shutil.copy(self.dir / "log/checkpoint", known)
         if not self.start():
             return [f"it does not start again: exit {self.process.returncode}"]
+        self.tools.look()
         if code := self.stop():
             return [f"it does not stop in good order: exit {code}"]
         command = [self.programs / "tollbook-verify", self.dir, "--known", known]
@@ -240,6 +253,7 @@ class Node:
 
     def judge(self):
         """A line for each promise that is broken."""
+        yield from self.tools.judge([json.loads(record) for record in self.book])
         for number, times in collections.Counter(Upstream.seen).items():
             if number not in self.allowed:
                 yield f"call {number} reached the server without an intent"

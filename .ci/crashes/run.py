@@ -84,6 +84,7 @@ class Sweep:
             end()
 
     def calls(self):
+        self.node.tools.approve(next(self.node.numbers))
         self.node.served(40)
 
     def members(self):

@@ -13,6 +13,7 @@ mod peer;
 mod policy;
 mod regex;
 mod server;
+mod tools;
 mod tree;
 
 pub use self::book::book;
@@ -25,13 +26,14 @@ pub use self::peer::peer;
 pub use self::policy::policy;
 pub use self::regex::regex;
 pub use self::server::server;
+pub use self::tools::tools;
 pub use self::tree::{Spelling, Tree};
 
 /// Panics unless what it tries holds of the bytes.
 pub type Body = fn(&[u8]);
 
 /// The targets by their names.
-pub const TARGETS: [(&str, Body); 7] = [
+pub const TARGETS: [(&str, Body); 8] = [
     ("book", book),
     ("call", call),
     ("head", head),
@@ -39,4 +41,5 @@ pub const TARGETS: [(&str, Body); 7] = [
     ("policy", policy),
     ("regex", regex),
     ("server", server),
+    ("tools", tools),
 ];

@@ -1,0 +1,55 @@
+//! Bytes as a server's schema and, on the next line, a value: as arguments, and as a result.
+
+use std::sync::LazyLock;
+
+use tollbook_policy::json::{ProfileLimits, parse};
+use tollbook_policy::{Delivery, Policy, Schema, check};
+
+use crate::tree::{Spelling, Tree};
+
+const DEPTH: u32 = 32;
+const RULES: &str = r#"{ "version": "1", "tools": { "*": { "results": [
+  { "find": "hidden", "do": "redact" }, { "find": "secrets", "do": "redact" },
+  { "find": "urls", "except": ["https://a.example/"], "do": "redact" },
+  { "find": "emails", "do": "redact" },
+  { "find": "regex", "value": "x\\d+", "do": "redact" } ] } } }"#;
+static POLICY: LazyLock<Policy> = LazyLock::new(|| check(RULES).expect("it loads"));
+
+/// How a value is spelt changes neither whether it fits nor what is found in it, and a redacted
+/// message is JSON.
+///
+/// # Panics
+/// If that does not hold.
+pub fn tools(data: &[u8]) {
+    let Some((schema, value)) = str::from_utf8(data)
+        .ok()
+        .and_then(|text| text.split_once('\n'))
+    else {
+        return;
+    };
+    let schema = Schema::compile(schema, &mut 0);
+    let Some(tree) = Tree::read(value, DEPTH) else {
+        return;
+    };
+    let spellings = [value.to_owned(), tree.write(Spelling::Odd)];
+    let fits = spellings.clone().map(|text| {
+        let json = parse(text, &ProfileLimits::CALL).ok()?;
+        match schema.as_ref().ok()?.validate_closed(json.root()) {
+            Err(misfit) if misfit.indeterminate => None,
+            verdict => Some(verdict.is_ok()),
+        }
+    });
+    if let [Some(plain), Some(odd)] = fits {
+        assert_eq!(plain, odd);
+    }
+    let [plain, odd] = spellings.map(|text| {
+        let examined = POLICY
+            .inspection(None)
+            .examine(format!(r#"{{"result":{text}}}"#).as_bytes());
+        if let Delivery::Redacted(message) = &examined.delivery {
+            assert!(Tree::read(message, DEPTH + 1).is_some());
+        }
+        (examined.finds, examined.text_bytes)
+    });
+    assert_eq!(plain, odd);
+}
