@@ -336,8 +336,24 @@ impl<'m> Members<'m> {
         let others = self.0.iter().filter(|(name, _)| name != key);
         let others = others.map(|(name, value)| (name.as_str(), value.get()));
         let members = others.chain([(key, value)]);
-        let members = members.map(|(name, value)| format!("{}:{value}", quoted(name)));
-        format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+        let bytes: usize = members
+            .clone()
+            .map(|(name, value)| name.len() + value.len() + r#","":"#.len())
+            .sum();
+        let mut object = String::with_capacity(bytes + 1);
+        for (name, value) in members {
+            object.push(if object.is_empty() { '{' } else { ',' });
+            if name
+                .bytes()
+                .any(|byte| matches!(byte, 0..0x20 | b'"' | b'\\'))
+            {
+                object.push_str(&quoted(name));
+            } else {
+                object.extend(["\"", name, "\""]);
+            }
+            object.extend([":", value]);
+        }
+        object + "}"
     }
 }
 

@@ -34,7 +34,7 @@ static OUR_TOKENS: Lazy<Literals> = Lazy::new(|| Literals::new(&["tb"]));
 static KEY_END: Lazy<Literals> = Lazy::new(|| Literals::new(&[END]));
 
 pub(super) fn each(text: &[u8], show: &mut dyn FnMut(Range<usize>)) {
-    let (mut from, mut no_jwt_before) = (0, 0);
+    let mut no_jwt_before = 0;
     let mut searches = [&BEGINNINGS, &OUR_TOKENS]
         .map(Lazy::get)
         .map(|literals| (literals, literals.find(text, 0)));
@@ -53,7 +53,7 @@ pub(super) fn each(text: &[u8], show: &mut dyn FnMut(Range<usize>)) {
             no_jwt_before = run_end(text, at, is_base64url);
             jwt(rest)
         };
-        from = at + length.unwrap_or(1);
+        let from = at + length.unwrap_or(1);
         if length.is_some() {
             show(at..from);
         }

@@ -20,14 +20,17 @@ impl<'d> Unescaped<'d> {
     /// Appends all characters. What stands between two escapes is copied in one piece.
     pub(crate) fn append_to(mut self, text: &mut String) {
         text.reserve(self.source_left());
-        loop {
-            let rest = self.rest.as_str();
-            let (plain, rest) = rest.split_at(plain_length(rest));
+        let source = self.rest.as_str();
+        for at in memchr::memchr_iter(b'\\', source.as_bytes()) {
+            // The escape before may have had this backslash in it.
+            let Some(plain) = source.get(source.len() - self.source_left()..at) else {
+                continue;
+            };
             text.push_str(plain);
-            self.rest = rest.chars();
-            let Some(c) = self.next() else { return };
-            text.push(c);
+            self.rest = source.split_at(at + 1).1.chars();
+            text.push(escape(&mut self.rest).unwrap_or(char::REPLACEMENT_CHARACTER));
         }
+        text.push_str(self.rest.as_str());
     }
 
     /// Bytes of the source that were not read yet, escapes as written.
