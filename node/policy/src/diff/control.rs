@@ -72,9 +72,14 @@ impl Changes {
             }
             redactions.extend(redacts(one).then_some(other));
         }
+        let mut of_all = member(old, "*", Some(list))
+            .into_iter()
+            .flat_map(Value::elements);
+        let all_follow = tool != "*" && of_all.any(redacts);
         for (index, one) in left {
             // A redaction can take away a part of what a later one looks for.
-            let is_before = redacts(one) && redactions.iter().any(|other| index < *other);
+            let is_before =
+                redacts(one) && (all_follow || redactions.iter().any(|other| index < *other));
             let direction = if is_before {
                 Direction::Changes
             } else {

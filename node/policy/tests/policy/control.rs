@@ -129,6 +129,17 @@ fn each_word_tightens_and_its_removal_loosens() {
 }
 
 #[test]
+fn a_redaction_before_those_of_all_tools_is_no_tightening() {
+    let of_all = json!({"results": [result("secrets", "redact")]});
+    let [old, new] = [json!({}), json!({"results": [result("urls", "redact")]})]
+        .map(|own| read(&json!({"version": "1", "tools": {"*": of_all, "t": own}})));
+    assert_eq!(
+        diff(old.root(), new.root())[0].direction,
+        Direction::Changes
+    );
+}
+
+#[test]
 fn only_annotations_are_text_of_a_definition() {
     for (member, same) in [
         (r#""_meta":{"a":"X"},"icons":["X"]"#, (true, true)),
