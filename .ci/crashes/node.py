@@ -93,6 +93,7 @@ class Node:
         grant = ["grant", "create", "caller", "--server", "witness", "--policy", "free"]
         self.grant = json.loads(self.run(*grant, "--owner", "ann", "--output", "json"))
         self.tools = Tools(self.run, self.send, home)
+        self.tools.approve(next(self.numbers))
         self.stop()
 
     def run(self, *words, may_fail=False):

@@ -45,7 +45,7 @@ class Tools:
         given = collections.Counter(one["request"] for one in book if one["k"] == "approval")
         used = [one.get("request") for one in allowed if one["tool"] == "asks"]
         unused = [one["id"] for one in self.requests if one["status"] == "approved"]
-        if given != collections.Counter(used + unused):
+        if not used or given != collections.Counter(used + unused):
             yield f"approvals given: {sorted(given)}; used: {used}; unused: {unused}"
         unsent = sum(record.get("status") == "not_sent" for record in book)
         least, seen = len(allowed) - len(used) - unsent, self.owner["seen"]["public"]

@@ -79,8 +79,9 @@ def main():
         direct = free_port()
         started.append(subprocess.Popen([NODE, server, str(direct)]))
         listens(direct)
-        gate.run("server", "add", "http", "--url", f"http://localhost:{direct}/mcp")
-        gate.run("server", "add", "program", "--stdio", last=[NODE, server, "stdio"])
+        # The suite also calls tools that the server does not list.
+        gate.run("server", "add", "http", "--on-change=note", "--url", f"http://localhost:{direct}/mcp")
+        gate.run("server", "add", "program", "--on-change=note", "--stdio", last=[NODE, server, "stdio"])
         gate.policy("all", ALLOW)
         ports = {"direct": direct}
         for name in ["http", "program"]:

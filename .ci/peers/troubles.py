@@ -47,7 +47,7 @@ class Way:
 
     def __init__(self, gate, name, server):
         self.back = Relay(server, self.answer)
-        gate.run("server", "add", name, "--url", self.back.url("/mcp"))
+        gate.run("server", "add", name, "--on-change=note", "--url", self.back.url("/mcp"))
         self.grant = gate.grant(name, name, "all")
         self.front = Relay(self.grant["endpoint"], self.ask)
         self.url = self.front.url(urllib.parse.urlsplit(self.grant["endpoint"]).path)
@@ -263,7 +263,7 @@ def main():
         listens(port)
         gate = Gate(TOLLBOOK, work, **{f"TOLLBOOK_{key}": value for key, value in CONFIG.items()})
         gate.policy("all", POLICY)
-        gate.run("server", "add", "direct", "--url", f"http://127.0.0.1:{port}/mcp")
+        gate.run("server", "add", "direct", "--on-change=note", "--url", f"http://127.0.0.1:{port}/mcp")
         # Its first answer takes a server seconds, which is none of the troubles here.
         converse("PyPI mcp 2, legacy", f"http://127.0.0.1:{port}/mcp", "-", [])
         wrong = []
