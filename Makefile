@@ -11,7 +11,7 @@ export PROFILE ?= dev
 PROGRAMS = $(CARGO) build --locked --workspace --bins --profile $(PROFILE)
 
 .PHONY: help setup build demo test lint peers bench comparison instructions fuzz sim planted \
-	chaos crashes speed upgrade nightly verifier
+	chaos crashes speed upgrade nightly verifier console
 
 help: ## What can be made
 	@grep -E '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 12
@@ -22,11 +22,12 @@ setup: ## Install what a build needs and this machine lacks
 build: setup ## Build all programs
 	$(PROGRAMS)
 
-verifier: setup ## `tollbook-verify` alone: one static file of 2 MB for an auditor's laptop
+verifier: setup ## For an auditor's laptop: `tollbook-verify` as one static file, and `verify.html`
+	mkdir -p $(CARGO_TARGET_DIR) && bash node/control/console/verify.sh > $(CARGO_TARGET_DIR)/verify.html
 	host=$$(rustc -vV | sed -n 's/^host: //p') && \
 	RUSTFLAGS=-Ctarget-feature=+crt-static $(CARGO) build --locked --profile verifier \
 		-p tollbook-audit --bin tollbook-verify --target "$$host" && \
-	ls -l "$(CARGO_TARGET_DIR)/$$host/verifier/tollbook-verify"
+	ls -l "$(CARGO_TARGET_DIR)/$$host/verifier/tollbook-verify" $(CARGO_TARGET_DIR)/verify.html
 
 demo: setup ## An agent's calls through the gate, their verdicts, and the book verified
 	@echo 'building the gate: about 13 minutes on two cores the first time, then seconds'
@@ -45,6 +46,10 @@ lint: setup ## Formatting and lints
 peers: setup ## Real MCP clients and servers through the gate (installs them first)
 	$(PROGRAMS) --examples
 	bash .ci/peers/run
+
+console: setup ## The console in Chromium, and its verifier beside `tollbook-verify`
+	$(PROGRAMS)
+	bash .ci/console/run
 
 bench: build ## Figures beside nginx, etcd, mcp-proxy and the build before, and their pictures
 	bash .ci/unpack nginx nginx
@@ -99,6 +104,6 @@ speed: setup ## Three nodes' times under load, and beside etcd: half an hour, or
 	$(PROGRAMS)
 	$(BIN)/loadtest speed $(or $(SPEED),--figures docs/figures)
 
-nightly: lint test instructions sim planted upgrade peers fuzz crashes chaos ## Every suite, and a million decisions by two ways: hours
+nightly: lint test console instructions sim planted upgrade peers fuzz crashes chaos ## Every suite, and a million decisions by two ways: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 $(CARGO) test --locked --workspace --test policy \
 		oracle -- --nocapture

@@ -27,6 +27,7 @@ const EDGES: [(&str, &[&str]); 11] = [
         "tollbook-control",
         &[
             "tollbook-audit",
+            "tollbook-clients",
             "tollbook-gate",
             "tollbook-policy",
             "tollbook-raft",

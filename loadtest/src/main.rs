@@ -12,6 +12,7 @@ mod accounts;
 mod chaos;
 mod cluster;
 mod drive;
+mod fill;
 mod mcp_proxy;
 mod nginx;
 mod peers;
@@ -64,6 +65,7 @@ enum Command {
     Join(Join),
     Targets(Targets),
     Year(Year),
+    Fill(fill::Fill),
     /// A node that is told on stdin how much to commit; `speed` starts it
     #[command(hide = true)]
     Member {
@@ -91,6 +93,7 @@ fn main() -> ExitCode {
         Command::Speed(speed) => speed::run(&speed),
         Command::Targets(targets) => speed::targets(&targets),
         Command::Join(join) => speed::join(&join),
+        Command::Fill(asked) => fill::run(&asked).map(|()| ExitCode::SUCCESS),
         Command::Year(year) => year::run(&year).map(|()| ExitCode::SUCCESS),
         Command::Member { dir } => speed::serve_member(&dir).map(|()| ExitCode::SUCCESS),
         Command::Upstream => peers::serve_upstream().map(|()| ExitCode::SUCCESS),

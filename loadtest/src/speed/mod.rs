@@ -20,6 +20,7 @@ mod load;
 mod machine;
 mod member;
 mod registrations;
+mod rehearsal;
 mod restarts;
 mod revokes;
 mod sizes;

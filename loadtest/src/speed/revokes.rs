@@ -133,6 +133,7 @@ fn call(mut line: Line, holder: &Holder, acknowledged: &AtomicBool) -> Vec<(u64,
 
 fn grant(at: &Client, name: String) -> Result<Holder, PeerError> {
     let new = GrantNew {
+        collect: false,
         name,
         server: "witness".into(),
         policy: Some("limited".into()),

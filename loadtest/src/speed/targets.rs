@@ -17,7 +17,7 @@ use tollbook_bench::chart::{self, Bar, LABELS};
 use super::etcd::Etcd;
 use super::machine;
 use super::table::{self, Row, millis, ratio, spread};
-use super::{commits, credentials, load::since, registrations, tools};
+use super::{commits, credentials, load::since, registrations, rehearsal, tools};
 use crate::drive::{self, Target};
 use crate::mcp_proxy::McpProxy;
 use crate::nginx::Nginx;
@@ -50,7 +50,7 @@ pub(crate) struct Targets {
     /// Draw the calls a second there too
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
-    /// Only what tool control costs
+    /// Only what tool control and rehearsals cost
     #[arg(long)]
     tools: bool,
 }
@@ -62,6 +62,7 @@ pub(crate) fn run(targets: &Targets) -> Result<ExitCode, PeerError> {
     if targets.tools {
         apart()?;
         rows.push(tools::rate(CONNECTIONS)?);
+        rows.extend(rehearsal::run()?);
         table::print(&rows);
         return Ok(ExitCode::SUCCESS);
     }
@@ -76,6 +77,7 @@ pub(crate) fn run(targets: &Targets) -> Result<ExitCode, PeerError> {
     rows.extend(targets.rates()?);
     rows.push(targets.alone()?);
     rows.push(tools::rate(CONNECTIONS)?);
+    rows.extend(rehearsal::run()?);
 
     table::print(&rows);
     Ok(ExitCode::SUCCESS)

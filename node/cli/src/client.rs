@@ -122,6 +122,15 @@ pub enum ClientError {
 }
 
 impl Client {
+    /// The node's address, as a browser on this machine reaches it.
+    pub fn origin(&self) -> String {
+        self.base
+            .origin()
+            .ascii_serialization()
+            .replace("//0.0.0.0", "//127.0.0.1")
+            .replace("//[::]", "//[::1]")
+    }
+
     /// Finds the node and its token. A flag counts before the environment (`TOLLBOOK_ADDR`,
     /// `TOLLBOOK_DIR`, `TOLLBOOK_TOKEN_FILE`), an address before a directory.
     pub fn find(

@@ -17,6 +17,7 @@ mod client;
 mod cluster;
 mod confine;
 mod connect;
+mod console;
 mod credential;
 mod failure;
 mod findings;
@@ -104,6 +105,8 @@ enum Command {
     Join(join::JoinCluster),
     /// Run the node of a directory
     Serve(run::Serve),
+    /// Open a node's console in the browser
+    Console(console::OpenConsole),
     /// Upstream MCP servers
     #[command(subcommand)]
     Server(server::Server),
@@ -122,7 +125,7 @@ enum Command {
     /// People with a role on the admin plane
     #[command(subcommand)]
     Admin(admin::Admins),
-    /// Calls that wait for a person
+    /// Calls and changes that wait for a person
     #[command(subcommand)]
     Approval(approval::ApprovalCommand),
     /// People who sign in with their company account
@@ -211,6 +214,7 @@ fn run(command: Command, asked: Option<Form>) -> Result<Exit, Failure> {
         Command::Init(init) => init::run(init, form.plain()?),
         Command::Join(join) => join::run(join, form.plain()?),
         Command::Serve(serve) => run::serve(serve),
+        Command::Console(asked) => console::run(asked, form.plain()?),
         Command::Server(server) => server::run(server, form.plain()?),
         Command::Grant(grant) => grant::run(grant, form.plain()?),
         Command::Credential(command) => credential::run(command, form.plain()?),

@@ -1,6 +1,7 @@
 //! `tollbook dev`: one node before the built-in sample server, ready to be tried.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use tempfile::TempDir;
 
@@ -13,6 +14,9 @@ use crate::trial::{Granted, Trial, TrialError};
 /// The policy of the grant that is made, and its name.
 const POLICY: &str = include_str!("../../../deploy/policies/refund-over-100.json");
 const NAME: &str = "refund-over-100";
+
+/// How long a new directory keeps arguments for rehearsals.
+const KEEP: Duration = Duration::from_hours(7 * 24);
 
 /// Why it does not run.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +47,7 @@ pub async fn run(
             Home::Temporary(TempDir::with_prefix("tollbook-dev-").map_err(DevError::Temporary)?)
         }
     };
-    let trial = Trial::start(&home.path(), port, Start::default()).await?;
+    let trial = Trial::start_with(&home.path(), port, Start::default(), Some(KEEP)).await?;
     trial.apply(NAME, POLICY).await?;
     if let Err(reason) = survey(&trial.running.node.gate, trial.server).await {
         tracing::warn!(reason, "the sample server gave no list of its tools");
@@ -58,7 +62,9 @@ pub async fn run(
         trial.revoke(grant).await?;
     }
     let grant = trial.grant("dev", trial.server, Some(NAME)).await?;
-    show(&what_to_try(&trial, &grant, &home.path()));
+    // Whoever keeps the token elsewhere types it in.
+    let console = trial.running.node.console_link().unwrap_or_default();
+    show(&what_to_try(&trial, &grant, &home.path(), &console));
     stop.wait().await;
     trial.stop().await;
     Ok(())
@@ -78,7 +84,7 @@ impl Home {
     }
 }
 
-fn what_to_try(trial: &Trial, grant: &Granted, dir: &Path) -> String {
+fn what_to_try(trial: &Trial, grant: &Granted, dir: &Path, console: &str) -> String {
     let (endpoint, token) = (&grant.endpoint, grant.token.expose());
     let call = |amount: u32| {
         format!(
@@ -98,6 +104,7 @@ fn what_to_try(trial: &Trial, grant: &Granted, dir: &Path) -> String {
          endpoint   {endpoint}\n\
          token      {token}\n\
          admin      http://{admin}   (token in {dir}/admin.token)\n\
+         console    http://{admin}{console}\n\
          policy     {NAME}: refunds up to 100\n\n\
          Claude Code\n  claude mcp add --transport http tollbook {endpoint} \\\n    \
          --header 'Authorization: Bearer {token}'\n\

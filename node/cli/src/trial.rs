@@ -74,10 +74,22 @@ pub enum TrialError {
 impl Trial {
     /// Starts both. The directory is made where it does not exist or is empty.
     pub async fn start(dir: &Path, port: u16, start: Start) -> Result<Self, TrialError> {
+        Self::start_with(dir, port, start, None).await
+    }
+
+    /// The same; arguments are kept so long for rehearsals, unless the directory says otherwise.
+    pub async fn start_with(
+        dir: &Path,
+        port: u16,
+        start: Start,
+        keep: Option<std::time::Duration>,
+    ) -> Result<Self, TrialError> {
         // Only what is not there yet is made: a directory with something wrong must say so.
         let is_new = std::fs::read_dir(dir).map_or(true, |mut found| found.next().is_none());
         let dir = if is_new {
-            Dir::init(dir, &config(port))?
+            let mut config = config(port);
+            config.rehearsal.keep = keep;
+            Dir::init(dir, &config)?
         } else {
             Dir::open(dir)?
         };

@@ -3,6 +3,7 @@
 //!
 //! Every change is answered once it is on a quorum's disks and applied here.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use axum::{Extension, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -21,37 +23,52 @@ use tokio::sync::Semaphore;
 use tollbook_gate::door::Tls;
 use tollbook_gate::gate::Gate;
 use tollbook_raft::{Members, Replica};
+use tollbook_upstream::clock::Moment;
 
+use self::sessions::ConsoleSessions;
 use crate::book::Book;
 use crate::cluster::status::Probe;
-use crate::dir::AdminHashes;
+use crate::counts::Counts;
+use crate::dir::{AdminHashes, DirError};
 use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
+use crate::rehearsal::kept::KeptArguments;
 use crate::vault::Vault;
 
 pub mod api;
 mod approvals;
 mod audit;
 mod backup;
+mod book_files;
+mod changes;
 mod cluster;
+mod console;
+mod counts;
 mod credentials;
+mod drafts;
 mod evidence;
 mod grants;
 mod guard;
 mod health;
 mod oauth;
+mod own_access;
 mod policies;
 mod problem;
 pub mod respond;
 mod roles;
 mod seal;
 mod servers;
+pub(crate) mod sessions;
 mod sign_in;
 mod staff;
+mod static_files;
 mod tools;
+mod usage;
 
-/// Connections to the admin plane at once.
-const CONNECTIONS: usize = 64;
+/// Connections to the admin plane at once. A browser opens six.
+const CONNECTIONS: usize = 256;
+/// Live views at once.
+const LIVE_VIEWS: usize = 128;
 /// Readers of the book at once: each holds a file and a buffer.
 const READERS: usize = 8;
 /// After an accept that failed, for others to close what they hold.
@@ -71,33 +88,71 @@ struct Plane {
     connecting: oauth::Connecting,
     admins: AdminHashes,
     readers: Arc<Semaphore>,
+    console: ConsoleParts,
 }
 
-/// Answers admin requests until the node stops. Each connection is a task of the node.
-pub(crate) async fn run(
-    book: Arc<Book>,
-    (probe, broker): (Arc<Probe>, Arc<TokenBroker>),
-    listener: TcpListener,
-) {
-    let admins = match book.identity.dir.admin_hashes() {
-        Ok(admins) => admins,
-        Err(error) => return book.gate.health.fail(&error),
-    };
-    let gate = Arc::clone(&book.gate);
-    let has_tls = book.identity.config.tls.admin;
-    let router = router(Arc::new(Plane {
-        replica: book.cluster.replica().clone(),
-        members: book.cluster.members().clone(),
-        gate: Arc::clone(&gate),
-        identity: Arc::clone(&book.identity),
-        book,
-        probe,
-        vault: Arc::clone(&broker.store.vault),
-        broker,
-        connecting: oauth::Connecting::default(),
-        admins,
-        readers: Arc::new(Semaphore::new(READERS)),
-    }));
+/// What only the console's routes need.
+#[derive(Debug)]
+struct ConsoleParts {
+    sessions: Arc<ConsoleSessions>,
+    counts: Arc<Mutex<Counts>>,
+    arguments: Arc<KeptArguments>,
+    live_views: Arc<Semaphore>,
+    rehearsals: Arc<Semaphore>,
+    /// Until when each reader of the book's files is on record.
+    noted: Mutex<HashMap<String, Moment>>,
+}
+
+/// The admin API of one node.
+#[derive(Debug)]
+pub(crate) struct AdminService(Arc<Plane>);
+
+impl AdminService {
+    pub(crate) fn new(
+        book: &Arc<Book>,
+        probe: &Arc<Probe>,
+        broker: &Arc<TokenBroker>,
+        counts: &Arc<Mutex<Counts>>,
+        arguments: &Arc<KeptArguments>,
+        sessions: &Arc<ConsoleSessions>,
+    ) -> Result<Self, DirError> {
+        Ok(Self(Arc::new(Plane {
+            replica: book.cluster.replica().clone(),
+            members: book.cluster.members().clone(),
+            gate: Arc::clone(&book.gate),
+            identity: Arc::clone(&book.identity),
+            book: Arc::clone(book),
+            probe: Arc::clone(probe),
+            vault: Arc::clone(&broker.store.vault),
+            broker: Arc::clone(broker),
+            connecting: oauth::Connecting::default(),
+            admins: book.identity.dir.admin_hashes()?,
+            readers: Arc::new(Semaphore::new(READERS)),
+            console: ConsoleParts {
+                sessions: Arc::clone(sessions),
+                counts: Arc::clone(counts),
+                arguments: Arc::clone(arguments),
+                live_views: Arc::new(Semaphore::new(LIVE_VIEWS)),
+                rehearsals: Arc::new(Semaphore::new(1)),
+                noted: Mutex::default(),
+            },
+        })))
+    }
+
+    /// What people do with their own grants, for their listener.
+    pub(crate) fn own_access(&self) -> Router {
+        own_access::routes().with_state(Arc::clone(&self.0))
+    }
+
+    /// Answers requests until the node stops. Each connection is a task of the node.
+    pub(crate) async fn run(self, listener: TcpListener) {
+        accept(self.0, listener).await;
+    }
+}
+
+async fn accept(plane: Arc<Plane>, listener: TcpListener) {
+    let (gate, has_tls) = (Arc::clone(&plane.gate), plane.identity.config.tls.admin);
+    let router = router(plane);
     let free = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         let accepted = tokio::select! {
@@ -106,6 +161,8 @@ pub(crate) async fn run(
         };
         match accepted {
             Ok((stream, peer)) => {
+                // A stream's small lines should not wait for each other.
+                drop(stream.set_nodelay(true));
                 let Ok(permit) = Arc::clone(&free).try_acquire_owned() else {
                     continue;
                 };
@@ -160,7 +217,7 @@ where
     }
 }
 
-fn router(plane: Arc<Plane>) -> Router {
+fn api() -> Router<Arc<Plane>> {
     let named = get(servers::show)
         .put(servers::replace)
         .delete(servers::remove);
@@ -170,7 +227,7 @@ fn router(plane: Arc<Plane>) -> Router {
     let credential = get(credentials::show)
         .put(credentials::set)
         .delete(credentials::remove);
-    let api = Router::new()
+    Router::new()
         .route("/servers", get(servers::list).post(servers::create))
         .route("/servers/{name}", named)
         .route("/policies", get(policies::list))
@@ -190,6 +247,13 @@ fn router(plane: Arc<Plane>) -> Router {
         .merge(approvals::routes())
         .merge(staff::routes())
         .merge(tools::routes())
+        .merge(book_files::routes())
+        .merge(changes::routes())
+        .merge(console::routes())
+        .merge(counts::routes())
+        .merge(drafts::routes())
+        .route("/usage", get(usage::list))
+        .route("/audit/pages", get(audit::page))
         .route("/seal", get(seal::status))
         .route("/seal/rotate", post(seal::change))
         .route(
@@ -210,19 +274,23 @@ fn router(plane: Arc<Plane>) -> Router {
         .route("/backup", get(backup::parts))
         .route("/backup/state", get(backup::state))
         .route("/backup/segments/{first_index}", get(backup::segment))
-        .route("/status", get(health::status));
+        .route("/status", get(health::status))
+}
+
+fn router(plane: Arc<Plane>) -> Router {
     let known = Router::new()
-        .nest("/api/v1", api)
+        .nest("/api/v1", api())
         .route("/metrics", get(health::metrics));
     // The token is asked for before the path is looked at: a stranger learns no route.
     let guarded = known
         .fallback(problem::path_unknown)
         .method_not_allowed_fallback(problem::method_unknown)
         .layer(from_fn_with_state(Arc::clone(&plane), guard::admins_only));
-    // Probes know neither token nor name.
+    // Probes know neither token nor name, and a browser has no session at first.
     Router::new()
         .route("/healthz", get(health::alive))
         .route("/readyz", get(health::ready))
+        .merge(console::open_routes())
         .fallback_service(guarded.with_state(Arc::clone(&plane)))
         .with_state(plane)
 }

@@ -18,9 +18,11 @@ use crate::near::nearest;
 
 mod keys;
 mod people;
+mod rehearsal;
 
 pub use keys::{KEYS, Key, is_log_origin, is_name};
 pub use people::People;
+pub use rehearsal::RehearsalSettings;
 pub use tollbook_gate::units::{read_duration, read_size, write_duration, write_size};
 pub use tollbook_upstream::program::{ProgramMode, Programs};
 
@@ -51,6 +53,8 @@ pub struct Config {
     pub seal: Seal,
     /// `[people]`.
     pub people: People,
+    /// `[rehearsal]`.
+    pub rehearsal: RehearsalSettings,
 }
 
 /// What wraps the keys of credentials, where that is not `keys/seal.key`.
@@ -337,6 +341,7 @@ impl Config {
                 | keys::Value::OptionAddress(_)
                 | keys::Value::OptionBytes(_)
                 | keys::Value::OptionText(..)
+                | keys::Value::Retention(_)
                 | keys::Value::Size(_)
                 | keys::Value::Text(..)
                 | keys::Value::Time(_) => Given::Text(&text),
@@ -408,8 +413,8 @@ impl Config {
         let defaults = Self::default();
         let mut text = String::from(
             "# A node's configuration. Sections [limits], [deadlines], [http], [tls], [upstream],\n\
-             # [programs], [seal], [people] and [log] may be added. Each key may also be set in\n\
-             # the environment, as TOLLBOOK_<SECTION>_<KEY>.\n",
+             # [programs], [seal], [people], [rehearsal] and [log] may be added. Each key may\n\
+             # also be set in the environment, as TOLLBOOK_<SECTION>_<KEY>.\n",
         );
         let mut open = "";
         for key in KEYS {
@@ -464,6 +469,7 @@ impl Default for Config {
             upstream: Upstream::default(),
             seal: Seal::default(),
             people: People::default(),
+            rehearsal: RehearsalSettings::default(),
         }
     }
 }

@@ -29,4 +29,6 @@ pub(crate) struct Identity {
     pub(crate) peer: SocketAddr,
     /// Held while what the node shows its peers is changed.
     pub(crate) changes: Mutex<()>,
+    /// Bytes that were free on its disk at the last look.
+    pub(crate) disk_free: Mutex<Option<u64>>,
 }

@@ -17,12 +17,14 @@ use tollbook_gate::elsewhere;
 use tollbook_gate::gate::Gate;
 use tollbook_gate::listen::{self, Lane};
 use tollbook_gate::sessions::session::SessionKey;
+use tollbook_gate::token::Class;
 use tollbook_gate::upkeep;
 use tollbook_raft::{Cluster, FrameHook, Transport};
 use tollbook_state::command::Command;
 use tollbook_upstream::clock::{Clock, Stamps};
 
-use crate::admin;
+use crate::admin::AdminService;
+use crate::admin::sessions::{Bearer, ConsoleSessions};
 use crate::book::Book;
 use crate::book::checkpoint;
 use crate::book::pruning;
@@ -32,9 +34,11 @@ use crate::cluster::joining::{self, Entrance};
 use crate::cluster::membership;
 use crate::cluster::status::{self, Probe};
 use crate::config::Config;
-use crate::dir::{Dir, DirError, Lock, Run};
+use crate::counts::{self, Counts};
+use crate::dir::{Dir, DirError, Lock, Run, read_token};
 use crate::identity::{Identity, SOFTWARE};
 use crate::oauth::broker::TokenBroker;
+use crate::rehearsal::kept::{self, KeptArguments};
 use crate::vault::{self, Vault};
 use crate::watchers;
 
@@ -64,6 +68,9 @@ pub struct Node {
     /// Who answers peers.
     asks: Arc<Asks>,
     vault: Arc<Vault>,
+    arguments: Arc<KeptArguments>,
+    counts: Arc<Mutex<Counts>>,
+    sessions: Arc<ConsoleSessions>,
 }
 
 /// How a node is started, beside its directory.
@@ -147,6 +154,7 @@ impl Running {
             clock: start.clock,
             peer: peer_at,
             changes: Mutex::default(),
+            disk_free: Mutex::default(),
         });
         let (cluster, vault) = open_cluster(&identity.dir, options, &identity.config.seal).await?;
         let own = [&data, &admin]
@@ -155,12 +163,13 @@ impl Running {
             .flat_map(address);
         let own_ports = own.map(|address| address.port()).collect();
         let kept = (&*identity, &vault, people);
-        let (gate, broker) = gate(&cluster, kept, &stamps, (door, session_key), own_ports);
-        let node = Arc::new(Node::new((cluster, vault), gate, identity, asks, signed));
-        let background = TaskTracker::new();
-        let listeners = node.listeners(data, of_people, &broker)?;
-        let asked = (Arc::clone(&node.probe), broker);
-        background.spawn(admin::run(Arc::clone(&node.book), asked, admin));
+        let arguments = KeptArguments::new(cluster.replica().clone(), Arc::clone(&identity));
+        let keys = (door, session_key);
+        let (gate, broker) = gate(&cluster, kept, &stamps, keys, own_ports, &arguments);
+        let node = Node::new((cluster, vault), gate, identity, asks, signed, arguments);
+        let (node, background) = (Arc::new(node), TaskTracker::new());
+        let (listeners, service) = node.listeners(data, of_people, &broker)?;
+        background.spawn(service.run(admin));
         node.begin(&start, started, &background).await?;
         let lane = take_calls(&node.gate, listeners, (&node.cluster, &start), &background)?;
         node.look_after(&stamps, &background);
@@ -218,6 +227,7 @@ impl Node {
         identity: Arc<Identity>,
         asks: Arc<Asks>,
         signed: u64,
+        arguments: Arc<KeptArguments>,
     ) -> Self {
         let probe = Arc::new(Probe {
             cluster: Arc::clone(&cluster),
@@ -235,6 +245,7 @@ impl Node {
         asks.bind(authority::ASK, authority::hook(Arc::clone(&identity)));
         asks.bind(vault::ASK, vault::hook(Arc::clone(&vault)));
         asks.bind(elsewhere::ASK, elsewhere::answers(Arc::clone(&gate)));
+        asks.bind(kept::ASK, Arc::clone(&arguments).hook());
         asks.bind_connect(listen::peers(Arc::clone(&gate)));
         asks.bind_join(joining::hook(Entrance {
             replica: cluster.replica().clone(),
@@ -242,6 +253,7 @@ impl Node {
             identity: Arc::clone(&identity),
         }));
         Self {
+            sessions: Arc::new(ConsoleSessions::new(identity.clock)),
             cluster,
             gate,
             identity,
@@ -249,6 +261,8 @@ impl Node {
             probe,
             asks,
             vault,
+            arguments,
+            counts: Arc::default(),
         }
     }
 
@@ -277,17 +291,30 @@ impl Node {
         begun
     }
 
-    /// The data listener, and the people's with what it has beside MCP.
+    /// The data listener, the people's with what it has beside MCP, and the admin API.
     fn listeners(
         &self,
         data: TcpListener,
         of_people: Option<TcpListener>,
         broker: &Arc<TokenBroker>,
-    ) -> Result<Listeners, DirError> {
+    ) -> Result<(Listeners, AdminService), DirError> {
+        let service = AdminService::new(
+            &self.book,
+            &self.probe,
+            broker,
+            &self.counts,
+            &self.arguments,
+            &self.sessions,
+        )?;
         let mut listeners = vec![(data, None)];
         if let Some(listener) = of_people {
             let key = self.identity.dir.session_key()?;
-            let routes = crate::people::routes(Arc::clone(broker), Arc::clone(&self.probe), &key);
+            let routes = crate::people::routes(
+                Arc::clone(broker),
+                Arc::clone(&self.probe),
+                &key,
+                service.own_access(),
+            );
             listeners.push((
                 listener,
                 Some(people::door(
@@ -297,7 +324,7 @@ impl Node {
                 )),
             ));
         }
-        Ok(listeners)
+        Ok((listeners, service))
     }
 
     /// What a node does beside its calls, until it stops.
@@ -310,6 +337,8 @@ impl Node {
         background.spawn(checkpoint::seal_regularly(book()));
         background.spawn(checkpoint::name_voters(book()));
         background.spawn(pruning::let_go(book()));
+        background.spawn(counts::keep_up(book(), Arc::clone(&self.counts)));
+        background.spawn(Arc::clone(&self.arguments).write_regularly(gate()));
         background.spawn(watchers::follow_clock(gate(), Arc::clone(stamps)));
         background.spawn(vault::watch(Arc::clone(&self.vault), gate()));
         background.spawn(vault::keep_sealed(Arc::clone(&self.vault), gate()));
@@ -344,6 +373,14 @@ impl Node {
         let has_tls = self.identity.config.tls.admin;
         let scheme = if has_tls { "https" } else { "http" };
         format!("{scheme}://{admin}")
+    }
+
+    /// The path of a link that opens the console once, as the directory's token does.
+    pub fn console_link(&self) -> Result<String, DirError> {
+        let token = read_token(&self.dir().admin_token_file(), Class::Admin)?;
+        Ok(self
+            .sessions
+            .link(Bearer::Directory(token.id_text().to_owned())))
     }
 
     /// URL of the data plane, as clients reach it.

@@ -9,6 +9,7 @@ mod authorize;
 mod clients;
 mod flow;
 mod keys;
+mod own_pages;
 mod pace;
 mod page;
 mod rejected;
@@ -16,6 +17,7 @@ mod token;
 
 use std::sync::Arc;
 
+use axum::Router;
 use bytes::Bytes;
 use http::header::{ALLOW, CACHE_CONTROL, HeaderValue, REFERRER_POLICY};
 use http::request::Parts;
@@ -51,6 +53,8 @@ struct AuthorizationServer {
     probe: Arc<Probe>,
     keys: SignInKeys,
     documents: ClientDocuments,
+    /// The page "My access" and its API.
+    own_access: Router,
     /// For requests that need no token.
     strangers: RateLimit,
     /// For those with a refresh token of ours, so that strangers cannot keep people out.
@@ -62,6 +66,7 @@ pub(crate) fn routes(
     broker: Arc<TokenBroker>,
     probe: Arc<Probe>,
     session_key: &[u8; 32],
+    own_access: Router,
 ) -> Routes {
     let limit = || RateLimit::new(broker.people.requests_per_second, probe.identity.clock);
     let server = Arc::new(AuthorizationServer {
@@ -69,6 +74,7 @@ pub(crate) fn routes(
         signed_in: limit(),
         keys: SignInKeys::new(session_key),
         documents: ClientDocuments::default(),
+        own_access,
         broker,
         probe,
     });
@@ -110,6 +116,9 @@ impl AuthorizationServer {
             return Box::pin(self.token(&parameters(&body)?)).await;
         }
         self.strangers.take()?;
+        if matches!(path.split('/').nth(1), Some("me" | "console")) {
+            return Box::pin(self.pass_to_own_access(head, body)).await;
+        }
         let query = || parameters(head.uri.query().unwrap_or_default().as_bytes());
         let named = |before| {
             path.strip_prefix(before)

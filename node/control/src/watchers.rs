@@ -128,6 +128,7 @@ pub(crate) async fn watch_disk(identity: Arc<Identity>, gate: Arc<Gate>) {
                     .limits
                     .disk_reserve
                     .unwrap_or_else(|| (bytes(disk.f_blocks) / 20).min(RESERVE_MAX));
+                *identity.disk_free.lock() = Some(bytes(disk.f_bavail));
                 gate.health.set_disk_low(bytes(disk.f_bavail) < reserve);
             }
             Ok(Err(error)) => tracing::warn!(%error, "cannot ask how full the disk is"),

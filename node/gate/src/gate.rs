@@ -26,6 +26,7 @@ use crate::limits::{Deadlines, Limits};
 use crate::metrics::Metrics;
 use crate::readers::Readers;
 use crate::record::ledger::{Admitted, Ledger, Unadmitted};
+use crate::rehearsal::ArgumentKeeper;
 use crate::sessions::Sessions;
 
 /// Answers to servers' own requests on their way at once.
@@ -105,6 +106,8 @@ pub struct Parts {
     pub told: Option<Arc<str>>,
     /// Seals the arguments of calls that wait for approval.
     pub sealer: Arc<dyn Sealer>,
+    /// Keeps arguments for rehearsals, where that is wanted.
+    pub keeper: Option<Arc<dyn ArgumentKeeper>>,
 }
 
 /// See `request.rs`.
@@ -172,12 +175,13 @@ impl Gate {
             tasks,
             told,
             sealer,
+            keeper,
         } = parts;
         let approvals = Approvals::new(replica.clone(), sealer, &sessions.key);
         let of_ledger = (deadlines.clone(), told, tasks.clone());
         Self {
             policies: Policies::new(replica.clone(), Arc::clone(&health), approvals),
-            ledger: Ledger::new(replica.clone(), clock, &limits, of_ledger),
+            ledger: Ledger::new(replica.clone(), clock, &limits, of_ledger, keeper),
 
             readers: Readers::new(&limits),
             metrics: Metrics::new(),

@@ -21,6 +21,7 @@ mod metrics;
 mod read;
 mod readers;
 mod record;
+pub mod rehearsal;
 pub mod request;
 pub mod sessions;
 pub mod story;

@@ -54,6 +54,7 @@ pub(crate) struct Metrics {
 struct ToolMetrics {
     held: Gauge<u64, AtomicU64>,
     waiting: Gauge<u64, AtomicU64>,
+    broken_glass: Gauge<u64, AtomicU64>,
     redacted: Counter,
     withheld: Counter,
 }
@@ -68,8 +69,13 @@ impl ToolMetrics {
         );
         registry.register(
             "approvals_waiting",
-            "Calls that wait for a person",
+            "Calls and changes that wait for a person",
             all.waiting.clone(),
+        );
+        registry.register(
+            "break_glass_timestamp_seconds",
+            "When the need for a second person was last changed by force",
+            all.broken_glass.clone(),
         );
         registry.register(
             "results_redacted",
@@ -171,7 +177,17 @@ impl Metrics {
         let waiting = state
             .requests()
             .filter(|one| one.status == ApprovalStatus::Waiting && now < one.until);
-        self.tools.waiting.set(waiting.count() as u64);
+        let changes = state
+            .change_requests()
+            .filter(|one| one.status == ApprovalStatus::Waiting && now < one.until);
+        self.tools
+            .waiting
+            .set((waiting.count() + changes.count()) as u64);
+        self.tools.broken_glass.set(
+            state
+                .broken_glass()
+                .map_or(0, |broken| broken.time.0 / 1_000_000),
+        );
     }
 
     /// Counts an outcome.

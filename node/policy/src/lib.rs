@@ -30,6 +30,7 @@ mod path;
 mod place;
 mod results;
 mod schema;
+mod stand_in;
 mod subschemas;
 mod trace;
 mod verdict;

@@ -466,6 +466,7 @@ const fn name_of(command: &Command) -> &'static str {
         Command::PolicyRemove { .. } => "policy_remove",
         Command::Vault(_) => "vault",
         Command::Tools(_) => "tools",
+        Command::Console(_) => "console",
         Command::IntentControlled(..) => "intent_controlled",
         Command::OutcomeInspected { .. } => "outcome_inspected",
         Command::OAuth(_) => "oauth",

@@ -145,7 +145,8 @@ impl State {
                 server,
                 expected,
             } => self.server_remove(entry, &actor, server, expected),
-            Command::PolicyPut(put) => self.policy_put(entry, put),
+            Command::PolicyPut(put) => self.policy_put_alone(entry, put),
+            Command::Console(command) => self.console_command(entry, *command),
             Command::GrantPut(put) => self.grant_put(entry, put),
             Command::GrantRevoke {
                 actor,

@@ -4,6 +4,7 @@
 //! the format: append variants, never reorder; a changed variant is a new one.
 
 mod calls;
+mod console;
 mod evidence;
 mod grants;
 mod ids;
@@ -27,6 +28,7 @@ pub use tollbook_audit::Micros;
 pub use calls::{
     Cause, Charge, Clear, Decision, Element, Intent, IntentFrom, List, Outcome, Refused, Status,
 };
+pub use console::{ChangeKind, ConsoleCommand, ProposedChange, SecondPerson, Ticket, TicketHolder};
 pub use evidence::Pruned;
 pub use grants::{GrantPut, GrantRotate};
 pub use ids::{CallId, DayKey, GrantId, Handle, JoinTokenId, PolicyDigest, ServerId, TokenHash};
@@ -68,7 +70,7 @@ pub struct Batch {
 
 /// The highest version of commands that this program knows: what it says in its `NodeStart`. A
 /// state whose `version` is above it was changed in ways that this program cannot follow.
-pub const SPEAKS: u16 = 10;
+pub const SPEAKS: u16 = 11;
 
 /// The cluster's version from which on the state keeps a digest of all that it writes, and the book
 /// has it before each seal.
@@ -106,6 +108,9 @@ pub const OAUTH: u16 = 9;
 /// The cluster's version from which on there are inventories of tools, sums of what owners have
 /// seen, approvals and roles.
 pub const TOOL_CONTROL: u16 = 10;
+
+/// From this version on: second persons, former texts of policies, and tickets.
+pub const CONSOLE: u16 = 11;
 
 /// Everything that can change the state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -334,6 +339,14 @@ pub enum Command {
         /// What the policy made of the result.
         inspected: Box<Inspected>,
     },
+    /// See [`ConsoleCommand`].
+    Console(Box<ConsoleCommand>),
+}
+
+impl From<ConsoleCommand> for Command {
+    fn from(command: ConsoleCommand) -> Self {
+        Self::Console(Box::new(command))
+    }
 }
 
 impl From<ToolCommand> for Command {
@@ -396,6 +409,7 @@ impl Command {
             | Self::PolicyRemove { .. } => LASTING,
             Self::Vault(_) | Self::OutcomeSent { .. } => VAULT,
             Self::OAuth(_) | Self::IntentSignedIn(..) => OAUTH,
+            Self::Console(_) => CONSOLE,
             Self::Tools(_) | Self::IntentControlled(..) | Self::OutcomeInspected { .. } => {
                 TOOL_CONTROL
             }

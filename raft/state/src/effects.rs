@@ -147,6 +147,18 @@ impl From<Rejection> for CommandResult {
 /// Why a person's decision does not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum NotDecided {
+    /// A change is its approver's own.
+    #[error("nobody approves a change of their own; ask another approver")]
+    Author,
+    /// A change does not wait any more.
+    #[error("the change was decided already, or what it changes has changed; propose it again")]
+    Outdated,
+    /// A policy was to change without the second person that it needs.
+    #[error("this change needs a second person; use `tollbook policy apply`")]
+    Alone,
+    /// Changes could no longer be approved.
+    #[error("a second person needs two people who may approve; see `tollbook admin add`")]
+    TooFew,
     /// The person is no approver.
     #[error("only a person with the role `approver` decides; see `tollbook admin add`")]
     NoRole,
@@ -300,6 +312,10 @@ pub enum Bound {
     OwnerLabels,
     /// As many as `limits::GRANTS`.
     OwnersWithSums,
+    /// Changes that wait for a second person.
+    Changes,
+    /// One-time links and sessions of people.
+    Tickets,
     /// `limits::STAFF`.
     Staff,
     /// `limits::POLICIES`.
@@ -341,6 +357,8 @@ impl Bound {
             Self::OpenPerGrant => (limits::OPEN_PER_GRANT, "open calls of one grant"),
             Self::OwnerLabels => (limits::OWNER_LABELS, "labels of one owner"),
             Self::OwnersWithSums => (limits::GRANTS, "owners who have seen labelled results"),
+            Self::Changes => (limits::CHANGES, "changes that wait for a second person"),
+            Self::Tickets => (limits::TICKETS, "open links and sessions"),
             Self::Staff => (limits::STAFF, "people with roles"),
             Self::Policies => (limits::POLICIES, "policies"),
             Self::Servers => (limits::SERVERS, "servers"),

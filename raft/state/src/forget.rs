@@ -28,6 +28,8 @@ impl State {
         self.forget_rounds(entry);
         self.forget_requests(entry);
         self.forget_sums(entry);
+        self.forget_changes(entry);
+        self.forget_tickets(entry);
         self.forget_day_keys(entry);
         if self.head.is_some() {
             self.forget_sign_ins(entry);

@@ -23,6 +23,15 @@ pub(crate) struct Change<'a> {
 }
 
 impl State {
+    /// The grants that are not revoked and whose names come after this one, in that order.
+    pub fn grants_after(&self, name: &str) -> impl Iterator<Item = &Grant> {
+        let later = self.grant_labels.range::<str, _>((
+            core::ops::Bound::Excluded(name),
+            core::ops::Bound::Unbounded,
+        ));
+        later.filter_map(|(_, id)| self.grants.get(id))
+    }
+
     pub(crate) fn grant_put(&mut self, entry: &mut Entry, put: GrantPut) -> CommandResult {
         if let Err(rejection) = check(&put) {
             return CommandResult::Rejected(rejection);

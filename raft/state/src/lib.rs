@@ -15,6 +15,7 @@ mod applying;
 mod book;
 pub mod codec;
 pub mod command;
+mod console;
 mod effects;
 mod evidence;
 mod forget;
@@ -55,6 +56,7 @@ pub use effects::{
 };
 pub use load::{LoadError, digest_of_objects};
 pub use oauth::GATE_ACTOR;
+pub use rows::console::{BrokenGlass, ChangeRequest};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
 pub use rows::tools::{ApprovalRequest, ApprovalStatus};
 pub use rows::{
@@ -123,6 +125,7 @@ pub struct State {
     vault: Option<Vault>,
     oauth: oauth::Tables,
     tools: tools::ToolTables,
+    console: console::ConsoleTables,
     /// Digest of all that was written, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }

@@ -206,3 +206,14 @@ pub const WAITING_PER_GRANT: usize = 32;
 pub const REASON_BYTES: usize = 200;
 /// Bytes of the policies that are kept for tasks; the oldest makes room.
 pub const TASK_POLICIES_BYTES: usize = 64 << 20;
+
+/// Changes that a second person was asked about. Decided ones make room.
+pub const CHANGES: usize = 64;
+/// How long a change waits, and how long a ticket is remembered after its end.
+pub const WEEK_US: u64 = 7 * 86_400_000_000;
+/// Former revisions of one policy whose text is kept.
+pub const FORMER_TEXTS: u64 = 20;
+/// Bytes of all of them together; the oldest make room.
+pub const FORMER_TEXTS_BYTES: usize = 64 << 20;
+/// Tickets. Ended ones make room.
+pub const TICKETS: usize = 262_144;

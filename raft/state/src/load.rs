@@ -222,6 +222,7 @@ impl State {
             Row::Start(node) => encoded(self.starts.get(node)),
             Row::Sweep => encoded(self.sweep.as_ref()),
             Row::Tools(row) => self.tools.value(row),
+            Row::Console(row) => self.console.value(row),
             Row::Vault => encoded(self.vault.as_ref()),
             Row::Written => encoded(self.written.as_ref()),
         }
@@ -282,6 +283,7 @@ impl State {
             .chain(vault)
             .chain(self.oauth.rows().map(Row::OAuth))
             .chain(self.tools.rows().map(Row::Tools))
+            .chain(self.console.rows().map(Row::Console))
             .chain(written)
     }
 
@@ -442,7 +444,10 @@ impl State {
                 let key = row.key.to_vec();
                 let loaded = self.oauth.load(row.key, row.value).and_then(|of| match of {
                     Some(of) => Ok(Some(Row::OAuth(of))),
-                    None => Ok(self.tools.load(row.key, row.value)?.map(Row::Tools)),
+                    None => match self.tools.load(row.key, row.value)? {
+                        Some(of) => Ok(Some(Row::Tools(of))),
+                        None => Ok(self.console.load(row.key, row.value)?.map(Row::Console)),
+                    },
                 });
                 match loaded {
                     Ok(Some(row)) => row,

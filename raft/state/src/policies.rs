@@ -43,7 +43,10 @@ impl State {
         };
         let row = Row::Policy(put.name.clone());
         let before = self.row_digest(&row);
-        self.policies.insert(put.name.clone(), policy);
+        if let Some(former) = self.policies.insert(put.name.clone(), policy) {
+            self.keep_former(entry, former);
+        }
+        self.void_changes(entry, Some(&put.name));
         self.void_outdated_requests(entry, None);
         let after = self.row_digest(&row);
         entry.touch(row);
@@ -96,6 +99,8 @@ impl State {
         let row = Row::Policy(name.clone());
         let before = self.row_digest(&row);
         self.policies.remove(&name);
+        self.forget_former(entry, &name, u64::MAX);
+        self.void_changes(entry, Some(&name));
         entry.touch(row);
         self.change(
             entry,
@@ -142,7 +147,7 @@ impl Policy {
     }
 }
 
-fn check(put: &PolicyPut) -> Result<(), Rejection> {
+pub(crate) fn check(put: &PolicyPut) -> Result<(), Rejection> {
     too_large("actor", put.actor.len(), limits::NAME_BYTES)?;
     too_large("name", put.name.len(), limits::NAME_BYTES)?;
     too_large("text", put.text.len(), limits::POLICY_BYTES)?;

@@ -167,6 +167,25 @@ impl<'a> Tally<'a> {
 }
 
 impl State {
+    /// Each limit of a grant's policy, with what its counter has used at this time.
+    pub fn usage<'s>(
+        &'s self,
+        grant: &'s Grant,
+        now: Micros,
+    ) -> impl Iterator<Item = (&'s LimitRow, u64)> {
+        let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
+        let tally = Tally::new(&self.counters, grant, now, Vec::new());
+        policy
+            .into_iter()
+            .flat_map(|policy| &policy.limits)
+            .map(move |limit| {
+                (
+                    limit,
+                    self.counters.get(&tally.key(limit)).copied().unwrap_or(0),
+                )
+            })
+    }
+
     /// Books what a tally reserved.
     pub(crate) fn charge(&mut self, entry: &mut Entry, added: Vec<(CounterKey, u64)>) {
         for (key, amount) in added {

@@ -30,6 +30,10 @@
 //! | `A` | request for approval | its id |
 //! | `B` | what an owner has seen | postcard of the account |
 //! | `C` | authorization code | id of its sign-in |
+//! | `D` | change that needs a second person | its id |
+//! | `E` | which changes do | |
+//! | `F` | former text of a policy | revision, name |
+//! | `H` | ticket | its hash |
 //! | `I` | how a server's tools are kept | server id |
 //! | `J` | what judges a task | grant id, hash |
 //! | `K` | text of a policy that judges tasks | its digest |
@@ -41,6 +45,7 @@
 //! | `S` | [`SignIn`] | its id |
 //! | `T` | tool | server id, name |
 
+pub(crate) mod console;
 pub(crate) mod oauth;
 pub(crate) mod tools;
 
@@ -528,6 +533,7 @@ pub(crate) enum Row {
     Start(u32),
     Sweep,
     Tools(tools::ToolRow),
+    Console(console::ConsoleRow),
     Vault,
     Written,
 }
@@ -604,6 +610,7 @@ impl Row {
             Self::Start(node) => joined(START, &node.to_be_bytes()),
             Self::Sweep => joined(SWEEP, &[]),
             Self::Tools(row) => row.key(),
+            Self::Console(row) => row.key(),
             Self::Vault => joined(VAULT, &[]),
             Self::Written => joined(WRITTEN, &[]),
         }

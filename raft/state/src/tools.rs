@@ -100,9 +100,9 @@ impl State {
                 staff,
                 replaces,
             } => self.role_put(entry, &actor, staff, replaces),
-            ToolCommand::RoleRemove { actor, person } => {
-                Ok(self.role_remove(entry, &actor, &person))
-            }
+            ToolCommand::RoleRemove { actor, person } => self
+                .check_dispensable(&person)
+                .map(|()| self.role_remove(entry, &actor, &person)),
             ToolCommand::Decide {
                 person,
                 request,
@@ -125,6 +125,6 @@ impl State {
 }
 
 /// Whether two names may be one person's. Letter case does not make another person.
-fn is_same_person(one: &str, two: &str) -> bool {
+pub(crate) fn is_same_person(one: &str, two: &str) -> bool {
     one.trim().to_lowercase() == two.trim().to_lowercase()
 }

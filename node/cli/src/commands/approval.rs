@@ -21,7 +21,7 @@ const HEADS: [&str; 8] = [
     "owner",
     "grant",
     "server",
-    "tool",
+    "what",
     "approvals",
     "until",
 ];
@@ -77,7 +77,10 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
                     .send(Method::POST, &["approvals", &id, "give"], &())?;
             out::object(output, &request, &rows(&request))?;
             if request.status == "approved" {
-                note("the call passes once, when the agent makes it again");
+                note(match request.change {
+                    Some(_) => "the change is in force",
+                    None => "the call passes once, when the agent makes it again",
+                });
             }
         }
         ApprovalCommand::Refuse {
@@ -99,16 +102,15 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
 fn follow(client: &Client, mut all: Vec<AskedCall>, output: Output) -> Result<Exit, Failure> {
     let (mut printed, mut is_away) = (BTreeSet::new(), false);
     loop {
-        for request in all
-            .iter()
-            .filter(|one| one.status == "waiting" && !printed.contains(&one.call))
-        {
+        for request in all.iter().filter(|one| {
+            one.status == "waiting" && !printed.contains(&(one.id.clone() + &one.call))
+        }) {
             match output {
                 Output::Table => out::line(&cells(request).join("  "))?,
                 Output::Json | Output::Jsonl => out::json(request)?,
             }
         }
-        printed = all.iter().map(|one| one.call.clone()).collect();
+        printed = all.iter().map(|one| one.id.clone() + &one.call).collect();
         thread::sleep(FOLLOW_EVERY);
         match client.get(&["approvals"]).map_err(Failure::from) {
             Ok(now) => (all, is_away) = (now, false),
@@ -134,7 +136,7 @@ fn cells(one: &AskedCall) -> Vec<String> {
         &owner,
         &one.grant,
         &one.server,
-        &one.tool,
+        one.change.as_ref().unwrap_or(&one.tool),
         &approvals,
         &one.until,
     ]
@@ -151,6 +153,8 @@ fn rows(request: &AskedCall) -> Vec<(&'static str, String)> {
     HEADS
         .into_iter()
         .zip(cells(request))
+        .filter(|(_, cell)| !cell.is_empty())
+        .chain(request.digest.clone().map(|digest| ("digest", digest)))
         .chain(approvers)
         .chain(rules)
         .collect()
@@ -163,7 +167,26 @@ fn show(full: &AskedCallInFull, output: Output) -> Result<(), Failure> {
             .iter()
             .map(|(label, bytes)| ("has seen", format!("{bytes} bytes of {label}"))),
     );
+    rows.extend(full.differences.iter().map(|one| {
+        (
+            "difference",
+            spelled_out(&format!(
+                "{} {}: {}",
+                one.direction,
+                one.tool.as_deref().unwrap_or("policy"),
+                one.text
+            )),
+        )
+    }));
     out::object(output, full, &rows)?;
+    for line in full
+        .text
+        .iter()
+        .filter(|_| output == Output::Table)
+        .flat_map(|text| text.lines())
+    {
+        out::line(&spelled_out(line))?;
+    }
     for (name, text) in [
         ("arguments", &full.arguments),
         ("other parameters", &full.other_params),

@@ -50,6 +50,10 @@ pub(super) struct Create {
     /// How long it is valid, as `90d` or `12h`, or until when, as `2027-01-31`
     #[arg(long, value_name = "TIME", default_value = "90d")]
     expires: String,
+    /// Print a link in place of the token: its owner collects the token there, once, within 72
+    /// hours
+    #[arg(long)]
+    collect: bool,
     #[command(flatten)]
     node: Node,
 }
@@ -154,12 +158,13 @@ fn create(create: Create, output: Output) -> Result<(), Failure> {
         server: create.server,
         policy: create.policy,
         owner: create.owner,
+        collect: create.collect,
         expires: Some(until(create.expires)),
     };
     let made: GrantMade = client.send(Method::POST, &["grants"], &new)?;
     match output {
         // Alone, so that it can go straight into a file or a variable.
-        Output::Table => out::line(&made.token)?,
+        Output::Table => out::line(made.link.as_ref().unwrap_or(&made.token))?,
         Output::Json | Output::Jsonl => out::json(&made)?,
     }
     let policy = made
@@ -173,7 +178,10 @@ fn create(create: Create, output: Output) -> Result<(), Failure> {
         "expires  {}",
         made.expires.as_deref().unwrap_or("never")
     ));
-    note("the token is shown this once; the node keeps only its hash");
+    note(match made.link {
+        Some(_) => "send the link to its owner; it works once, within 72 hours",
+        None => "the token is shown this once; the node keeps only its hash",
+    });
     Ok(())
 }
 

@@ -19,7 +19,9 @@ mod check;
 mod diff;
 mod eval;
 mod fmt;
+mod rehearse;
 mod schema;
+mod second_person;
 mod test;
 mod trace;
 
@@ -30,6 +32,12 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 pub(super) enum Policy {
     /// Put a policy in force for all grants that name it
     Apply(Apply),
+    /// Let a policy wait until somebody else approves it; approvers may do this
+    Propose(Apply),
+    /// Judge recorded calls again by a draft
+    Rehearse(rehearse::Rehearse),
+    /// Show or say which changes need a second person
+    SecondPerson(second_person::SetSecondPerson),
     /// List all policies
     List(List),
     /// Print a policy as it was applied
@@ -89,7 +97,10 @@ struct Applied {
 /// `asked` is the form of the command line, `form` what it is where it says nothing.
 pub(super) fn run(policy: Policy, form: Form, asked: Option<Form>) -> Result<Exit, Failure> {
     match policy {
-        Policy::Apply(apply) => self::apply(apply, form.plain()?),
+        Policy::Apply(apply) => self::apply(apply, false, form.plain()?),
+        Policy::Propose(apply) => self::apply(apply, true, form.plain()?),
+        Policy::Rehearse(asked) => rehearse::run(asked, form.plain()?),
+        Policy::SecondPerson(asked) => second_person::run(asked, form.plain()?),
         Policy::List(List { node }) => {
             let output = form.plain()?;
             let policies: Vec<api::Policy> = node.client()?.get(&["policies"])?;
@@ -165,7 +176,7 @@ fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
     })
 }
 
-fn apply(apply: Apply, output: Output) -> Result<Exit, Failure> {
+fn apply(apply: Apply, proposes: bool, output: Output) -> Result<Exit, Failure> {
     let text = read_text(&apply.file)?;
     let client = apply.node.client()?;
     let file = apply.file.display().to_string();
@@ -177,7 +188,16 @@ fn apply(apply: Apply, output: Output) -> Result<Exit, Failure> {
         api_all(&found).iter().for_each(shown);
         return Ok(Exit::Negative);
     }
-    let applied = client.put_text::<PolicyApplied>(&["policies", &apply.name], text.clone());
+    let applied = if proposes {
+        client.with(
+            http::Method::POST,
+            &["policies", &apply.name, "proposals"],
+            None,
+            text.clone().into(),
+        )
+    } else {
+        client.put_text::<PolicyApplied>(&["policies", &apply.name], text.clone())
+    };
     if let Err(ClientError::Problem(problem)) = &applied {
         problem.findings.iter().for_each(shown);
     }
@@ -187,8 +207,12 @@ fn apply(apply: Apply, output: Output) -> Result<Exit, Failure> {
         digest,
         changed,
         warnings,
+        request,
     } = applied?;
     warnings.iter().for_each(shown);
+    if let Some(request) = request {
+        return second_person::waits(&request, output);
+    }
     match output {
         Output::Table => {
             let what = if changed { "applied" } else { "unchanged:" };

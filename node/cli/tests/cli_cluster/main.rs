@@ -10,8 +10,13 @@
 mod backups;
 #[cfg(test)]
 mod canaries;
+#[cfg(test)]
+mod console;
+#[cfg(test)]
 mod grants;
+#[cfg(test)]
 mod help;
+#[cfg(test)]
 mod members;
 #[path = "../cli_node/node.rs"]
 mod node;

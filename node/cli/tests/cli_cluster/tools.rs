@@ -3,7 +3,7 @@
 mod approvals;
 mod chaos;
 mod inventory;
-mod office;
+pub(crate) mod office;
 mod results;
 mod roles;
 mod stories;

@@ -133,7 +133,7 @@ fn the_commands_of_the_tools_page_do_what_it_says() {
         "[APPROVAL NEEDED]",
         "ch_105",
         "succeeded",
-        "passed",
+        "1 as expected",
     ];
     expect("docs/tools.md", &run("docs/tools.md", dir.path()), &wanted);
 }

@@ -2,11 +2,23 @@
 
 use serde::{Deserialize, Serialize};
 
+mod book;
+mod cluster;
+mod console;
 mod credentials;
 mod oauth;
 mod server;
 mod tools;
 
+pub use self::book::{BookFile, BookFiles, CallCounts, CountRow, LiveCall, LiveCalls, RecordPage};
+pub use self::cluster::{
+    AuthorityRenewed, ClusterNode, ClusterRole, ClusterStatus, Drained, JoinTokenMade,
+    MemberChanged, TransferTo, Transferred,
+};
+pub use self::console::{
+    ClientLines, ConsoleLink, DraftChecked, GrantUsage, LimitUsage, Me, OwnGrant, PolicyDifference,
+    PolicyText, SecondPersonNew, SecondPersonSetting, SessionNew, SignInWays, UsagePage,
+};
 pub use self::credentials::{
     Credential, CredentialSet, CredentialValue, Owner, OwnerRemoved, RecoveryKey, SealStatus,
 };
@@ -20,7 +32,8 @@ pub use self::tools::{
     RoleRotation, ServerTool, ServerTools,
 };
 pub use crate::cluster::status::{BookReach, SyncTimes};
-pub use tollbook_state::command::{OnChange, StaffRole};
+pub use crate::rehearsal::report::{Rehearsal, RehearsedCall, RehearsedCalls};
+pub use tollbook_state::command::{OnChange, SecondPerson, StaffRole};
 
 /// A header, or a variable, by reference; never a secret itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -221,6 +234,9 @@ pub struct GrantNew {
     /// A time from now (`90d`) or an RFC 3339 time; none: 90 days.
     #[serde(default)]
     pub expires: Option<String>,
+    /// Gives a link in place of the token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub collect: bool,
 }
 
 /// A new grant with its token, which is shown this once.
@@ -238,8 +254,12 @@ pub struct GrantMade {
     pub owner: Option<String>,
     /// Not valid from this on.
     pub expires: Option<String>,
-    /// The secret.
+    /// The secret, unless it is to be collected.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub token: String,
+    /// Where it is collected: once, within 72 hours.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<String>,
     /// What clients are configured with.
     pub endpoint: String,
 }
@@ -300,7 +320,7 @@ pub struct Policy {
     pub past: Vec<PolicyRevision>,
 }
 
-/// A revision of a policy. Of a former one the document is not kept.
+/// A revision of a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyRevision {
     /// Its number.
@@ -325,6 +345,9 @@ pub struct PolicyApplied {
     /// What someone should look at, though it is in force.
     #[serde(default)]
     pub warnings: Vec<Finding>,
+    /// Set if it is not in force yet, but waits for a second person under this id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<String>,
 }
 
 /// One thing to look at in a policy's text.
@@ -375,6 +398,9 @@ pub struct Status {
     pub term: u64,
     /// Records in the book.
     pub records: u64,
+    /// How many of them the newest checkpoint covers.
+    #[serde(default)]
+    pub signed: u64,
     /// The log's time.
     pub now: String,
     /// Servers, policies, and grants, revoked ones included.
@@ -387,138 +413,6 @@ pub struct Status {
     pub open_calls: usize,
     /// Why the node should get no calls; none: it should.
     pub not_ready: Vec<String>,
-}
-
-/// The cluster, as the node that was asked sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterStatus {
-    /// The log's origin, which no other cluster has; none before the first entry.
-    pub cluster: Option<String>,
-    /// Who leads; none: nobody is known to.
-    pub leader: Option<u64>,
-    /// The newest term.
-    pub term: u64,
-    /// Commands up to this version are let in: all members know them.
-    pub version: u16,
-    /// All members, by id.
-    pub nodes: Vec<ClusterNode>,
-}
-
-/// A member. What only the node itself can say is missing where it does not answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterNode {
-    /// Never another node's.
-    pub id: u64,
-    /// What people call it.
-    pub name: String,
-    /// What it is to the others.
-    pub role: ClusterRole,
-    /// Whether it answered within a second.
-    pub up: bool,
-    /// Where clients reach it.
-    pub data: String,
-    /// Where its peers reach it.
-    pub peer: String,
-    /// Index of the newest entry that it has applied; of one that is not up the last that the
-    /// leader knows it to have.
-    pub applied: Option<u64>,
-    /// Entries of the leader's log that it lacks.
-    pub lag: Option<u64>,
-    /// Version of its program.
-    pub version: Option<String>,
-    /// How often its directory was started.
-    pub starts: Option<u64>,
-    /// How long ago the node that was asked heard it; none of itself.
-    pub heard_ms: Option<u64>,
-    /// Its clock ahead of that of the node that was asked, a message's way included; none of
-    /// itself.
-    pub clock_ahead_us: Option<i64>,
-    /// How long syncs of its log take; none before the first.
-    pub sync: Option<SyncTimes>,
-    /// How far down its book reaches.
-    pub book: Option<BookReach>,
-    /// When the certificate ends that it shows its peers.
-    pub certificate_expires: Option<String>,
-    /// Calls on their way through it.
-    pub calls: Option<usize>,
-    /// Why it should get no calls.
-    pub not_ready: Vec<String>,
-}
-
-/// What a member is to the others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ClusterRole {
-    /// Gets entries, has no vote.
-    Learner,
-    /// Orders entries; a voter too.
-    Leader,
-    /// Has a vote.
-    Voter,
-}
-
-/// A join token, which is shown this once.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JoinTokenMade {
-    /// Public handle.
-    pub id: String,
-    /// The secret, with the fingerprint of the cluster's authority.
-    pub token: String,
-    /// Not valid from this on.
-    pub expires: String,
-    /// Where the node that made it is reached by peers.
-    pub peer: String,
-}
-
-/// A member that was changed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberChanged {
-    /// Which.
-    pub id: u64,
-    /// What people call it.
-    pub name: String,
-    /// What it is; none: no member.
-    pub role: Option<ClusterRole>,
-}
-
-/// Asks for another leader.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct TransferTo {
-    /// Id or name of a voter; none: the one that has come furthest.
-    #[serde(default)]
-    pub to: Option<String>,
-}
-
-/// Leadership that was handed over.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Transferred {
-    /// Who led.
-    pub from: Option<u64>,
-    /// Who leads.
-    pub leader: u64,
-}
-
-/// A node that takes no new calls.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Drained {
-    /// Which.
-    pub id: u64,
-    /// What people call it.
-    pub name: String,
-    /// Who leads; itself only if no other voter answers.
-    pub leader: Option<u64>,
-    /// Calls that are still on their way through it.
-    pub calls: usize,
-}
-
-/// The authority that signs the nodes' certificates.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuthorityRenewed {
-    /// Hex SHA-256 of its certificate, as join tokens carry it.
-    pub authority: String,
-    /// How many members follow it.
-    pub nodes: usize,
 }
 
 /// What a backup is made of beside the state.

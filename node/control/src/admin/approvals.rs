@@ -19,7 +19,7 @@ use super::credentials::{check_version, seen};
 use super::guard::Admin;
 use super::problem::{self, Refused};
 use super::respond::Json;
-use super::{Plane, evidence, respond};
+use super::{Plane, changes, evidence, respond};
 use crate::times;
 
 pub(super) fn routes() -> Router<Arc<Plane>> {
@@ -42,6 +42,12 @@ async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
         live.sort_by_key(|request| request.asked);
         live.into_iter()
             .map(|request| shown(state, request))
+            .chain(
+                state
+                    .change_requests()
+                    .filter(|one| now < one.until)
+                    .map(changes::shown),
+            )
             .collect()
     });
     respond::object(StatusCode::OK, &all, None)
@@ -52,6 +58,9 @@ async fn show(
     Extension(admin): Extension<Admin>,
     Path(id): Path<String>,
 ) -> Result<Response, Refused> {
+    if changes::is_id(&id) {
+        return changes::show(&plane, &id).await;
+    }
     let request = find(&plane, &id).await?;
     let mut parts = plane
         .vault
@@ -70,6 +79,8 @@ async fn show(
     let now = respond::now(&plane);
     let full = plane.replica.read(|state| AskedCallInFull {
         request: shown(state, &request),
+        text: None,
+        differences: Vec::new(),
         arguments: parts.next(),
         other_params: parts.next().filter(|others| others != "{}"),
         seen: seen(
@@ -106,6 +117,9 @@ async fn decide(
     refusal: Option<String>,
 ) -> Result<Response, Refused> {
     let person = staff.ok_or(Refused::NotDecided(NotDecided::NoRole))?.person;
+    if changes::is_id(id) {
+        return changes::decide(plane, person, id, refusal).await;
+    }
     let mut request = find(plane, id).await?;
     let decision = ToolCommand::Decide {
         person: person.clone(),
@@ -155,7 +169,7 @@ async fn review(
 }
 
 /// The book must have all of it.
-fn check_reason(reason: &str) -> Result<(), Refused> {
+pub(super) fn check_reason(reason: &str) -> Result<(), Refused> {
     let is_good = !reason.trim().is_empty() && tollbook_audit::fits(reason, limits::REASON_BYTES);
     is_good.then_some(()).ok_or(Refused::Reason)
 }
@@ -195,6 +209,8 @@ fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCall {
             })
             .collect(),
         people: request.people,
+        change: None,
+        digest: None,
         approvers: request.approvers.clone(),
         asked: times::time(request.asked),
         until: times::time(request.until),

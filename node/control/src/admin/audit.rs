@@ -1,5 +1,7 @@
 //! `/api/v1/audit/records`: the book's records as lines of JSON, filtered, and followed on request.
 
+mod pages;
+
 use std::borrow::Cow;
 use std::io;
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use tollbook_audit::dir::Records;
 use tollbook_state::limits::QUERY_BYTES;
 use tollbook_state::{Grant, Server};
 
+pub(super) use self::pages::page;
 use super::guard::Admin;
 use super::problem::Refused;
 use super::{Plane, evidence};
@@ -58,6 +61,10 @@ pub(super) struct RecordsWanted {
     last: Option<u64>,
     /// Goes on with records as they are written.
     follow: bool,
+    /// Of a page: the index below which it begins.
+    before: Option<u64>,
+    /// Of a page: how many records it has at most.
+    limit: Option<usize>,
 }
 
 /// Which records are sent: those in which every field that is asked for has one of the values.
@@ -113,6 +120,11 @@ pub(super) async fn records(
     let Query(asked) = asked.map_err(|error| Refused::Query {
         reason: error.body_text(),
     })?;
+    if asked.before.is_some() || asked.limit.is_some() {
+        return Err(Refused::Query {
+            reason: "`before` and `limit` are for `/audit/pages`".to_owned(),
+        });
+    }
     let permit = Arc::clone(&plane.readers).try_acquire_owned();
     let permit = permit.map_err(|_| Refused::ReadersBusy)?;
     let (filter, size) = plane.replica.read(|book| {
@@ -306,6 +318,8 @@ impl Filter {
             from: _,
             last: _,
             follow: _,
+            before: _,
+            limit: _,
         } = &self.asked;
         let target = fields.target.as_deref();
         fields.t >= *since

@@ -246,6 +246,7 @@ fn shown(plane: &Plane, told: &BTreeMap<NodeId, NodeReport>) -> ClusterStatus {
             book: told.map(|told| told.book),
             certificate_expires: told.map(|told| told.certificate_expires.clone()),
             calls: told.map(|told| told.calls),
+            disk_free: told.and_then(|told| told.disk_free),
             not_ready: told.map_or_else(Vec::new, |told| told.not_ready.clone()),
         });
     }

@@ -10,15 +10,16 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use tollbook_gate::token::{Class, Token};
-use tollbook_state::command::{Command, GrantId, GrantPut, GrantRotate, Micros};
+use tollbook_state::command::{CONSOLE, Command, GrantId, GrantPut, GrantRotate, Micros};
 use tollbook_state::{CommandResult, Grant, State as ClusterState};
 
 use super::api::{self, GrantMade, GrantNew, GrantRotated, GrantStatus, GrantTime, GrantTurn};
+use super::credentials::check_version;
 use super::guard::Admin;
 use super::problem::{self, Refused};
 use super::respond::{IfMatch, Json};
 use super::servers;
-use super::{Plane, respond};
+use super::{Plane, own_access, respond};
 use crate::config::read_duration;
 use crate::oauth::provider::is_owner;
 use crate::times;
@@ -61,6 +62,10 @@ pub(super) async fn create(
     if new.owner.as_deref().is_some_and(|owner| !is_owner(owner)) {
         return Err(Refused::Owner);
     }
+    if new.collect {
+        plane.broker.people.url.as_ref().ok_or(Refused::PeopleOff)?;
+        check_version(&plane, CONSOLE)?;
+    }
     respond::catch_up(&plane).await?;
     let (server, server_name) = plane.replica.read(|state| {
         let server = servers::find(state, &new.server)?;
@@ -89,6 +94,11 @@ pub(super) async fn create(
     }
     // Unknown: server or policy went away between the look and the commit.
     let (revision, _) = problem::put(result, &new.server, servers::unknown, None)?;
+    let link = if new.collect {
+        Some(own_access::link(&plane, GrantId(token.id())).await?)
+    } else {
+        None
+    };
     plane.probe.wait_until_applied().await;
     let made = GrantMade {
         id: token.id_text().to_owned(),
@@ -97,7 +107,8 @@ pub(super) async fn create(
         policy: new.policy,
         owner: new.owner,
         expires: Some(times::time(expires)),
-        token: token.expose().to_owned(),
+        token: if new.collect { "" } else { token.expose() }.to_owned(),
+        link,
         endpoint: respond::endpoint(&plane, server),
     };
     respond::made(&format!("grants/{}", made.id), &made, revision)

@@ -1,5 +1,5 @@
-//! Who may ask: nobody without an admin token and the role that a route needs, no web page, nobody
-//! who thinks that this is another host.
+//! Who may ask: nobody without a token or session and the role that a route needs, no foreign page,
+//! nobody who thinks that this is another host.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,17 +10,20 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::{TryStreamExt as _, stream};
-use http::HeaderMap;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, HOST, HeaderName, HeaderValue, ORIGIN};
+use http::{HeaderMap, Method};
 
 use tollbook_gate::token::{Class, Token};
 use tollbook_state::command::{Staff, StaffRole, TokenHash};
 
 use super::problem::Refused;
 use super::roles::least_role;
+use super::sessions::{self, Bearer};
 use super::{Plane, respond};
 
+/// A page sends this header with what it asks by itself, which does not keep a session open.
+const IN_BACKGROUND: &str = "tollbook-background";
 /// How long a monitor's request waits to hear from a quorum.
 const MONITOR_WAIT: Duration = Duration::from_secs(1);
 /// Between two looks at whether the reader of a stream still has a role.
@@ -36,19 +39,20 @@ pub(super) async fn admins_only(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let headers = request.headers();
-    let token = check_names(&plane, headers).and_then(|()| presented(headers));
+    let identified = identify(&plane, request.method(), request.headers());
     let needed = least_role(request.method(), request.uri().path());
-    let admitted = async { authorize(&plane, token?, needed).await };
+    let admitted = async {
+        let (bearer, session) = identified?;
+        Ok::<_, Refused>((authorize(&plane, &bearer, needed).await?, bearer, session))
+    };
     let mut response = match admitted.await {
-        Ok((admin, staff)) => {
+        Ok(((admin, staff), bearer, session)) => {
             request.extensions_mut().insert(admin);
-            request.extensions_mut().insert(staff.clone());
-            let response = next.run(request).await;
-            match staff {
-                Some(staff) => response.map(|body| while_in_role(plane, staff.token, body)),
-                None => response,
-            }
+            request.extensions_mut().insert(staff);
+            request.extensions_mut().insert(bearer.clone());
+            next.run(request)
+                .await
+                .map(|body| while_allowed(plane, &bearer, session, body))
         }
         Err(refused) => {
             let source = request
@@ -65,9 +69,74 @@ pub(super) async fn admins_only(
     response
 }
 
+/// Cookies know no ports, so each console at one host needs a name of its own.
+pub(super) fn cookie_name(headers: &HeaderMap) -> String {
+    let host = once(headers, &HOST)
+        .and_then(Result::ok)
+        .unwrap_or_default();
+    let port = host
+        .rsplit(':')
+        .next()
+        .and_then(|port| port.parse::<u16>().ok());
+    format!("__Host-console-{}", port.unwrap_or(0))
+}
+
+/// The token that a request rests on, and its session if it has one in place of a token.
+fn identify(
+    plane: &Plane,
+    method: &Method,
+    headers: &HeaderMap,
+) -> Result<(Bearer, Option<TokenHash>), Refused> {
+    check_names(plane, headers)?;
+    let session = sessions::of_cookie(headers, &cookie_name(headers))
+        .filter(|_| !headers.contains_key(AUTHORIZATION));
+    let Some(session) = session else {
+        return Ok((bearer_of(plane, &presented(headers)?)?, None));
+    };
+    check_own_page(method, headers)?;
+    Ok((
+        plane
+            .console
+            .sessions
+            .find(session, !headers.contains_key(IN_BACKGROUND))?,
+        Some(session),
+    ))
+}
+
+pub(super) fn bearer_of(plane: &Plane, token: &Token) -> Result<Bearer, Refused> {
+    if plane.admins.knows(token) {
+        return Ok(Bearer::Directory(token.id_text().to_owned()));
+    }
+    // Strangers do not get as far as a question to the leader.
+    let is_known = plane
+        .replica
+        .read(|state| state.staff().any(|staff| staff.token == token.hash()));
+    is_known
+        .then(|| Bearer::Person(token.hash()))
+        .ok_or(Refused::TokenUnknown)
+}
+
+fn has_own_origin(headers: &HeaderMap) -> bool {
+    let (Some(Ok(origin)), Some(Ok(host))) = (once(headers, &ORIGIN), once(headers, &HOST)) else {
+        return false;
+    };
+    matches!(origin.strip_suffix(host), Some("http://" | "https://"))
+}
+
+/// A cookie counts only from our own page. `SameSite` does not keep out other ports of this host.
+pub(super) fn check_own_page(method: &Method, headers: &HeaderMap) -> Result<(), Refused> {
+    let is_near = headers
+        .get("sec-fetch-site")
+        .is_none_or(|site| site == "same-origin" || site == "none");
+    let needs_origin = !method.is_safe() || headers.contains_key(ORIGIN);
+    (is_near && (!needs_origin || has_own_origin(headers)))
+        .then_some(())
+        .ok_or(Refused::OriginForbidden)
+}
+
 /// A page in a browser on the operator's machine reaches a loopback listener too, under a name of
 /// its own choice. It has no token, but need not get as far as being asked for one.
-fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Refused> {
+pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Refused> {
     let host = once(headers, &HOST)
         .and_then(Result::ok)
         .ok_or(Refused::HostUnknown)?;
@@ -89,6 +158,7 @@ fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Refused> {
     }
     match once(headers, &ORIGIN) {
         None => Ok(()),
+        Some(_) if has_own_origin(headers) => Ok(()),
         Some(Ok(origin)) if names.origins.iter().any(|ours| ours == origin) => Ok(()),
         Some(_) => Err(Refused::OriginForbidden),
     }
@@ -106,16 +176,15 @@ fn presented(headers: &HeaderMap) -> Result<Token, Refused> {
 }
 
 /// Who asks. A directory's token is an administrator's, and no person's.
-async fn authorize(
+pub(super) async fn authorize(
     plane: &Plane,
-    token: Token,
+    bearer: &Bearer,
     needed: StaffRole,
 ) -> Result<(Admin, Option<Staff>), Refused> {
-    if plane.admins.knows(&token) {
-        return Ok((Admin(token.id_text().to_owned()), None));
-    }
-    // Strangers do not get as far as a question to the leader.
-    holder(plane, token.hash())?;
+    let token = match bearer {
+        Bearer::Directory(id) => return Ok((Admin(id.clone()), None)),
+        Bearer::Person(token) => *token,
+    };
     // The role may have ended at another node a moment ago. Metrics are needed most without a
     // quorum, so they do not depend on one.
     if needed == StaffRole::Monitor {
@@ -123,7 +192,7 @@ async fn authorize(
     } else {
         respond::catch_up(plane).await?;
     }
-    let staff = holder(plane, token.hash())?;
+    let staff = holder(plane, token)?;
     if staff.role < needed {
         return Err(Refused::Role {
             needed: needed.name(),
@@ -138,15 +207,24 @@ fn holder(plane: &Plane, token: TokenHash) -> Result<Staff, Refused> {
     let staff = plane
         .replica
         .read(|state| state.staff().find(|staff| staff.token == token).cloned());
-    let staff = staff.ok_or(Refused::TokenUnknown)?;
+    let staff = staff.ok_or(Refused::RoleOver)?;
     (respond::now(plane) < staff.expires)
         .then_some(staff)
         .ok_or(Refused::TokenExpired)
 }
 
-/// Breaks a stream off when its reader's role ends.
-fn while_in_role(plane: Arc<Plane>, token: TokenHash, body: Body) -> Body {
-    if body.size_hint().exact().is_some() {
+/// Breaks a stream off when its reader's role or session ends.
+fn while_allowed(
+    plane: Arc<Plane>,
+    bearer: &Bearer,
+    session: Option<TokenHash>,
+    body: Body,
+) -> Body {
+    let token = match bearer {
+        Bearer::Directory(_) => None,
+        Bearer::Person(token) => Some(*token),
+    };
+    if body.size_hint().exact().is_some() || token.or(session).is_none() {
         return body;
     }
     Body::from_stream(stream::try_unfold(
@@ -154,7 +232,16 @@ fn while_in_role(plane: Arc<Plane>, token: TokenHash, body: Body) -> Body {
         move |(plane, mut pieces)| async move {
             loop {
                 let next = tokio::time::timeout(STREAM_CHECK_EVERY, pieces.try_next()).await;
-                holder(&plane, token).map_err(axum::Error::new)?;
+                if let Some(token) = token {
+                    holder(&plane, token).map_err(axum::Error::new)?;
+                }
+                if let Some(session) = session {
+                    plane
+                        .console
+                        .sessions
+                        .find(session, false)
+                        .map_err(axum::Error::new)?;
+                }
                 if let Ok(piece) = next {
                     return piece.map(|piece| piece.zip(Some((plane, pieces))));
                 }

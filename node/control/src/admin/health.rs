@@ -56,6 +56,7 @@ pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, 
             policies: state.policies().count(),
             grants: state.grants().count(),
             open_calls: state.open_count(),
+            signed: *plane.book.signed.borrow(),
             not_ready,
         }
     });

@@ -10,7 +10,7 @@ use http::StatusCode;
 use tollbook_audit::hex;
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_policy::check_among;
-use tollbook_state::command::{Command, PolicyPut, TOOL_CONTROL};
+use tollbook_state::command::{ChangeKind, Command, PolicyPut, ProposedChange, TOOL_CONTROL};
 use tollbook_state::{CommandResult, PastRevision, Policy};
 
 use super::api::{self, PolicyApplied};
@@ -18,7 +18,7 @@ use super::credentials::{begin_vault, check_version};
 use super::guard::Admin;
 use super::problem::{self, Refused};
 use super::respond::IfMatch;
-use super::{Plane, respond};
+use super::{Plane, changes, drafts, respond};
 use crate::times;
 
 pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
@@ -51,12 +51,52 @@ pub(super) async fn apply(
     if_match: IfMatch,
     request: Request,
 ) -> Result<Response, Refused> {
-    respond::check_name("policy", &name)?;
+    change(plane, admin, name, if_match, request, None).await
+}
+
+/// The same, but it waits for a second person under every setting.
+pub(super) async fn propose(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Admin>,
+    Path(name): Path<String>,
+    if_match: IfMatch,
+    request: Request,
+) -> Result<Response, Refused> {
+    change(
+        plane,
+        admin,
+        name,
+        if_match,
+        request,
+        Some(ChangeKind::Proposal),
+    )
+    .await
+}
+
+/// The policy that a request's body is.
+pub(super) async fn read(
+    plane: &Plane,
+    admin: &Admin,
+    name: &str,
+    request: Request,
+) -> Result<(PolicyPut, tollbook_policy::Policy), Refused> {
+    respond::check_name("policy", name)?;
     let (limits, deadlines) = (&plane.gate.limits, &plane.gate.deadlines);
     let bytes = respond::body(request, limits.policy_bytes, deadlines.body).await?;
     let text = String::from_utf8(bytes.into()).map_err(|_| Refused::Utf8)?;
-    let labels = plane.gate.labels_beside(&name).await;
-    let (mut put, policy) = compiled(admin.clone(), name.clone(), text, labels).await?;
+    let labels = plane.gate.labels_beside(name).await;
+    compiled(admin.clone(), name.to_owned(), text, labels).await
+}
+
+async fn change(
+    plane: Arc<Plane>,
+    admin: Admin,
+    name: String,
+    if_match: IfMatch,
+    request: Request,
+    mut kind: Option<ChangeKind>,
+) -> Result<Response, Refused> {
+    let (mut put, policy) = read(&plane, &admin, &name, request).await?;
     let warnings = findings(policy.warnings());
     let digest = hex(&put.digest.0);
     respond::catch_up(&plane).await?;
@@ -71,17 +111,37 @@ pub(super) async fn apply(
     if policy.asks() {
         begin_vault(&plane, &admin).await?;
     }
-    let result = plane.replica.commit(&Command::PolicyPut(put)).await?;
-    // The revision went along: what changed since is a conflict, wherever it was changed.
-    let (revision, changed) = problem::put(result, &name, unknown, held_to)?;
-    let applied = PolicyApplied {
-        name,
-        revision,
-        digest,
-        changed,
-        warnings,
+    if kind.is_none()
+        && plane
+            .replica
+            .read(|state| state.needs_second_person(&name, ChangeKind::Change))
+    {
+        kind = Some(drafts::compare(&plane, &put).await?.1);
+    }
+    let (result, request) = match kind {
+        Some(kind) => changes::propose(&plane, ProposedChange::Policy(put), kind).await?,
+        None => (plane.replica.commit(&Command::PolicyPut(put)).await?, None),
     };
-    respond::object(StatusCode::OK, &applied, Some(revision))
+    // The revision went along: what changed since is a conflict, wherever it was changed.
+    let (status, (revision, changed)) = match request {
+        Some(_) => (StatusCode::ACCEPTED, (revision, false)),
+        None => (
+            StatusCode::OK,
+            problem::put(result, &name, unknown, held_to)?,
+        ),
+    };
+    respond::object(
+        status,
+        &PolicyApplied {
+            name,
+            revision,
+            digest,
+            changed,
+            warnings,
+            request,
+        },
+        Some(revision),
+    )
 }
 
 pub(super) async fn remove(
@@ -129,7 +189,7 @@ async fn compiled(
         .map_err(|_panicked| Refused::Internal)?
 }
 
-fn findings(found: &[tollbook_policy::Finding]) -> Vec<api::Finding> {
+pub(super) fn findings(found: &[tollbook_policy::Finding]) -> Vec<api::Finding> {
     found.iter().map(api::Finding::from).collect()
 }
 

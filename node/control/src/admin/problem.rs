@@ -127,6 +127,26 @@ pub(super) enum Refused {
     OwnerNotBarred { name: String },
     #[error("this node has no listener for people; set `people.listen` and `people.url`")]
     PeopleOff,
+    #[error("this link was used already; if that was not you, tell an administrator")]
+    LinkUsed,
+    #[error("the time of this link is over; ask for a new one")]
+    LinkLate,
+    #[error("this link was not made here, is incomplete, or is very old; ask for a new one")]
+    LinkUnknown,
+    #[error("your session has ended; sign in again")]
+    SessionOver,
+    #[error("your role was removed, or has another token now; ask an administrator")]
+    RoleOver,
+    #[error("only a node's `admin.token` breaks the glass")]
+    BreakGlass,
+    #[error("the text of this revision is not kept; the last 20 are")]
+    RevisionUnknown,
+    #[error("this node is running a rehearsal already; try again in a few seconds")]
+    RehearsalBusy,
+    #[error("this record cannot be proved, or not before the next checkpoint")]
+    NoProof(#[source] tollbook_audit::dir::ProveError),
+    #[error("ask for a part of the file of at most 4 MiB, as `Range: bytes=0-1048575`")]
+    Range,
     #[error(transparent)]
     SignInRules(#[from] RulesError),
     #[error("no sign-in has this id; see `tollbook sign-in list`")]
@@ -348,13 +368,25 @@ impl Refused {
             Self::Role { .. } => ("TB-ADMIN-ROLE", S::FORBIDDEN),
             Self::RoleTaken { .. } => ("TB-ADMIN-ROLE-TAKEN", S::CONFLICT),
             Self::RoleUnknown { .. } => ("TB-ADMIN-ROLE-UNKNOWN", S::NOT_FOUND),
+            Self::LinkUsed | Self::LinkLate | Self::LinkUnknown => {
+                ("TB-ADMIN-LINK", S::UNAUTHORIZED)
+            }
+            Self::SessionOver | Self::RoleOver => ("TB-ADMIN-SESSION", S::UNAUTHORIZED),
+            Self::BreakGlass => ("TB-ADMIN-ROLE", S::FORBIDDEN),
+            Self::RevisionUnknown => ("TB-ADMIN-REVISION-UNKNOWN", S::NOT_FOUND),
+            Self::RehearsalBusy => ("TB-ADMIN-READERS", S::SERVICE_UNAVAILABLE),
+            Self::NoProof(_) => ("TB-ADMIN-PROOF", S::NOT_FOUND),
+            Self::Range => ("TB-ADMIN-RANGE", S::RANGE_NOT_SATISFIABLE),
+            Self::NotDecided(NotDecided::Alone | NotDecided::TooFew) => {
+                ("TB-ADMIN-SECOND-PERSON", S::CONFLICT)
+            }
             Self::TokenExpired => ("TB-ADMIN-TOKEN", S::UNAUTHORIZED),
             Self::ToolsChanged => ("TB-ADMIN-TOOLS-CHANGED", S::CONFLICT),
             Self::ToolUnknown { .. } => ("TB-ADMIN-TOOL-UNKNOWN", S::NOT_FOUND),
-            Self::NotDecided(NotDecided::NoRole | NotDecided::Owner | NotDecided::Twice) => {
-                ("TB-ADMIN-NOT-YOURS", S::FORBIDDEN)
-            }
-            Self::NotDecided(NotDecided::Refused | NotDecided::Void) => {
+            Self::NotDecided(
+                NotDecided::NoRole | NotDecided::Owner | NotDecided::Twice | NotDecided::Author,
+            ) => ("TB-ADMIN-NOT-YOURS", S::FORBIDDEN),
+            Self::NotDecided(NotDecided::Refused | NotDecided::Void | NotDecided::Outdated) => {
                 ("TB-ADMIN-REQUEST-VOID", S::CONFLICT)
             }
             Self::Utf8 => ("TB-ADMIN-UTF8", S::BAD_REQUEST),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use axum::response::{IntoResponse, Response};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH, LOCATION};
 use http::request::Parts;
@@ -19,7 +19,7 @@ use tollbook_state::command::{Micros, ServerId};
 
 use super::Plane;
 use super::problem::Refused;
-use crate::config::is_name;
+use crate::config::{is_name, read_duration};
 
 /// Bytes of a body that asks for a server or a grant.
 const OBJECT_BYTES_MAX: usize = 64 << 10;
@@ -65,6 +65,50 @@ impl<T: DeserializeOwned> FromRequest<Arc<Plane>> for Json<T> {
             .map(Self)
             .map_err(Refused::Json)
     }
+}
+
+/// A query; a wrong one is refused as any other problem is.
+pub(super) struct Queried<T>(pub(super) T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Queried<T> {
+    type Rejection = Refused;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refused> {
+        Query::try_from_uri(&parts.uri)
+            .map(|Query(asked)| Self(asked))
+            .map_err(|error| Refused::Query {
+                reason: error.body_text(),
+            })
+    }
+}
+
+/// Does what may wait or take long off the runtime's threads.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Refused> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|_panicked| Refused::Internal)
+}
+
+/// The book cannot be read; the node's log says why.
+pub(super) fn unreadable(error: impl std::fmt::Display) -> Refused {
+    tracing::error!(%error, "the book cannot be read");
+    Refused::Log
+}
+
+/// So long ago, as `7d`.
+pub(super) fn ago(plane: &Plane, text: &str) -> Result<Micros, Refused> {
+    Ok(Micros(now(plane).0.saturating_sub(micros(text)?)))
+}
+
+/// A time of a query, as `1m`.
+pub(super) fn micros(text: &str) -> Result<u64, Refused> {
+    read_duration(text)
+        .and_then(|time| time.as_micros().try_into().ok())
+        .ok_or_else(|| Refused::Query {
+            reason: format!("`{}` is no time such as `1h`", shortened(text)),
+        })
 }
 
 /// Reads a body of JSON, at most `limit` bytes of it, within `time`.

@@ -239,10 +239,7 @@ async fn commit(
 /// What a person should know of a server's inventory.
 pub(super) fn tool_warnings(state: &ClusterState, server: &Server) -> Vec<String> {
     let (Server { id, name, .. }, most) = (server, limits::TOOLS);
-    let held = state
-        .tools_of(*id)
-        .filter(|tool| state.pin(*id, &tool.name).0.is_held())
-        .count();
+    let held = held(state, *id);
     let mut warnings = Vec::new();
     if held > 0 {
         warnings.push(format!(
@@ -255,6 +252,13 @@ pub(super) fn tool_warnings(state: &ClusterState, server: &Server) -> Vec<String
         ));
     }
     warnings
+}
+
+fn held(state: &ClusterState, server: ServerId) -> usize {
+    state
+        .tools_of(server)
+        .filter(|tool| tool.offered.is_some() && state.pin(server, &tool.name).0.is_held())
+        .count()
 }
 
 fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
@@ -320,6 +324,8 @@ fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
         networks,
         pass_headers: server.upstream.passed().to_vec(),
         on_change: Some(state.inventory(server.id).on_change),
+        tools: state.tools_of(server.id).count(),
+        held: held(state, server.id),
         revision: server.revision,
         created: times::time(server.created),
         warnings: Vec::new(),

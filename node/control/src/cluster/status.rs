@@ -100,6 +100,9 @@ pub(crate) struct NodeReport {
     pub(crate) certificate_expires: String,
     /// Calls on their way.
     pub(crate) calls: usize,
+    /// Bytes that are free on its disk.
+    #[serde(default)]
+    pub(crate) disk_free: Option<u64>,
     /// Why it should get no calls.
     #[serde(default)]
     pub(crate) not_ready: Vec<String>,
@@ -137,6 +140,7 @@ impl Probe {
             },
             certificate_expires: time(self.identity.quic.expires()),
             calls: self.gate.calls(),
+            disk_free: *self.identity.disk_free.lock(),
             not_ready: self
                 .gate
                 .health

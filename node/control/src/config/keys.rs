@@ -31,6 +31,7 @@ pub(super) enum Value {
     OptionAddress(fn(&mut Config) -> &mut Option<Address>),
     OptionBytes(fn(&mut Config) -> &mut Option<u64>),
     OptionText(fn(&mut Config) -> &mut Option<String>, Words),
+    Retention(fn(&mut Config) -> &mut Option<Duration>),
     Size(fn(&mut Config) -> &mut usize),
     Switch(fn(&mut Config) -> &mut bool),
     Text(fn(&mut Config) -> &mut String, Words),
@@ -296,6 +297,16 @@ pub const KEYS: &[Key] = &[
         "refresh_overlap",
         Value::Time(|c| &mut c.people.refresh_overlap),
     ),
+    key(
+        "rehearsal",
+        "keep",
+        Value::Retention(|c| &mut c.rehearsal.keep),
+    ),
+    key(
+        "rehearsal",
+        "bytes",
+        Value::Size(|c| &mut c.rehearsal.bytes),
+    ),
 ];
 
 const fn key(section: &'static str, name: &'static str, value: Value) -> Key {
@@ -327,6 +338,7 @@ impl Key {
             Value::OptionAddress(slot) => slot(config).as_ref().map(|a| quoted(&a.to_string())),
             Value::OptionBytes(slot) => slot(config).map(|bytes| quoted(&write_size(bytes))),
             Value::OptionText(slot, _) => slot(config).as_deref().map(quoted),
+            Value::Retention(slot) => slot(config).map(|time| quoted(&write_duration(time))),
             Value::Size(slot) => Some(quoted(&write_size(
                 u64::try_from(*slot(config)).unwrap_or(u64::MAX),
             ))),
@@ -368,6 +380,12 @@ impl Config {
                 *slot(self) = Some(bytes(given).ok_or(WANTED_SIZE)?);
             }
             Value::OptionText(slot, words) => *slot(self) = Some(word(given, words)?),
+            Value::Retention(slot) => {
+                let time = text(given)
+                    .and_then(read_duration)
+                    .ok_or("a time such as `7d`, or `0s`")?;
+                *slot(self) = (!time.is_zero()).then_some(time);
+            }
             Value::Size(slot) => {
                 *slot(self) = bytes(given)
                     .and_then(|bytes| usize::try_from(bytes).ok())

@@ -36,6 +36,7 @@ use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
 use crate::oauth::fetch::Fetcher;
 use crate::oauth::store::TokenStore;
+use crate::rehearsal::kept::KeptArguments;
 use crate::vault::Vault;
 
 /// Binds the address for peers. With port 0 it is another one at each start, and members are told.
@@ -189,6 +190,7 @@ pub(super) fn gate(
     stamps: &Arc<Stamps>,
     (door, session_key): (Door, SessionKey),
     own_ports: Vec<u16>,
+    arguments: &Arc<KeptArguments>,
 ) -> (Arc<Gate>, Arc<TokenBroker>) {
     let Identity {
         config, dir, clock, ..
@@ -222,6 +224,7 @@ pub(super) fn gate(
     let told = config.http.record_in_answers;
     let gate = request::gate(Parts {
         sealer: Arc::clone(vault) as _,
+        keeper: config.rehearsal.keep.map(|_| Arc::clone(arguments) as _),
         replica,
         members,
         health: Arc::new(health),

@@ -11,8 +11,8 @@ use std::path::Path;
 use thiserror::Error;
 
 use tollbook_state::command::{
-    Command, Genesis, GrantId, GrantPut, GrantRotate, Micros, OAuthCommand, PolicyPut, SPEAKS,
-    ServerPut, ToolCommand,
+    Command, ConsoleCommand, Genesis, GrantId, GrantPut, GrantRotate, Micros, OAuthCommand,
+    PolicyPut, SPEAKS, ServerPut, ToolCommand,
 };
 use tollbook_state::{CommandResult, Counter, Grant, State, limits};
 use tollbook_upstream::clock::Clock;
@@ -309,9 +309,15 @@ fn tool_control(state: &State, grants: Grants) -> Vec<Command> {
             staff: staff.clone(),
             replaces: None,
         });
+    let second_person = ConsoleCommand::Force {
+        actor: ACTOR.to_owned(),
+        setting: state.second_person(),
+        reason: None,
+    };
     inventories
         .chain(sums)
         .chain(roles)
         .map(Command::from)
+        .chain([second_person.into()])
         .collect()
 }

@@ -41,21 +41,26 @@ impl AuthorizationServer {
         let client = self.broker.provider_client(&provider).await?;
         let tokens = client.redeem(&flow.attempt, answer).await?;
         let person = Box::pin(provider.identify(&tokens, &flow.attempt)).await?;
+        let slot = Slot::Provider(person.owner.clone());
+        let put = |code| {
+            Ok(OAuthCommand::PersonPut(PersonPut {
+                subject: person.subject.clone(),
+                groups: person.groups.clone(),
+                tokens: store.seal_in_place(&slot, &tokens)?,
+                code,
+            }))
+        };
+        if let Some(own) = flow.own {
+            self.check_own_access(own, &person.owner)?;
+            store.apply(|| put(None)).await?;
+            return self.finish_own(own, flow, person.owner.clone()).await;
+        }
         self.check_access(flow, &provider, &person)?;
         let (code, response) = match self.send_to_issuer(flow, &person)? {
             Some((ticket, onward)) => (Some(ticket), onward),
             None => self.finish(flow, &person.owner)?,
         };
-        let slot = Slot::Provider(person.owner);
-        let put = || {
-            Ok(OAuthCommand::PersonPut(PersonPut {
-                subject: person.subject.clone(),
-                groups: person.groups.clone(),
-                tokens: store.seal_in_place(&slot, &tokens)?,
-                code: code.clone(),
-            }))
-        };
-        store.apply(put).await?;
+        store.apply(|| put(code.clone())).await?;
         self.probe.wait_until_applied().await;
         Ok(response)
     }

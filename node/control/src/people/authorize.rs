@@ -10,7 +10,7 @@ use url::Url;
 use tollbook_state::command::ServerId;
 
 use super::clients::is_loopback;
-use super::flow::{Flow, FlowStep, WaitingClient, lost};
+use super::flow::{Flow, FlowStep, OwnPage, WaitingClient, lost};
 use super::rejected::Rejected;
 use super::{AuthorizationServer, Routed, page};
 use crate::oauth::client::Attempt;
@@ -24,7 +24,11 @@ impl AuthorizationServer {
     pub(super) async fn authorize(&self, asked: &Parameters, headers: &HeaderMap) -> Routed {
         let provider = self.broker.provider()?;
         let id = asked.get("client_id").unwrap_or_default();
-        let known = self.client(id, &provider).await?;
+        let known = match id {
+            "console" => return self.authorize_own(OwnPage::Console, asked, headers),
+            "my-access" => return self.authorize_own(OwnPage::Access, asked, headers),
+            _ => self.client(id, &provider).await?,
+        };
         let redirect = known.redirect(asked.get("redirect_uri"), &provider.rules);
         let unknown = || Rejected::request("the client has not registered this redirect address");
         let client = WaitingClient {
@@ -67,6 +71,7 @@ impl AuthorizationServer {
             attempt: Attempt::draw(),
             server,
             client: Some(client.clone()),
+            own: None,
         };
         let facts = [
             ("It calls itself", &*client.name),
@@ -119,6 +124,7 @@ impl AuthorizationServer {
             attempt: Attempt::draw(),
             server: self.server_id(name).ok_or_else(unknown)?,
             client: None,
+            own: None,
         };
         let facts = [
             ("Access goes to", "this gate, for your calls"),

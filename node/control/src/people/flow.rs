@@ -31,6 +31,15 @@ pub(super) struct Flow {
     pub(super) server: ServerId,
     /// None: the person came to `/connect/SERVER`.
     pub(super) client: Option<WaitingClient>,
+    /// The client is a page of the gate's own, and `server` is none.
+    #[serde(default)]
+    pub(super) own: Option<OwnPage>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum OwnPage {
+    Access,
+    Console,
 }
 
 /// Where the browser is.
@@ -74,6 +83,7 @@ impl Flow {
             attempt: Attempt::draw(),
             server: self.server,
             client: self.client.clone(),
+            own: self.own,
         }
     }
 }

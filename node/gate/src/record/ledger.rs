@@ -31,6 +31,7 @@ use crate::decide::ruling::Ruled;
 use crate::inspect::Inspector;
 use crate::limits::{Deadlines, Limits};
 use crate::record::refusals::Refusals;
+use crate::rehearsal::ArgumentKeeper;
 
 /// Proof that one call may be forwarded once, until a moment. Only [`Ledger::reserve_and_record`]
 /// makes it, from a committed intent.
@@ -139,6 +140,7 @@ pub(crate) struct Ledger {
     refusals: Refusals,
     /// The book's origin, where clients are told at which place of it their calls stand.
     told: Option<Arc<str>>,
+    keeper: Option<Arc<dyn ArgumentKeeper>>,
 }
 
 impl Admitted {
@@ -170,8 +172,10 @@ impl Ledger {
         clock: Clock,
         limits: &Limits,
         (deadlines, told, tasks): (Deadlines, Option<Arc<str>>, TaskTracker),
+        keeper: Option<Arc<dyn ArgumentKeeper>>,
     ) -> Self {
         Self {
+            keeper,
             replica,
             clock,
             deadlines,
@@ -243,6 +247,9 @@ impl Ledger {
             });
             return Err(Refusal::PastAdmit.into());
         };
+        if let (Some(keeper), Ok(result)) = (&self.keeper, &result) {
+            keep_arguments(&**keeper, grant.id, calls, &committers, result);
+        }
         let refusal = match result {
             Ok(CommandResult::Admitted(admitted)) => {
                 let of = calls.iter().copied().zip(committers);
@@ -492,6 +499,36 @@ fn intent_of(
             .collect(),
     };
     (intent, controls)
+}
+
+/// Only arguments that the book commits to: no others could be checked later.
+fn keep_arguments(
+    keeper: &dyn ArgumentKeeper,
+    grant: GrantId,
+    calls: &[&Call],
+    committers: &[Option<Committer>],
+    result: &CommandResult,
+) {
+    let index_of = |at: usize| {
+        if let CommandResult::Denied(all) = result
+            && let Some(ElementResult::Denied(denial)) = all.get(at)
+        {
+            return Some(denial.index);
+        }
+        let CommandResult::Admitted(all) = result else {
+            return None;
+        };
+        Some(all.get(at)?.index)
+    };
+    for (at, (call, committer)) in calls.iter().zip(committers).enumerate() {
+        if let (Some(_), Some(index), Some(arguments)) = (
+            committer,
+            index_of(at),
+            call.tool().and_then(|tool| tool.arguments),
+        ) {
+            keeper.keep(index, grant, call.id(), arguments.raw());
+        }
+    }
 }
 
 fn unauthenticated(reason: Unauthorised) -> Unauthenticated {

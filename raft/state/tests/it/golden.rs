@@ -402,7 +402,11 @@ fn list() -> List {
 
 #[test]
 fn every_command_is_read_as_it_was_written() {
-    for (name, command) in commands().into_iter().chain(crate::tools::commands()) {
+    for (name, command) in commands()
+        .into_iter()
+        .chain(crate::tools::commands())
+        .chain(crate::console::commands())
+    {
         // No wildcard: a new command must be put in the list above.
         match command {
             Command::Genesis(_)
@@ -442,6 +446,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::Vault(_)
             | Command::OAuth(_)
             | Command::Tools(_)
+            | Command::Console(_)
             | Command::IntentControlled(..)
             | Command::OutcomeInspected { .. }
             | Command::IntentSignedIn(..)
@@ -528,6 +533,7 @@ fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     rows.extend(vault_rows());
     rows.extend(oauth::rows());
     rows.extend(crate::tools::rows());
+    rows.extend(crate::console::rows());
     rows
 }
 

@@ -9,6 +9,8 @@ mod clock;
 #[cfg(test)]
 mod cluster;
 #[cfg(test)]
+mod console;
+#[cfg(test)]
 mod evidence;
 #[cfg(test)]
 mod forgetting;

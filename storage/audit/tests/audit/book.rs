@@ -311,6 +311,13 @@ impl Book {
     }
 
     pub(crate) fn verify_with(&self, trust: &Trust, known: Option<&[u8]>, depth: Depth) -> Report {
+        if let Some(place) = crate::kept::next_place() {
+            let folder =
+                crate::files::Folder::of(place.file_name().unwrap().to_str().unwrap(), self);
+            known.inspect(|note| folder.put("kept", note));
+            crate::kept::copy(&folder.root, Some(place));
+            std::fs::remove_dir_all(&folder.root).unwrap();
+        }
         let mut held = Vec::new();
         if let Some(bytes) = known {
             let file = NoteFile {

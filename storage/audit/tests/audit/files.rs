@@ -66,6 +66,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
+        crate::kept::copy(&self.root, crate::kept::next_place());
         fs::remove_dir_all(&self.root).ok();
     }
 }

@@ -15,6 +15,8 @@ mod golden;
 #[cfg(test)]
 mod head;
 #[cfg(test)]
+mod kept;
+#[cfg(test)]
 mod kinds;
 #[cfg(test)]
 mod mixed;

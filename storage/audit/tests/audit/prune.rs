@@ -47,6 +47,7 @@ fn verify(folder: &Folder, known: Option<&str>) -> Report {
         known: known.map(|name| folder.root.join(name)),
         ..Options::default()
     };
+    crate::kept::copy(&folder.root, crate::kept::next_place());
     dir::verify(&folder.root, &options)
 }
 

@@ -326,6 +326,7 @@ impl Gate {
             .collect();
         label.truncate(60);
         let new = GrantNew {
+            collect: false,
             name: label,
             server: server.to_owned(),
             policy: asked.policy.clone(),

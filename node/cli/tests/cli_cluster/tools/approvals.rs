@@ -111,6 +111,7 @@ fn a_restore_keeps_tools_sums_and_roles_but_no_approval() {
     let give = format!("approval give {id} {}", office.person("bob", "approver").1);
     office.run(&give, 0);
     let tools = office.json("server tools s");
+    office.run("policy second-person always --break-glass test", 0);
     eventually(|| {
         office.nodes[0]
             .dir
@@ -138,5 +139,6 @@ fn a_restore_keeps_tools_sums_and_roles_but_no_approval() {
         id
     );
     assert_eq!(office.json("server tools s"), tools);
+    assert_eq!(office.json("policy second-person")["setting"], "always");
     assert_eq!(office.json("owner show ann")["seen"], json!({"public": 4}));
 }

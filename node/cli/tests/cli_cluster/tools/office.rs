@@ -16,52 +16,52 @@ use crate::node::text;
 use crate::watched::Watched;
 use crate::web::{self, Message};
 
-pub(super) struct Office {
-    pub(super) nodes: Vec<Watched>,
-    pub(super) home: TempDir,
+pub(crate) struct Office {
+    pub(crate) nodes: Vec<Watched>,
+    pub(crate) home: TempDir,
 }
 
 /// What a server says, and has heard.
 #[derive(Default)]
-pub(super) struct Script {
+pub(crate) struct Script {
     /// The pages of its list.
-    pub(super) pages: Vec<Value>,
+    pub(crate) pages: Vec<Value>,
     /// Its whole response to everything else.
-    pub(super) answer: String,
-    pub(super) heard: Vec<Message>,
+    pub(crate) answer: String,
+    pub(crate) heard: Vec<Message>,
 }
 
 /// A client with a grant.
 #[derive(Clone)]
-pub(super) struct Agent {
+pub(crate) struct Agent {
     host: String,
     path: String,
-    pub(super) headers: String,
+    pub(crate) headers: String,
 }
 
-pub(super) fn tool(name: &str, description: &str) -> Value {
+pub(crate) fn tool(name: &str, description: &str) -> Value {
     json!({"name": name, "description": description, "inputSchema": {"type": "object"}})
 }
 
-pub(super) fn result(result: &Value) -> Value {
+pub(crate) fn result(result: &Value) -> Value {
     json!({"jsonrpc": "2.0", "id": 1, "result": result})
 }
 
-pub(super) fn content(text: &str) -> Value {
+pub(crate) fn content(text: &str) -> Value {
     json!({"content": [{"type": "text", "text": text}]})
 }
 
-pub(super) fn whole(message: &Value) -> String {
+pub(crate) fn whole(message: &Value) -> String {
     web::response(200, "", &message.to_string())
 }
 
 /// A rule that asks about each call.
-pub(super) fn always_asks() -> Value {
+pub(crate) fn always_asks() -> Value {
     json!({"deny_if": [{"conditions": [{"path": "args", "op": "exists"}], "ask": "1h"}]})
 }
 
 /// The id in an answer that asks for approval.
-pub(super) fn request_in(answer: &str) -> String {
+pub(crate) fn request_in(answer: &str) -> String {
     let id = answer
         .split_once("[APPROVAL NEEDED] ")
         .and_then(|(_, rest)| rest.split_once(" Request "));
@@ -69,12 +69,12 @@ pub(super) fn request_in(answer: &str) -> String {
 }
 
 #[track_caller]
-pub(super) fn assert_has(text: &str, part: &str) {
+pub(crate) fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "no `{part}` in: {text}");
 }
 
 /// Tries until there is something.
-pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
         if let Some(found) = attempt() {
@@ -86,7 +86,7 @@ pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
 }
 
 impl Office {
-    pub(super) fn of(size: usize, configuration: &str) -> Self {
+    pub(crate) fn of(size: usize, configuration: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
         let mut office = Self {
             nodes: vec![Watched::start(
@@ -119,7 +119,7 @@ impl Office {
         office
     }
 
-    pub(super) fn file(&self, name: &str, text: &impl ToString) -> String {
+    pub(crate) fn file(&self, name: &str, text: &impl ToString) -> String {
         let file = self.home.path().join(name);
         fs::write(&file, text.to_string()).unwrap();
         file.to_str().unwrap().to_owned()
@@ -127,18 +127,18 @@ impl Office {
 
     /// All that a command prints, which must end with this code.
     #[track_caller]
-    pub(super) fn run(&self, line: &str, code: i32) -> String {
+    pub(crate) fn run(&self, line: &str, code: i32) -> String {
         let output = self.nodes[0].run_with(&Vec::from_iter(line.split_whitespace()), "value");
         assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
         text(&output.stdout) + &text(&output.stderr)
     }
 
-    pub(super) fn json(&self, line: &str) -> Value {
+    pub(crate) fn json(&self, line: &str) -> Value {
         self.nodes[0].json(&Vec::from_iter(line.split_whitespace()))
     }
 
     /// `words` are the server's name and flags.
-    pub(super) fn server(&self, words: &str, pages: &[Value]) -> Arc<Mutex<Script>> {
+    pub(crate) fn server(&self, words: &str, pages: &[Value]) -> Arc<Mutex<Script>> {
         let script = Arc::new(Mutex::new(Script {
             pages: pages.to_vec(),
             answer: whole(&result(&content("ran"))),
@@ -150,7 +150,7 @@ impl Office {
         script
     }
 
-    pub(super) fn apply(&self, name: &str, tools: &Value) -> String {
+    pub(crate) fn apply(&self, name: &str, tools: &Value) -> String {
         let file = self.file(
             "policy.json",
             &json!({"version": "1", "default": "allow", "tools": tools}),
@@ -159,7 +159,7 @@ impl Office {
     }
 
     /// An agent of `ann`, under a policy and a grant that are named like its server.
-    pub(super) fn agent(&self, name: &str, tools: &Value) -> Agent {
+    pub(crate) fn agent(&self, name: &str, tools: &Value) -> Agent {
         self.apply(name, tools);
         let grant = self.json(&format!(
             "grant create {name} --server {name} --policy {name} --owner ann"
@@ -178,7 +178,7 @@ impl Office {
     }
 
     /// Gives a person a role: the token, and the flag by which commands use it.
-    pub(super) fn person(&self, name: &str, role: &str) -> (String, String) {
+    pub(crate) fn person(&self, name: &str, role: &str) -> (String, String) {
         let token = self.json(&format!("admin add {name} --role {role}"))["token"]
             .as_str()
             .unwrap()
@@ -188,7 +188,7 @@ impl Office {
     }
 
     /// Asks a node's admin API. `route` is a method and a path.
-    pub(super) fn api(&self, node: usize, token: &str, route: &str, body: &str) -> Message {
+    pub(crate) fn api(&self, node: usize, token: &str, route: &str, body: &str) -> Message {
         let (method, path) = route.split_once(' ').unwrap();
         let base = self.nodes[node].address("admin")
             + if path.starts_with('/') {
@@ -201,18 +201,24 @@ impl Office {
         web::send(method, &(base + path), &headers, body)
     }
 
-    pub(super) fn metrics(&self) -> String {
-        let token = fs::read_to_string(self.nodes[0].dir.join("admin.token")).unwrap();
-        self.api(0, token.trim(), "GET /metrics", "").body
+    pub(crate) fn token(&self) -> String {
+        fs::read_to_string(self.nodes[0].dir.join("admin.token"))
+            .unwrap()
+            .trim()
+            .to_owned()
     }
 
-    pub(super) fn records(&self, kind: &str) -> Vec<Value> {
+    pub(crate) fn metrics(&self) -> String {
+        self.api(0, &self.token(), "GET /metrics", "").body
+    }
+
+    pub(crate) fn records(&self, kind: &str) -> Vec<Value> {
         let all = Records::open(&self.nodes[0].dir, 0).unwrap();
         let all = all.map(|record| serde_json::from_slice::<Value>(&record.unwrap().1).unwrap());
         all.filter(|record| record["k"] == kind).collect()
     }
 
-    pub(super) fn last(&self, kind: &str) -> Value {
+    pub(crate) fn last(&self, kind: &str) -> Value {
         self.records(kind).pop().unwrap()
     }
 }
@@ -243,21 +249,21 @@ impl Script {
 }
 
 impl Agent {
-    pub(super) fn at(&self, node: &Watched) -> Self {
+    pub(crate) fn at(&self, node: &Watched) -> Self {
         Self {
             host: node.address("data").replace("http://", ""),
             ..self.clone()
         }
     }
 
-    pub(super) fn with(&self, header: &str) -> Self {
+    pub(crate) fn with(&self, header: &str) -> Self {
         Self {
             headers: format!("{}{header}\r\n", self.headers),
             ..self.clone()
         }
     }
 
-    pub(super) fn in_session(&self) -> Self {
+    pub(crate) fn in_session(&self) -> Self {
         let answer = self.ask("initialize", &json!({"protocolVersion": "2025-03-26"}));
         self.with(
             answer
@@ -268,7 +274,7 @@ impl Agent {
     }
 
     /// The whole response as it came, or as much as came before the node died.
-    pub(super) fn send(&self, method: &str, body: &str) -> String {
+    pub(crate) fn send(&self, method: &str, body: &str) -> String {
         let (
             Self {
                 host,
@@ -290,16 +296,16 @@ impl Agent {
         response
     }
 
-    pub(super) fn ask(&self, method: &str, params: &Value) -> String {
+    pub(crate) fn ask(&self, method: &str, params: &Value) -> String {
         let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
         self.send("POST", &request.to_string())
     }
 
-    pub(super) fn call(&self, tool: &str, arguments: &Value) -> String {
+    pub(crate) fn call(&self, tool: &str, arguments: &Value) -> String {
         self.ask("tools/call", &json!({"name": tool, "arguments": arguments}))
     }
 
-    pub(super) fn list(&self) -> String {
+    pub(crate) fn list(&self) -> String {
         self.ask("tools/list", &json!({}))
     }
 }

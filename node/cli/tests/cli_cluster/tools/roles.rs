@@ -7,81 +7,67 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::office::{Office, assert_has, eventually};
+use crate::console::openapi::operations;
 use crate::web;
 
-/// Each role with the routes that need it. A `*` stands for a name.
-const ROUTES: [(&str, &str); 4] = [
-    ("monitor", "GET /metrics, GET status"),
-    (
-        "reader",
-        "GET servers, GET servers/*, GET servers/*/tools, GET policies, GET policies/*, \
-         GET grants, GET grants/*, GET credentials, GET credentials/*, GET owners/*, GET sign-in, \
-         GET sign-ins, GET seal, GET cluster, GET admins, GET approvals, GET audit/records, \
-         GET backup, GET backup/segments/*",
-    ),
-    (
-        "approver",
-        "GET approvals/*, POST approvals/*/give, POST approvals/*/refuse, POST owners/*/review, \
-         POST audit/openings",
-    ),
-    (
-        "administrator",
-        "POST servers, PUT servers/*, DELETE servers/*, POST servers/*/accept, \
-         POST servers/*/oauth, PUT servers/*/oauth, DELETE servers/*/oauth, PUT policies/*, \
-         DELETE policies/*, POST grants, DELETE grants/*, POST grants/*/extend, \
-         POST grants/*/rotate, PUT credentials/*, DELETE credentials/*, DELETE owners/*, \
-         POST owners/*/allow, PUT sign-in, DELETE sign-ins/*, POST seal/rotate, \
-         POST seal/recovery-key, DELETE seal/recovery-key, POST admins, DELETE admins/*, \
-         POST admins/*/rotate, POST audit/erasures, POST audit/prunings, GET backup/state, \
-         POST cluster/tokens, DELETE cluster/nodes/*, POST cluster/nodes/*/promote, \
-         POST cluster/transfer, POST cluster/authority, POST cluster/drain",
-    ),
-];
+const ROLES: [&str; 4] = ["monitor", "reader", "approver", "administrator"];
 
+/// The table of routes and roles is `openapi.json`.
 #[test]
 fn the_table_has_every_route() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../control/src/admin");
     let files = fs::read_dir(&source)
         .unwrap()
-        .map(|file| file.unwrap().path());
+        .map(|file| file.unwrap().path())
+        .filter(|file| !file.ends_with("own_access.rs"));
     let code: String = files
         .chain([source.with_extension("rs")])
         .flat_map(fs::read_to_string)
         .collect();
-    let code = regex::Regex::new(r"\{\w+\}")
-        .unwrap()
-        .replace_all(&code, "*");
-    let served: BTreeSet<_> = code
+    let short = |path: &str| path.trim_start_matches("/api/v1").replace('*', "");
+    let served = code
         .split(".route(")
         .skip(1)
-        .filter_map(|rest| rest.split('"').nth(1)?.strip_prefix('/'))
+        .filter_map(|rest| rest.split('"').nth(1));
+    let served: BTreeSet<_> = served
+        .filter(|path| *path != "/" && !path.starts_with("/console"))
+        .map(short)
         .collect();
-    let listed = ROUTES.iter().flat_map(|(_, routes)| routes.split(", "));
-    let listed = listed.map(|route| route.split_once(' ').unwrap().1.trim_start_matches('/'));
-    assert_eq!(served, listed.chain(["healthz", "readyz"]).collect());
+    assert_eq!(
+        served,
+        operations()
+            .iter()
+            .map(|(_, path, _)| short(path))
+            .collect()
+    );
 }
 
 #[test]
 fn each_route_takes_its_role_and_those_above() {
     let office = Office::of(1, "");
-    for (has, (role, _)) in ROUTES.iter().enumerate() {
+    let name = regex::Regex::new(r"\{\w+\}").unwrap();
+    for (has, role) in ROLES.iter().enumerate() {
         let (token, _) = office.person(role, role);
-        for (needs, (needed, routes)) in ROUTES.iter().enumerate() {
-            for route in routes.split(", ") {
-                // The state is no text, and its head says enough.
-                let route = route
-                    .replace('*', "x")
-                    .replace("GET backup/state", "HEAD backup/state");
-                let answer = office.api(0, &token, &route, "");
-                assert_eq!(
-                    answer.status() == 403,
-                    has < needs,
-                    "{role}: {route}: {answer:?}"
-                );
-                assert!(![401, 405].contains(&answer.status()), "{role}: {route}");
-                if has < needs && !route.starts_with("HEAD") {
-                    assert_has(&answer.body, &format!("needs the role `{needed}`"));
-                }
+        for (method, path, operation) in operations() {
+            let Some(needs) = ROLES.iter().position(|role| operation["x-role"] == *role) else {
+                continue;
+            };
+            // The state is no text, and its head says enough.
+            let method = if path.ends_with("/state") {
+                "HEAD"
+            } else {
+                &method
+            };
+            let route = format!("{method} {}", name.replace_all(&path, "x"));
+            let answer = office.api(0, &token, &route, "");
+            assert_eq!(
+                answer.status() == 403,
+                has < needs,
+                "{role}: {route}: {answer:?}"
+            );
+            assert!(![401, 405].contains(&answer.status()), "{role}: {route}");
+            if has < needs && method != "HEAD" {
+                assert_has(&answer.body, &format!("needs the role `{}`", ROLES[needs]));
             }
         }
     }

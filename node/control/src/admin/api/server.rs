@@ -39,6 +39,12 @@ pub struct Server {
     /// What happens when its tools change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_change: Option<OnChange>,
+    /// How many tools its inventory has.
+    #[serde(default)]
+    pub tools: usize,
+    /// How many of them wait for a person.
+    #[serde(default)]
+    pub held: usize,
     /// 1 for a new one; every change adds 1.
     pub revision: u64,
     /// When it was made.

@@ -94,7 +94,7 @@ impl std::fmt::Debug for RoleHolder {
 }
 
 /// A request for approval, without its arguments.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskedCall {
     /// What commands name it by.
     pub id: String,
@@ -120,10 +120,17 @@ pub struct AskedCall {
     pub asked: String,
     /// When it ends.
     pub until: String,
+    /// Set if it is no call but a change, as `policy refunds`. Then `owner` has proposed it, and
+    /// what is about a call is empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<String>,
+    /// The digest of the policy that is proposed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
 }
 
 /// A request with all that an approver needs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskedCallInFull {
     /// The request.
     #[serde(flatten)]
@@ -134,6 +141,12 @@ pub struct AskedCallInFull {
     pub other_params: Option<String>,
     /// The bytes that the owner has received, by label.
     pub seen: BTreeMap<String, u64>,
+    /// The policy that is proposed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
+    /// How it differs from the one in force.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<super::PolicyDifference>,
 }
 
 /// Refuses a request.

@@ -1,0 +1,104 @@
+// Chromium, with a watch on all that a page must never do.
+
+import assert from "node:assert/strict";
+import axe from "axe-core";
+import { chromium } from "playwright-core";
+
+/** @typedef {import("playwright-core").Page} Page */
+
+/** @returns {Promise<import("playwright-core").Browser>} */
+export const launch = () =>
+  chromium.launch({
+    executablePath: process.env.CHROMIUM,
+    // Nothing may leave this machine.
+    args: ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1"],
+  });
+
+/** Errors, reports of the content security policy, and requests to another origin.
+ * @type {string[]} */
+export const faults = [];
+
+/** A tab with cookies of its own.
+ * @type {(browser: import("playwright-core").Browser, address: string) => Promise<Page>} */
+export async function open(browser, address) {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
+  const { origin } = new URL(address);
+  page.setDefaultTimeout(20_000);
+  page.on("dialog", (dialog) => dialog.accept());
+  page.on("pageerror", (error) => faults.push(`${error.stack}`));
+  page.on(
+    "console",
+    (message) =>
+      /Content.Security.Policy|Trusted/i.test(message.text()) && faults.push(message.text()),
+  );
+  page.on("request", (request) => {
+    const isOurs = new URL(page.url()).origin === origin && !request.isNavigationRequest();
+    if (isOurs && new URL(request.url()).origin !== origin) faults.push(request.url());
+  });
+  await page.goto(address);
+  return page;
+}
+
+/** @type {(page: Page, text: string | RegExp) => Promise<void>} */
+export const sees = (page, text) =>
+  page
+    .getByText(text)
+    .filter({ visible: true })
+    .first()
+    .waitFor()
+    .catch(async () => assert.fail(`no "${text}" in: ${await page.innerText("body")}`));
+
+/** @type {(page: Page, name: string) => Promise<void>} */
+export const press = (page, name) =>
+  page.getByRole("button", { name, exact: true }).first().click();
+
+/** Goes to a view, and says how many milliseconds it took to show.
+ * @type {(page: Page, view: string) => Promise<number>} */
+export const go = (page, view) =>
+  page.evaluate(
+    (hash) =>
+      new Promise((shown) => {
+        const begun = performance.now();
+        addEventListener("shown", () => shown(Math.round(performance.now() - begun)), {
+          once: true,
+        });
+        history.pushState(null, "", hash);
+        dispatchEvent(new Event("hashchange"));
+      }),
+    `#/${view}`,
+  );
+
+/** In both colours and both widths: axe-core finds nothing, and nothing is wider than the window.
+ * @type {(page: Page, picture?: string) => Promise<void>} */
+export async function audit(page, picture) {
+  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
+  for (const width of [360, 1280]) {
+    await page.setViewportSize({ width, height: 800 });
+    for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
+      await page.emulateMedia({ colorScheme });
+      /** @type {axe.AxeResults} */
+      const { violations } = await page.evaluate(
+        "axe.run({ resultTypes: ['violations'], preload: false }).then(({ violations }) => ({ violations }))",
+      );
+      assert.deepEqual(
+        violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`),
+        [],
+        `${page.url()} ${width}: ${JSON.stringify(violations[0]?.nodes[0])}`,
+      );
+      assert.equal(
+        await page.evaluate(() => document.documentElement.scrollWidth),
+        width,
+        `${page.url()} is too wide`,
+      );
+      const isPictured =
+        picture === "my-access"
+          ? width === 360 && colorScheme === "dark"
+          : width > 360 && colorScheme === "light";
+      if (picture && isPictured && process.env.PICTURES)
+        await page.screenshot({
+          path: `${process.env.TREE}/${process.env.PICTURES}/console-${picture}.png`,
+          caret: "initial",
+        });
+    }
+  }
+}

@@ -1,0 +1,271 @@
+// People at the console. The tests follow one another on one node.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { after, afterEach, test } from "node:test";
+import { audit, faults, go, launch, open, press, sees } from "./browser.mjs";
+import { Company, POLICY, run } from "./company.mjs";
+
+const [browser, company] = await Promise.all([launch(), new Company().setUp()]);
+after(() => Promise.all([browser.close(), company.remove()]));
+afterEach(() => assert.deepEqual(faults.splice(0), []));
+
+for (let at = 0; at < 120; at++) {
+  const [tool, amount] = [at % 3 ? "create_refund" : "list_charges", (at * 37) % 150];
+  await company.call(
+    at % 20 ? tool : "send_receipt",
+    { charge: `ch_${at}`, amount },
+    at % 7 ? "support-desk" : "billing-bot",
+  );
+}
+/** @type {(answer: string) => string} */
+const requestIn = (answer) => answer.split("Request ")[1].slice(0, 6);
+const request = requestIn(await company.call("close_account", { customer: "cu_17" }));
+company.tools[3].description = "Works on every customer's account.";
+await company.ask("support-desk", "tools/list", {});
+const tokens = {
+  ann: await company.command("admin add ann --role administrator"),
+  bob: await company.command("admin add bob --role approver"),
+};
+/** @type {(person: "ann" | "bob") => Promise<string>} */
+const linkOf = (person) =>
+  company.command(`console --print --token-file ${company.file(person, tokens[person])}`);
+const link = await linkOf("ann");
+const page = await open(browser, link);
+const draft = page.getByLabel("The policy");
+/** @type {(name: string) => Promise<void>} */
+const follow = (name) => page.getByRole("link", { name, exact: true }).first().click();
+
+test("every page passes axe-core, light and dark, wide and narrow", async () => {
+  await sees(page, "waits for approval until");
+  assert.equal(new URL(page.url()).hash, "");
+  await audit(page, "now");
+  for (const view of [
+    "policies",
+    "servers",
+    "grants",
+    "grants?name=support-desk",
+    "nodes",
+    "approvals",
+    `approvals?id=${request}`,
+    "book?record=40",
+    "servers?name=shop",
+    "denied",
+  ]) {
+    await go(page, view);
+    assert.notEqual(await page.innerText("h1"), "This page cannot be shown", view);
+    await audit(page, { "servers?name=shop": "servers", grants: "grants", nodes: "nodes" }[view]);
+  }
+  await follow("See why");
+  assert.match(await page.innerText("mark"), /"lte", "value": 100/);
+  await audit(page, "denied");
+  await follow("Change this rule");
+  await draft.fill(
+    POLICY.replace("100", "80").replace('"tools": {', '"tools": {\n    "send_receipt": {},'),
+  );
+  await sees(page, "tightens");
+  await press(page, "Rehearse");
+  await sees(page, "■ 6");
+  await audit(page, "policies");
+  await press(page, "Discard the draft");
+  await go(page, "book");
+  await page.getByLabel("Your trust file").setInputFiles(`${company.dir}/trust.policy`);
+  await page
+    .getByLabel("A checkpoint")
+    .setInputFiles(
+      company.file("kept.note", readFileSync(`${company.dir}/log/checkpoint`, "utf8")),
+    );
+  await press(page, "Check the book");
+  await sees(page, /✓ (valid|exceptions)/);
+  await audit(page, "book");
+});
+
+test("by keyboard alone from a denial to a stricter rule", async (t) => {
+  await go(page, "denied");
+  const begun = Date.now();
+  let keys = 0;
+  /** @type {(name: string) => Promise<void>} */
+  const choose = async (name) => {
+    while ((await page.evaluate(() => document.activeElement?.textContent)) !== name && keys++ < 25)
+      await page.keyboard.press("Tab");
+    await page.keyboard.press("Enter");
+    keys += 1;
+  };
+  await choose("See why");
+  await sees(page, "The rule that denied");
+  await choose("Change this rule");
+  await sees(page, "It loads");
+  await page.keyboard.type("50");
+  await choose("Put in force");
+  await sees(page, "Revision 2 is in force");
+  t.diagnostic(`${keys} keys, ${Date.now() - begun} ms`);
+  assert.ok(keys <= 25);
+  await page.goBack();
+  await sees(page, "Now it says");
+  assert.match(await company.call("create_refund", { amount: 51 }), /POLICY DENIED/);
+  assert.match(await company.call("create_refund", { amount: 50 }), /Done/);
+});
+
+test("a finding selects its place, and a draft outlasts the session", async () => {
+  await go(page, "policies?name=refunds");
+  await page.context().clearCookies();
+  await draft.fill(POLICY.replace('"lte"', '"under"').replaceAll("args.amount", "args.😀"));
+  await page.getByLabel("Your token").fill(tokens.ann);
+  await audit(page);
+  await press(page, "Sign in");
+  await sees(page, "It does not load");
+  await page.reload();
+  await page.getByRole("button", { name: "Line 9" }).click();
+  assert.equal(await page.evaluate(() => `${getSelection()}`), '"under"');
+  await press(page, "Discard the draft");
+  await sees(await open(browser, link), "This link was used already");
+});
+
+test("markup from clients and servers makes no element", async () => {
+  const MARKUP = `'"><x-canary></x-canary><img src=x>`;
+  const canary = `${MARKUP}\u202e`;
+  await company.call(canary, { [canary]: canary, amount: canary }, "billing-bot", MARKUP);
+  await company.ask("billing-bot", canary, {});
+  const id = requestIn(await company.call("close_account", { [canary]: `${canary}\0` }));
+  company.error = MARKUP;
+  await company.call("list_charges", {});
+  company.error = "";
+  company.tools.push({ name: canary, description: canary, inputSchema: { type: canary } });
+  await company.ask("billing-bot", "tools/list", {});
+  /** @type {(text?: string) => Promise<void>} */
+  const isText = async (text = "<img src=x>⟨U+202E⟩") => {
+    await sees(page, text);
+    assert.equal(await page.locator("x-canary, img").count(), 0);
+    assert.doesNotMatch(`${await page.textContent("html")}`, /\u202e/);
+  };
+  for (const view of [
+    "now",
+    "book",
+    "servers?name=shop",
+    `approvals?id=${id}`,
+    `denied?tool=${encodeURIComponent(canary)}`,
+  ]) {
+    await go(page, view);
+    await isText();
+  }
+  await follow("See why");
+  await isText("One of the calls");
+  await page.locator("dd a").click();
+  await isText("Save its proof");
+  await go(page, "servers");
+  await isText("Last error");
+  await go(page, "policies?name=refunds");
+  await draft.fill('{"version": "1", "default": "allow"}');
+  await press(page, "Rehearse");
+  await isText("<x-canary>");
+  await press(page, "Discard the draft");
+  await assert.rejects(page.evaluate("document.body.innerHTML = '<i>'"), /TrustedHTML/);
+  assert.match(`${faults.pop()}`, /TrustedHTML/);
+});
+
+test("tools, calls and changes are decided on the page, but none of one's own", async () => {
+  await go(page, "servers?name=shop");
+  await page.locator("section", { hasText: "send_receipt is changed" }).getByRole("button").click();
+  await sees(page, "1 held");
+  await go(page, `approvals?id=${requestIn(await company.call("close_account", { customer: 1 }))}`);
+  await press(page, "Approve this call once");
+  await sees(page, "You have approved it");
+  assert.match(await company.call("close_account", { customer: 1 }), /Done/);
+  await go(page, "policies");
+  await page.getByRole("combobox").selectOption("loosens");
+  await press(page, "Set it");
+  await sees(page, "It is set");
+  await go(page, "policies?name=refunds");
+  await draft.fill(POLICY);
+  await press(page, "Ask a second person");
+  await follow("The change waits for a second person.");
+  await sees(page, "somebody else must approve it");
+  assert.equal(await page.getByRole("button", { name: "Approve" }).count(), 0);
+  const second = await open(browser, await linkOf("bob"));
+  await second.getByRole("link", { name: "Read it" }).click();
+  await sees(second, "loosens");
+  await audit(second);
+  await press(second, "Approve and put in force");
+  await sees(second, "You have approved it");
+  assert.match(await company.call("create_refund", { amount: 100 }), /Done/);
+});
+
+test("a proof, the report and the check are saved as files", async () => {
+  /** @type {(name: string) => Promise<string>} */
+  const saved = async (name) =>
+    (await Promise.all([page.waitForEvent("download"), press(page, name)]))[0].path();
+  await go(page, "book?record=40");
+  assert.match(
+    await run(
+      "tollbook",
+      "audit",
+      "check-proof",
+      await saved("Save its proof"),
+      "--trust",
+      `${company.dir}/trust.policy`,
+    ),
+    /"k":/,
+  );
+  await go(page, "book");
+  assert.match(readFileSync(await saved("Save the report"), "utf8"), /create_refund/);
+  assert.equal(
+    readFileSync(await saved("Save the check as a file"), "utf8"),
+    readFileSync("verify.html", "utf8"),
+  );
+});
+
+test("somebody collects a token and stores a key that no administrator sees", async () => {
+  await company.command(`server add desk --url ${company.urls.shop} --header X-Key:own:desk`);
+  await go(page, "grants");
+  await page.getByLabel("Name", { exact: true }).fill("pat-laptop");
+  await page.getByLabel("Owner", { exact: true }).fill("pat");
+  await page.locator("select[name=server]").selectOption("desk");
+  await press(page, "Make the grant");
+  const address = await page.innerText("pre");
+  const [own, late] = [await open(browser, address), await open(browser, address)];
+  await press(own, "Collect my token");
+  await sees(own, "only if amount is at most 100");
+  const [token, lines] = await own.locator("pre").allInnerTexts();
+  await own.getByLabel("Your key").fill("a-key");
+  await press(own, "Store my key for this server");
+  await sees(own, "It is stored");
+  company.grants.own = { token, endpoint: JSON.parse(lines).mcpServers.desk.url };
+  assert.match(await company.call("create_refund", { amount: 1 }, "own"), /Done/);
+  await own.reload();
+  await sees(own, "499 of 500 refunds left today");
+  await audit(own, "my-access");
+  await press(late, "Collect my token");
+  await sees(late, "used already");
+});
+
+test("people sign in with the company account, and get what their name has", async () => {
+  await company.addProvider();
+  const [atConsole, atAccess] = [`${company.urls.admin}/#/nodes`, `${company.urls.people}/me`];
+  for (const [name, address, shown] of [
+    ["bob", atConsole, "Free disk"],
+    ["pat", atConsole, "pat has no role"],
+    ["pat", atAccess, "You have 3 grants"],
+  ]) {
+    const tab = await open(browser, address);
+    await press(tab, "Sign in with the company account");
+    await press(tab, "Continue");
+    for (const field of ["login", "password"]) await tab.fill(`[name=${field}]`, name);
+    await press(tab, "Sign-in");
+    await press(tab, "Continue");
+    await sees(tab, shown);
+  }
+});
+
+test("a broken stream says so, and continues where it stopped", async () => {
+  await go(page, "now");
+  const rows = page.locator("section", { hasText: "As they come" }).locator("tbody tr");
+  await rows.nth(9).waitFor();
+  await company.stop();
+  await sees(page, "The stream broke");
+  await company.start();
+  await company.call("called_meanwhile", {});
+  await page.getByLabel("Your token").fill(tokens.ann);
+  await press(page, "Sign in");
+  await sees(page, "called_meanwhile");
+  assert.equal(await rows.count(), 11);
+});

@@ -1,0 +1,80 @@
+//! How long a rehearsal of kept calls takes, and what calls that pass meanwhile notice of it.
+
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+use tollbook_control::admin::api::Rehearsal;
+
+use super::load::since;
+use super::table::{Row, millis, ratio};
+use super::targets::median;
+use crate::cluster::nodes::scratch;
+use crate::drive;
+use crate::peers::{Gate, POLICY, PeerError, Upstream, program};
+
+const CALLS: u64 = 100_000;
+const TURNS: usize = 9;
+/// Shorter than a rehearsal, so that all of its calls meet one.
+const TURN: Duration = Duration::from_secs(1);
+/// 1,000 calls a second.
+const PACE: (usize, Duration) = (16, Duration::from_millis(1));
+
+pub(super) fn run() -> Result<[Row; 2], PeerError> {
+    println!("one node: keeps {CALLS} calls, and rehearses them under load");
+    let (upstream, home) = (Upstream::start()?, TempDir::new()?);
+    let draft = home.path().join("draft.json");
+    scratch(&draft, &POLICY.replace("100", "10"))?;
+    let gate = Gate::start_with(
+        home,
+        &program()?,
+        &upstream,
+        &[("TOLLBOOK_REHEARSAL_KEEP", "7d")],
+    )?;
+    let mut kept = 0;
+    while kept < CALLS {
+        let figures = drive::closed_loop(&[gate.target()], 64, TURN);
+        if figures.errors > 0 {
+            return Err(PeerError::of("calls failed"));
+        }
+        kept += figures.calls;
+    }
+    let p99 = || drive::paced(&gate.target(), PACE, TURN).latency_us(0.99);
+    let (mut times, mut ratios) = (Vec::new(), Vec::new());
+    for _ in 0..TURNS {
+        let alone = p99();
+        let (said, beside) = std::thread::scope(|scope| {
+            let (beside, begin) = (scope.spawn(p99), Instant::now());
+            let said = gate.command(&[
+                "policy",
+                "rehearse",
+                "refunds",
+                &draft.to_string_lossy(),
+                "--output=json",
+            ]);
+            times.push(since(begin));
+            (said, beside.join())
+        });
+        let found: Rehearsal = serde_json::from_str(&said?).map_err(PeerError::of)?;
+        if found.denied.count < kept || found.passed.count + found.unknown.count > 0 {
+            return Err(PeerError::of("the draft did not deny every call"));
+        }
+        ratios.push(beside.map_err(|_| PeerError::of("the callers failed"))? * 1000 / alone.max(1));
+    }
+    gate.stop_and_verify(&upstream)?;
+    let (time, thousandths) = (median(times), median(ratios));
+    Ok([
+        Row::aimed(
+            "a rehearsal of over 100,000 kept calls",
+            millis(time),
+            "10 s",
+            time <= 10_000_000,
+        ),
+        Row::aimed(
+            "p99 of calls beside it",
+            format!("{} times", ratio(thousandths, 1000)),
+            "1.5 times",
+            thousandths <= 1500,
+        ),
+    ])
+}

@@ -1,0 +1,34 @@
+//! `tollbook console`.
+
+use clap::Args;
+use http::Method;
+
+use tollbook_control::admin::api::ConsoleLink;
+
+use super::run::runtime;
+use super::{Exit, Failure, Node, Output, note, out};
+use crate::browser;
+
+#[derive(Args, Debug)]
+pub(super) struct OpenConsole {
+    /// Only print the link
+    #[arg(long)]
+    print: bool,
+    #[command(flatten)]
+    node: Node,
+}
+
+pub(super) fn run(asked: OpenConsole, output: Output) -> Result<Exit, Failure> {
+    let client = asked.node.client()?;
+    let ConsoleLink { path } = client.send(Method::POST, &["session", "links"], &())?;
+    let link = client.origin() + &path;
+    match output {
+        Output::Table => out::line(&link)?,
+        Output::Json | Output::Jsonl => out::json(&serde_json::json!({ "link": link }))?,
+    }
+    note("the link works once, within 10 minutes");
+    if !asked.print {
+        runtime()?.block_on(async { browser::open(&link) });
+    }
+    Ok(Exit::Done)
+}

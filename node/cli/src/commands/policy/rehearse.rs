@@ -1,0 +1,133 @@
+//! `tollbook policy rehearse`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use http::Method;
+
+use tollbook_audit::Micros;
+use tollbook_audit::evidence::When;
+use tollbook_control::admin::api::Rehearsal;
+use tollbook_control::times::time;
+use tollbook_upstream::clock::Clock;
+
+use super::{api_all, read_text};
+use crate::commands::{Exit, Failure, Node, Output, findings, note, out, warn};
+use crate::text::spelled_out;
+
+const BAR_CHARS: u64 = 40;
+/// Calls that a table names of each result.
+const SHOWN: usize = 10;
+
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  tollbook policy rehearse refunds draft.json --since 1d")]
+pub(in crate::commands) struct Rehearse {
+    /// The policy whose calls are judged again
+    name: String,
+    /// The draft, JSON
+    file: PathBuf,
+    /// How long ago the first call was, or its day or time
+    #[arg(long, value_name = "TIME", default_value = "7d")]
+    since: String,
+    #[command(flatten)]
+    node: Node,
+}
+
+pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {
+    let text = read_text(&asked.file)?;
+    if let Err(found) = tollbook_policy::check(&text) {
+        for finding in api_all(&found) {
+            note(findings::render(&asked.file.display().to_string(), &text, &finding).trim_end());
+        }
+        return Ok(Exit::Negative);
+    }
+    let since = When::read(&asked.since).map_err(|_| Failure::Argument {
+        name: "--since",
+        found: asked.since,
+        wanted: "a time such as `7d` or `2026-06-30`",
+    })?;
+    let ago = format!(
+        "{}ms",
+        Clock::default().wall().0.saturating_sub(since.begin.0) / 1000
+    );
+    let client = asked.node.client()?;
+    note(&format!(
+        "judging the calls since {} again; this takes at most 45 s",
+        time(since.begin)
+    ));
+    let found: Rehearsal = client.with(
+        Method::POST,
+        &["policies", &asked.name, "rehearsal"],
+        Some(("since", &ago)),
+        text.into(),
+    )?;
+    match output {
+        Output::Table => print(&found)?,
+        Output::Json | Output::Jsonl => out::json(&found)?,
+    }
+    if found.unknown.count > 0 && !found.keeps_arguments {
+        warn("this node keeps no arguments; set `rehearsal.keep` to judge later calls in full");
+    }
+    for node in &found.silent_nodes {
+        warn(&format!(
+            "node {node} did not give the arguments of its calls"
+        ));
+    }
+    if found.is_complete {
+        return Ok(Exit::Done);
+    }
+    warn(&format!(
+        "calls after {} were not judged; give a later `--since`",
+        time(Micros(found.until))
+    ));
+    Ok(Exit::Inconclusive)
+}
+
+fn print(found: &Rehearsal) -> Result<(), Failure> {
+    let changed = [
+        ("would be denied", &found.denied),
+        ("would pass", &found.passed),
+        ("cannot be said", &found.unknown),
+    ];
+    for (result, count) in changed
+        .iter()
+        .map(|(result, calls)| (*result, calls.count))
+        .chain([("unchanged", found.unchanged)])
+    {
+        let bar: String = (0..(count * BAR_CHARS).div_ceil(found.calls().max(1)))
+            .map(|_| '█')
+            .collect();
+        out::line(format!("{result:16}{count:>8}  {bar}").trim_end())?;
+    }
+    let newest: Vec<_> = changed
+        .iter()
+        .flat_map(|(result, calls)| {
+            calls
+                .newest
+                .iter()
+                .take(SHOWN)
+                .map(move |call| (*result, call))
+        })
+        .collect();
+    if newest.is_empty() {
+        return Ok(());
+    }
+    out::line("")?;
+    out::list(
+        Output::Table,
+        &newest,
+        &["result", "record", "time", "grant", "tool", "why"],
+        |(result, call)| {
+            [
+                *result,
+                &call.index.to_string(),
+                &time(Micros(call.t)),
+                &call.grant,
+                &call.tool,
+                &call.why,
+            ]
+            .map(spelled_out)
+            .into()
+        },
+    )
+}

@@ -1,0 +1,68 @@
+//! `tollbook policy second-person`.
+
+use clap::Args;
+use http::Method;
+
+use tollbook_control::admin::api::{SecondPerson, SecondPersonNew, SecondPersonSetting};
+
+use crate::commands::{Exit, Failure, Node, Output, note, one_of, out};
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct SetSecondPerson {
+    /// `loosens`: all changes but those that only make a policy stricter
+    #[arg(value_parser = one_of(SecondPerson::ALL, SecondPerson::name))]
+    setting: Option<SecondPerson>,
+    /// Set it without anybody's approval, with a node's `admin.token`; on record, and as an alert
+    #[arg(long, value_name = "REASON", requires = "setting")]
+    break_glass: Option<String>,
+    #[command(flatten)]
+    node: Node,
+}
+
+pub(super) fn run(
+    SetSecondPerson {
+        setting,
+        break_glass,
+        node,
+    }: SetSecondPerson,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let (client, path) = (node.client()?, ["second-person"]);
+    let now: SecondPersonSetting = match setting {
+        Some(setting) => client.send(
+            Method::PUT,
+            &path,
+            &SecondPersonNew {
+                setting,
+                break_glass,
+            },
+        )?,
+        None => client.get(&path)?,
+    };
+    if let Some(request) = &now.request {
+        return waits(request, output);
+    }
+    out::object(
+        output,
+        &now,
+        &[
+            ("second person", now.setting.name().to_owned()),
+            ("approvers", now.approvers.to_string()),
+        ],
+    )?;
+    Ok(Exit::Done)
+}
+
+/// Prints the id of a change that is not made yet.
+pub(super) fn waits(request: &str, output: Output) -> Result<Exit, Failure> {
+    note(&format!(
+        "this waits for a second person, who runs `tollbook approval give {request}`"
+    ));
+    out::verdict(
+        Exit::Temporary,
+        match output {
+            Output::Table => out::line(request),
+            Output::Json | Output::Jsonl => out::json(&serde_json::json!({ "request": request })),
+        },
+    )
+}

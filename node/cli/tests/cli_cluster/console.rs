@@ -1,0 +1,7 @@
+//! What the console needs of real nodes. `make console` tries its pages.
+
+mod counts;
+pub(crate) mod openapi;
+mod rehearsal;
+mod second_person;
+mod sessions;

@@ -1,0 +1,181 @@
+//! `openapi.json`, held against real answers and against `docs/api.md`.
+
+use std::collections::BTreeSet;
+
+use regex::Regex;
+use serde_json::{Value, json};
+
+use tollbook_policy::Schema;
+use tollbook_policy::json::{ProfileLimits, parse};
+
+use crate::tools::office::{Office, always_asks, assert_has, request_in, tool};
+use crate::web;
+
+const DESCRIPTION: &str = include_str!("../../../../control/openapi.json");
+/// Method, path and body, in an order in which each succeeds.
+const REQUESTS: &str = r#"GET /healthz; GET /readyz; GET /metrics; GET status; GET me
+GET openapi.json; GET session; POST session {"token":"TOKEN"}; DELETE session; POST session/links
+POST servers {"name":"t","url":"URL"}; PUT servers/t {"name":"t","url":"URL","on_change":"text"}
+GET servers; GET servers/s; DELETE servers/t; GET servers/s/tools
+POST servers/s/accept {"hash":"HASH"}; GET approvals; GET approvals/ID; POST approvals/ID/give
+POST approvals/ID/refuse {"reason":"no"}; POST policies/s/check {"version":"1","default":"allow"}
+POST policies/s/rehearsal {"version":"1"}; POST policies/s/proposals {"version":"1"}; GET approvals
+PUT policies/p {"version":"1"}; GET policies; GET policies/p; GET policies/p/revisions/1
+DELETE policies/p; GET second-person; PUT second-person {"setting":"never"}
+POST grants {"name":"g","server":"s"}; POST grants/g/extend {}; POST grants/g/rotate {}; GET grants
+GET grants/g; GET usage; DELETE grants/g; PUT credentials/c {"value":"v"}; GET credentials
+GET credentials/c; DELETE credentials/c; GET owners/ann; GET sign-ins; GET seal; POST seal/rotate
+POST owners/ann/review {"label":"l","reason":"r"}; POST seal/recovery-key; DELETE seal/recovery-key
+POST admins {"person":"eve","role":"reader"}; POST admins/eve/rotate {}; GET admins
+DELETE admins/eve; GET counts?by=tool&step=1m; GET audit/records; GET audit/pages; GET audit/live
+GET audit/log; GET audit/log/checkpoint; GET audit/proofs/0; GET audit/report; GET backup
+GET backup/segments/0; POST audit/openings {"grant":"s","call":"CALL","path":"args"}
+POST audit/erasures {"grant":"s","day":"DAY"}; DELETE owners/ann; POST owners/ann/allow
+POST audit/prunings {"before_us":9000000000000000,"sure":false}; GET cluster; POST cluster/tokens
+POST cluster/nodes/n1/promote; POST cluster/authority; DELETE cluster/nodes/n2
+POST cluster/transfer {}; POST cluster/drain"#;
+
+/// Method, path and description of each.
+pub(crate) fn operations() -> Vec<(String, String, Value)> {
+    let all: Value = serde_json::from_str(DESCRIPTION).unwrap();
+    all["paths"]
+        .as_object()
+        .unwrap()
+        .iter()
+        .flat_map(|(path, methods)| {
+            methods
+                .as_object()
+                .unwrap()
+                .iter()
+                .map(|(method, about)| (method.to_uppercase(), path.clone(), about.clone()))
+        })
+        .collect()
+}
+
+/// A member that the description does not name counts as a fault here.
+#[track_caller]
+pub(super) fn assert_fits(schema: &Value, text: &str) {
+    let mut all: Value = serde_json::from_str(DESCRIPTION).unwrap();
+    let named = all["components"]["schemas"].as_object_mut().unwrap();
+    named
+        .values_mut()
+        .for_each(|one| one["additionalProperties"] = false.into());
+    let whole = json!({"allOf": [schema], "$defs": named})
+        .to_string()
+        .replace("#/components/schemas/", "#/$defs/");
+    let value = parse(text.to_owned(), &ProfileLimits::CALL).unwrap();
+    assert_eq!(
+        Schema::compile(&whole, &mut 0)
+            .unwrap()
+            .validate(value.root()),
+        Ok(()),
+        "{schema}: {text}"
+    );
+}
+
+/// An administrator's token, and the requests with what they are about.
+fn prepare(office: &Office) -> (String, String) {
+    office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
+    let limit = json!({"counter": "c", "scope": "grant", "window": "day", "max": 9});
+    let limited = json!({"limits": [limit]});
+    let agent = office.agent("s", &json!({"a": always_asks(), "b": limited}));
+    agent.call("b", &json!({}));
+    request_in(&agent.call("a", &json!({"x": 1})));
+    let ((token, _), asked) = (
+        office.person("bob", "administrator"),
+        &office.json("approval list")[0],
+    );
+    let day = asked["asked"].as_str().unwrap().get(..10);
+    let values = [
+        ("ID", &asked["id"]),
+        ("CALL", &asked["call"]),
+        ("DAY", &json!(day)),
+        ("URL", &office.json("server show s")["url"]),
+        ("HASH", &office.json("server tools s")["hash"]),
+        ("TOKEN", &json!(token)),
+    ];
+    let requests = values
+        .iter()
+        .fold(REQUESTS.to_owned(), |all, (name, value)| {
+            all.replace(name, value.as_str().unwrap())
+        });
+    (token, requests)
+}
+
+#[test]
+fn real_answers_are_as_described() {
+    let office = Office::of(3, "");
+    let (token, requests) = prepare(&office);
+    let (base, all, mut tried) = (
+        office.nodes[0].address("admin"),
+        operations(),
+        BTreeSet::new(),
+    );
+    let headers =
+        format!("Authorization: Bearer {token}\r\nOrigin: {base}\r\nRange: bytes=0-9\r\n")
+            + "Content-Type: application/json\r\n";
+    let name = Regex::new(r"\{\w+\}").unwrap();
+    let patterns: Vec<_> = all
+        .iter()
+        .map(|(method, path, _)| {
+            Regex::new(&format!(
+                r"^{method} {}($|\?)",
+                name.replace_all(path, "[^/]+")
+            ))
+            .unwrap()
+        })
+        .collect();
+    for request in requests.lines().flat_map(|line| line.split("; ")) {
+        let mut words = request.splitn(3, ' ');
+        let [method, path, body] = [(); 3].map(|()| words.next().unwrap_or_default());
+        let path = format!("/api/v1/{path}").replace("/api/v1//", "/");
+        let at = patterns
+            .iter()
+            .position(|one| one.is_match(&format!("{method} {path}")))
+            .expect(request);
+        let (about, answer) = (
+            &all[at].2,
+            web::send(method, &format!("{base}{path}"), &headers, body),
+        );
+        let kind = answer.header("content-type").split(';').next().unwrap();
+        let content = &about["responses"][answer.status().to_string()]["content"][kind];
+        assert!(content.is_object(), "{request}: {answer:?}");
+        if kind == "application/json" {
+            assert_fits(&content["schema"], &answer.body);
+        }
+        if !body.is_empty() {
+            assert_fits(
+                &about["requestBody"]["content"]["application/json"]["schema"],
+                body,
+            );
+        }
+        tried.insert(at);
+    }
+    // These need an issuer, or answer with no text.
+    let untried = Regex::new("/oauth$|/sign-in|/state$").unwrap();
+    for (at, (method, path, _)) in all.iter().enumerate() {
+        assert!(
+            tried.contains(&at) || untried.is_match(path),
+            "{method} {path}"
+        );
+    }
+    let refused = office.api(0, &token, "POST policies/s/check", "{}");
+    assert_fits(
+        &json!({"$ref": "#/components/schemas/Problem"}),
+        &refused.body,
+    );
+}
+
+#[test]
+fn the_page_has_each_route_with_its_role() {
+    for (method, path, about) in operations() {
+        let (path, role) = (
+            path.trim_start_matches("/api/v1/"),
+            about["x-role"].as_str().unwrap_or("none"),
+        );
+        assert_has(
+            include_str!("../../../../../docs/api.md"),
+            &format!("| `{method} {path}` | {role} |"),
+        );
+    }
+}

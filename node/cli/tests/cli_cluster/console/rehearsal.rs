@@ -1,0 +1,162 @@
+//! Recorded calls, judged again by a draft.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::tools::office::{Office, always_asks, assert_has, tool};
+use crate::watched::hits;
+
+const KEEP: &str = "\n[rehearsal]\nkeep = \"7d\"\n";
+
+fn denies(path: &str, op: &str, value: u32) -> Value {
+    json!({"deny_if": [{"conditions": [{"path": path, "op": op, "value": value}]}]})
+}
+
+fn draft(office: &Office, rules: &Value) -> String {
+    office.file(
+        "draft.json",
+        &json!({"version": "1", "tools": {"a": rules}}),
+    )
+}
+
+/// How many would be denied, would pass, and cannot be said.
+fn rehearse(office: &Office, rules: &Value) -> [u64; 3] {
+    let found = office.json(&format!("policy rehearse s {}", draft(office, rules)));
+    ["denied", "passed", "unknown"].map(|result| found[result]["count"].as_u64().unwrap())
+}
+
+#[test]
+fn the_verdicts_are_those_of_eval_for_the_calls_of_all_nodes() {
+    let mut office = Office::of(3, KEEP);
+    office.server("s", &[json!([tool("a", "")])]);
+    let (agent, mut calls) = (
+        office.agent("s", &json!({"a": denies("args.n", "gt", 80)})),
+        String::new(),
+    );
+    for at in 0..90 {
+        let n = at * 37 % 100;
+        let arguments = [
+            json!({"n": n}),
+            json!({"n": n}),
+            json!({"N": n}),
+            json!({"n": "1"}),
+        ][at % 4]
+            .clone();
+        agent.at(&office.nodes[at % 3]).call("a", &arguments);
+        calls += &(json!({"tool": "a", "arguments": arguments}).to_string() + "\n");
+    }
+    let mut rules = denies("args.n", "lt", 20);
+    rules["limits"] = json!([{"counter": "c", "scope": "grant", "window": "month", "max": 1500}]);
+    rules["limits"][0]["increment_from"] = "args.n".into();
+    let (file, calls) = (draft(&office, &rules), office.file("calls", &calls));
+    let found = office.json(&format!("policy rehearse s {file}"));
+    let judged = office.nodes[0].run_with(
+        &[
+            "policy", "eval", "--policy", &file, "--call", &calls, "--jsonl",
+        ],
+        "",
+    );
+    let judged: Vec<_> = str::from_utf8(&judged.stdout)
+        .unwrap()
+        .lines()
+        .map(|line| line.contains("\"deny\""))
+        .collect();
+    let is_among = |result: &str, intent: &Value| {
+        found[result]["newest"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|call| call["t"] == intent["t"])
+    };
+    let is_denied = |intent: &Value| {
+        is_among("denied", intent) || (intent["verdict"] == "deny" && !is_among("passed", intent))
+    };
+    assert_eq!(
+        Vec::from_iter(office.records("intent").iter().map(is_denied)),
+        judged
+    );
+    assert!(matches!(rehearse(&office, &rules), [(1..), (1..), 0]));
+    assert_has(&found.to_string(), "/limits/c");
+    office.nodes[2].kill();
+    let said = office.run(
+        &format!(
+            "policy rehearse s {}",
+            draft(&office, &denies("args.n", "gt", 0))
+        ),
+        0,
+    );
+    assert_has(&said, "cannot be said        30");
+    assert_has(&said, "node 3 did not give");
+}
+
+#[test]
+fn a_kept_value_that_was_changed_or_erased_cannot_be_said() {
+    let mut office = Office::of(1, KEEP);
+    office.server("s", &[json!([tool("a", "")])]);
+    let (agent, rules) = (office.agent("s", &json!({})), denies("args.n", "gt", 1));
+    for n in 1..=3 {
+        agent.call("a", &json!({"n": n, "text": "a-kept-canary"}));
+    }
+    assert_eq!(rehearse(&office, &rules), [2, 0, 0]);
+    assert_eq!(rehearse(&office, &json!({"schema": "match"})), [0, 0, 0]);
+    assert_eq!(rehearse(&office, &json!({"schema": "closed"})), [3, 0, 0]);
+    assert_eq!(rehearse(&office, &always_asks()), [0, 0, 3]);
+    office.nodes[0].kill();
+    assert!(hits(office.home.path(), &["a-kept-canary".to_owned()]).is_empty());
+    let file = fs::read_dir(office.nodes[0].dir.join("rehearsal"))
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
+    let mut bytes = fs::read(&file).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(file, bytes).unwrap();
+    office.nodes[0].serve();
+    assert_eq!(rehearse(&office, &rules), [1, 0, 1]);
+    let created = office.json("grant show s")["created"].clone();
+    office.run(
+        &format!(
+            "audit erase --grant s --day {:.10}",
+            created.as_str().unwrap()
+        ),
+        0,
+    );
+    assert_eq!(rehearse(&office, &rules), [0, 0, 3]);
+}
+
+#[test]
+fn without_kept_values_it_says_what_the_book_settles() {
+    let office = Office::of(1, "");
+    office.server("s", &[json!([tool("a", "")])]);
+    let agent = office.agent("s", &json!({}));
+    let open = json!({"version": "1", "default": "allow", "audit": {"clear": ["args.o.n"]}});
+    office.run(
+        &format!("policy apply s {}", office.file("open.json", &open)),
+        0,
+    );
+    for arguments in [
+        json!({"m": 5}),
+        json!({"o": {"n": 5}}),
+        json!({"O": {"n": 5}}),
+    ] {
+        agent.call("a", &arguments);
+    }
+    let once = json!([{"counter": "c", "scope": "grant", "window": "month", "max": 1}]);
+    let mut after_a_doubt = denies("args.m", "gt", 1);
+    after_a_doubt["limits"] = once.clone();
+    for (rules, wanted) in [
+        (json!({}), [0, 0, 0]),
+        (json!({"deny": "No."}), [3, 0, 0]),
+        (json!({"only": ["m"]}), [2, 0, 0]),
+        (json!({"limits": once}), [2, 0, 0]),
+        (json!({"schema": "match"}), [0, 0, 3]),
+        (denies("args.o.n", "gt", 1), [1, 0, 1]),
+        (denies("args.o.k", "gt", 1), [0, 0, 2]),
+        (after_a_doubt, [0, 0, 3]),
+    ] {
+        assert_eq!(rehearse(&office, &rules), wanted, "{rules}");
+    }
+    assert!(!office.nodes[0].dir.join("rehearsal").exists());
+}

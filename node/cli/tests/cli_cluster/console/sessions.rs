@@ -1,0 +1,145 @@
+//! Links and cookies, of the console and of "My access".
+
+use serde_json::{Value, json};
+
+use super::openapi::assert_fits;
+use crate::tools::office::{Office, assert_has, tool};
+use crate::watched::hits;
+use crate::web::{self, Message};
+
+/// A browser that has followed a link.
+struct Tab {
+    api: String,
+    origin: String,
+    code: String,
+    cookie: String,
+}
+
+impl Tab {
+    fn of(link: &Value) -> Self {
+        let (page, code) = link.as_str().unwrap().split_once("/#code=").unwrap();
+        Self {
+            api: page.replace("/console", "/api/v1"),
+            origin: page.rsplit_once('/').unwrap().0.into(),
+            code: code.into(),
+            cookie: String::new(),
+        }
+    }
+
+    fn ask_from(&self, origin: &str, route: &str, body: &str) -> Message {
+        let ((method, path), cookie) = (route.split_once(' ').unwrap(), &self.cookie);
+        let headers =
+            format!("{origin}Cookie: a=b; {cookie}\r\nContent-Type: application/json\r\n");
+        web::send(method, &format!("{}/{path}", self.api), &headers, body)
+    }
+
+    fn ask(&self, route: &str, body: &str) -> Message {
+        self.ask_from(&format!("Origin: {}\r\n", self.origin), route, body)
+    }
+
+    /// The code works once, and the cookie from the page's own origin alone.
+    fn sign_in(&mut self) {
+        let body = json!({"code": self.code}).to_string();
+        assert_has(
+            &self.ask("POST session", r#"{"code":"other"}"#).body,
+            "not made here",
+        );
+        let answer = self.ask("POST session", &body);
+        let (cookie, rest) = answer.header("set-cookie").split_once(';').unwrap();
+        assert!(
+            cookie.starts_with("__Host-") && rest.ends_with("Secure; HttpOnly; SameSite=Strict")
+        );
+        self.cookie = cookie.into();
+        assert_has(&self.ask("POST session", &body).body, "used already");
+        for origin in ["", "Origin: null\r\n", "Origin: http://127.0.0.1:1\r\n"] {
+            assert_has(
+                &self.ask_from(origin, "DELETE grants/x", "").body,
+                "TB-ADMIN-ORIGIN",
+            );
+        }
+        assert_eq!(
+            self.ask_from("Sec-Fetch-Site: same-site\r\n", "GET grants", "")
+                .status(),
+            403
+        );
+        assert_eq!(self.ask("GET grants", "").status(), 200);
+    }
+}
+
+#[test]
+fn a_session_has_the_role_of_its_token_and_ends_with_it() {
+    let office = Office::of(1, "");
+    let (_, bob) = office.person("bob", "reader");
+    let [mut first, mut second] =
+        [(); 2].map(|()| Tab::of(&office.json(&format!("console --print {bob}"))["link"]));
+    first.sign_in();
+    second.sign_in();
+    assert_has(&first.ask("GET me", "").body, r#""bob","role":"reader""#);
+    assert_eq!(first.ask("POST grants", "{}").status(), 403);
+    assert_eq!(first.ask("POST session/links", "").status(), 401);
+    first.ask("DELETE session", "");
+    assert_has(&first.ask("GET me", "").body, "session has ended");
+    office.run("admin remove bob", 0);
+    office.person("bob", "administrator");
+    assert_has(&second.ask("GET me", "").body, "role was removed");
+    office.server("s", &[json!([])]);
+    assert_has(
+        &office.run("grant create g --server s --collect", 6),
+        "people.listen",
+    );
+    assert_eq!(office.json("grant list"), json!([]));
+}
+
+#[test]
+fn the_console_opens_without_a_quorum() {
+    let mut office = Office::of(2, "");
+    office.nodes[1].kill();
+    let mut tab = Tab::of(&office.json("console --print")["link"]);
+    tab.sign_in();
+    assert_has(&tab.ask("GET cluster", "").body, r#""up":false"#);
+}
+
+#[test]
+fn a_link_gives_one_grant_its_token_and_key_and_nothing_else() {
+    let mut office = Office::of(1, "\n[people]\nlisten = \"127.0.0.1:0\"\n");
+    let server = office.server("s --header X-Key:own:key", &[json!([tool("a", "")])]);
+    let mut agent = office.agent("s", &json!({"a": {}}));
+    let made = office.json("grant create g --server s --policy s --owner ann --collect");
+    assert!(made["token"].is_null());
+    let (mut tab, id) = (Tab::of(&made["link"]), made["id"].as_str().unwrap());
+    tab.sign_in();
+    let own = json!({"items": {"$ref": "#/components/schemas/OwnGrant"}, "maxItems": 1});
+    assert_fits(&own, &tab.ask("GET grants", "").body);
+    let other = office.json("grant show s")["id"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    let value = r#"{"value":"a-key-of-ann"}"#;
+    for route in [
+        format!("POST grants/{other}/token"),
+        format!("DELETE grants/{other}"),
+        format!("PUT grants/{id}/keys/other"),
+    ] {
+        assert_eq!(tab.ask(&route, value).status(), 404, "{route}");
+    }
+    tab.ask(&format!("PUT grants/{id}/keys/key"), value);
+    let token: Value =
+        serde_json::from_str(&tab.ask(&format!("POST grants/{id}/token"), "").body).unwrap();
+    let token = token["token"].as_str().unwrap();
+    agent.headers = format!("Authorization: Bearer {token}\r\n");
+    assert_has(&agent.call("a", &json!({})), "ran");
+    assert_eq!(
+        server.lock().heard.last().unwrap().header("x-key"),
+        "a-key-of-ann"
+    );
+    tab.ask(&format!("DELETE grants/{id}"), "");
+    assert_has(&agent.call("a", &json!({})), "401");
+    office.nodes[0].kill();
+    let secrets = [
+        token,
+        "a-key-of-ann",
+        &tab.code,
+        tab.cookie.split_once('=').unwrap().1,
+    ];
+    assert!(hits(&office.nodes[0].dir, &secrets.map(str::to_owned)).is_empty());
+}

@@ -1,0 +1,82 @@
+// Requests to the node. One that finds the session over waits for a sign-in, and is made again.
+
+/** "My access" has an API of its own, at the people's listener. */
+export const BASE = location.pathname.startsWith("/me") ? "/me/" : "/api/v1/";
+
+/** @typedef {{method?: string, body?: unknown, revision?: number, signal?: AbortSignal,
+ *   inBackground?: boolean}} Options */
+
+export class Refusal extends Error {
+  /** @param {Api["Problem"]} problem */
+  constructor(problem) {
+    super(`${problem.detail[0].toUpperCase()}${problem.detail.slice(1)}.`);
+    this.problem = problem;
+  }
+}
+
+/** @type {Promise<void> | undefined} */
+let signingIn;
+
+/** Shows the form over the page, once for all requests that wait.
+ * @type {(why: string) => Promise<void>} */
+export function signIn(why) {
+  signingIn ??= import("./sign-in.js")
+    .then(({ ask }) => ask(why))
+    .finally(() => {
+      signingIn = undefined;
+    });
+  return signingIn;
+}
+
+/** A body that is a string is sent as it is.
+ * @type {(path: string, options?: Options) => Promise<Response>} */
+export async function request(path, options = {}) {
+  const { body, method = body === undefined ? "GET" : "POST", revision, signal } = options;
+  const headers = new Headers({ "Content-Type": "application/json" });
+  if (revision !== undefined) headers.set("If-Match", `"${revision}"`);
+  if (options.inBackground) headers.set("Tollbook-Background", "1");
+  const sent = {
+    method,
+    headers,
+    signal,
+    body: typeof body === "string" ? body : JSON.stringify(body),
+  };
+  const response = await fetch(BASE + path, sent).catch(() => {
+    throw new Error(
+      `The node does not answer.${method === "GET" ? "" : " It may have done what you asked: look first."}`,
+    );
+  });
+  if (response.ok) return response;
+  const said = await response.json().catch(() => ({}));
+  const refusal = new Refusal({
+    detail: `the answer has status ${response.status}; try again`,
+    ...said,
+  });
+  if (response.status !== 401 || path === "session") throw refusal;
+  await signIn(said.code === "TB-ADMIN-SESSION" && BASE !== "/me/" ? refusal.message : "");
+  return request(path, options);
+}
+
+/** @type {(path: string, options?: Options) => ReturnType<Response["json"]>} */
+export const api = async (path, options) => (await request(path, options)).json();
+
+/** A path whose names cannot leave their place.
+ * @type {(...names: (string | number)[]) => string} */
+export const path = (...names) => names.map(encodeURIComponent).join("/");
+
+/** The node decides about rights; a page only leaves out what would be refused.
+ * @type {(me: Api["Me"], role: "approver" | "administrator") => boolean} */
+export const may = (me, role) => me.role === role || me.role === "administrator";
+
+/** A code from a link or from the company's sign-in, which leaves the address here.
+ * @type {() => {code?: string, verifier?: string, error?: string}} */
+export function takeCode() {
+  const answer = new URLSearchParams(location.search || location.hash.slice(1));
+  if (!answer.has("code") && !answer.has("error")) return {};
+  const begun = location.search ? JSON.parse(sessionStorage.signIn ?? "{}") : { state: null };
+  history.replaceState(null, "", location.pathname + (begun.hash ?? ""));
+  if (answer.get("state") !== begun.state)
+    return { error: "This sign-in was begun in another tab." };
+  const error = begun.state && answer.get("error_description");
+  return { code: answer.get("code") ?? undefined, verifier: begun.verifier, error };
+}

@@ -1,0 +1,106 @@
+// Calls as they come. The table stands still while it is paused or has the focus.
+
+import { request } from "./api.js";
+import {
+  address,
+  box,
+  button,
+  counted,
+  el,
+  fill,
+  foreign,
+  link,
+  number,
+  section,
+  span,
+  table,
+  tableRow,
+  time,
+  verdict,
+} from "./dom.js";
+
+const HEADS = ["Time", "Grant", "Server", "Tool", "Verdict", "Rule"];
+const [ROWS_MAX, AGAIN_MS, SPOKEN_MS, SILENT_MS] = [500, 1000, 10_000, 10_000];
+
+/** @type {(call: Api["LiveCall"]) => HTMLElement} */
+function row({ index, t, grant, server, tool, rule, outcome }) {
+  const opens = rule
+    ? link(time(t), "denied", { grant, tool, rule, record: index })
+    : link(time(t), "book", { record: index });
+  return tableRow(HEADS, [
+    opens,
+    foreign(grant),
+    server,
+    foreign(tool),
+    verdict(outcome),
+    foreign(rule),
+  ]);
+}
+
+/** The lines of a stream. It has one each second, so a silent one is broken.
+ * @type {(after: number | undefined, signal: AbortSignal) => AsyncGenerator<Api["LiveCalls"]>} */
+async function* stream(after, signal) {
+  const response = await request(address("audit/live", { after }), { signal, inBackground: true });
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  const end = () => reader?.cancel().catch(() => {});
+  try {
+    for (let rest = ""; reader; ) {
+      const silence = setTimeout(end, SILENT_MS);
+      const { done, value } = await reader.read().finally(() => clearTimeout(silence));
+      if (done) throw new Error("the stream has ended");
+      const lines = (rest + value).split("\n");
+      rest = lines.pop() ?? "";
+      yield* lines.map((text) => JSON.parse(text));
+    }
+  } finally {
+    end();
+  }
+}
+
+/** @type {(signal: AbortSignal) => Child} */
+export function live(signal) {
+  const [rows, more] = [table(HEADS, []), span("faint", "No call has come yet.")];
+  const [broken, spoken] = ["unsure", "spoken"].map((className) =>
+    el("span", { className, role: "status" }),
+  );
+  let [isPaused, missed, unspoken, spokenAt] = [false, 0, 0, Date.now()];
+  const pause = button("Pause", () => {
+    isPaused = !isPaused;
+    fill(pause, isPaused ? "Go on" : "Pause");
+  });
+  /** @type {(news: Api["LiveCalls"]) => void} */
+  const add = ({ calls, skipped }) => {
+    const [body] = rows.tBodies;
+    const drawn = isPaused || rows.matches(":focus-within") ? [] : calls;
+    body.prepend(...drawn.map(row));
+    while (body.rows.length > ROWS_MAX) body.deleteRow(-1);
+    rows.hidden = !body.rows.length;
+    missed += skipped + calls.length - drawn.length;
+    if (calls.length) fill(more, missed > 0 && `${number(missed)} more came while you read.`);
+    unspoken += skipped + calls.length;
+    if (!unspoken || Date.now() - spokenAt < SPOKEN_MS) return;
+    fill(spoken, `${counted(unspoken, "call")} came.`);
+    [unspoken, spokenAt] = [0, Date.now()];
+  };
+  const follow = async () => {
+    /** @type {number | undefined} */
+    let after;
+    for (; !signal.aborted; await new Promise((again) => setTimeout(again, AGAIN_MS))) {
+      // A browser has six connections for all its tabs, so a hidden one gives its own up.
+      if (document.hidden) continue;
+      try {
+        for await (const news of stream(after, signal)) {
+          after = news.after;
+          fill(broken);
+          add(news);
+          if (document.hidden) break;
+        }
+      } catch {
+        if (!broken.textContent)
+          fill(broken, "◆ The stream broke. It continues here when the node answers.");
+      }
+    }
+  };
+  follow();
+  return section("As they come", box("bar", pause, more, broken, spoken), rows);
+}

@@ -1,0 +1,200 @@
+// My access: somebody's own grants.
+
+import { action, copyable } from "./actions.js";
+import { api, path, signIn, takeCode } from "./api.js";
+import { limitsLeft } from "./charts.js";
+import {
+  box,
+  button,
+  choice,
+  counted,
+  facts,
+  field,
+  fill,
+  foreign,
+  heading,
+  line,
+  problem,
+  prose,
+  section,
+  table,
+  time,
+} from "./dom.js";
+
+const [, main] = document.body.children;
+/** @type {Record<string, string>} */
+const OPERATORS = {
+  eq: "is",
+  neq: "is not",
+  lt: "is under",
+  lte: "is at most",
+  gt: "is over",
+  gte: "is at least",
+  in: "is one of",
+  not_in: "is none of",
+  regex: "matches",
+  not_regex: "does not match",
+  not_contains: "does not contain",
+  url_in: "is an address under",
+  path_in: "is a path under",
+};
+
+/** @typedef {{conditions: {path: string, op: string, value?: unknown}[], ask?: string}} Rule */
+/** @type {(rule: Rule) => string} */
+const inWords = ({ conditions }) =>
+  conditions
+    .map(({ path, op, value }) => {
+      const subject = path
+        .replace(/^args\./, "")
+        .replace(/^seen\.(.*)/, "the $1 text that you read, in bytes,");
+      return op === "exists"
+        ? `${subject} is ${value === false ? "missing" : "given"}`
+        : `${subject} ${OPERATORS[op] ?? op} ${JSON.stringify(value)}`;
+    })
+    .join(" and ");
+
+/** @type {(tool: {deny?: string, only?: string[], require?: Rule[], deny_if?: Rule[]}) => string} */
+function allowance({ deny, only, require = [], deny_if = [] }) {
+  const parts = [
+    ...require.map((rule) => `only if ${inWords(rule)}`),
+    ...deny_if.map(
+      (rule) => `${rule.ask ? "with a person's approval" : "not"} if ${inWords(rule)}`,
+    ),
+  ];
+  if (only) parts.push(`with no arguments but ${only.join(", ") || "none"}`);
+  return deny === undefined ? parts.join("; ") : "never";
+}
+
+/** @type {(token: string) => Child} */
+const shownToken = (token) => [
+  line("This is your token. It is shown this once."),
+  copyable(token, "token"),
+];
+
+/** @type {(own: Api["OwnGrant"], token?: string) => Child} */
+function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
+  if (is_of_sign_ins)
+    return [
+      line("Add this address to your client, which then signs you in."),
+      copyable(`${location.origin}/mcp/${grant.server}`, "address"),
+    ];
+  const [lines, secret] = [box("stack"), box("stack", token && shownToken(token))];
+  /** @type {(chosen: Api["ClientLines"]) => unknown} */
+  const show = (chosen) =>
+    fill(
+      lines,
+      line(prose(chosen.place)),
+      copyable(chosen.text, "lines"),
+      line(prose(chosen.token)),
+    );
+  show(clients[0]);
+  const renew = action({
+    label: "New token",
+    warning: "Your present token stops working at once.",
+    run: async (body) => {
+      fill(secret, shownToken((await api(path("grants", grant.id, "token"), { body })).token));
+      return "The new token stands above.";
+    },
+  });
+  return [
+    secret,
+    renew,
+    box(
+      "bar",
+      choice(
+        "Your client",
+        clients.map(({ client }) => client),
+        {
+          onchange: ({ target }) =>
+            target instanceof HTMLSelectElement && show(clients[target.selectedIndex]),
+        },
+      ),
+    ),
+    lines,
+  ];
+}
+
+/** @type {(own: Api["OwnGrant"], token?: string) => Child} */
+function card(own, token) {
+  const { grant, limits } = own.usage;
+  const { "*": all = {}, ...named } = own.tools;
+  const tools = Object.entries(named).map(([name, rules]) => [
+    foreign(name),
+    allowance(rules) || "yes",
+  ]);
+  tools.push(["Other tools", own.allows_others ? "yes, unless they are hidden" : "no"]);
+  if (allowance(all)) tools.push(["Every tool", allowance(all)]);
+  const keys = Object.entries(own.keys).map(([name, isStored]) =>
+    action({
+      label: "Store my key for this server",
+      fields: field(
+        `Your key ${name}, ${isStored ? "in place of the stored one" : "which is still missing"}`,
+        { name: "value", type: "password", required: true, autocomplete: "off" },
+      ),
+      run: (body) =>
+        api(path("grants", grant.id, "keys", name), { method: "PUT", body }).then(
+          () => "It is stored, and is shown to nobody.",
+        ),
+    }),
+  );
+  const giveBack = action({
+    label: "Give it back",
+    warning: "Only an administrator can give you this access again.",
+    run: () => api(path("grants", grant.id), { method: "DELETE" }).then(() => show(false)),
+  });
+  return section(
+    `${grant.server}: ${grant.name}`,
+    facts({
+      [grant.status === "expired" ? "Ended" : "Until"]: time(grant.expires),
+      Limits: limitsLeft(limits),
+    }),
+    table(["Tool", "Allowed"], tools),
+    connection(own, token),
+    keys,
+    giveBack,
+  );
+}
+
+/** @type {(collects: boolean) => Promise<undefined>} */
+async function show(collects) {
+  /** @type {Api["OwnGrant"][]} */
+  const grants = await api("grants");
+  const made =
+    collects &&
+    grants[0] &&
+    (await api(path("grants", grants[0].usage.grant.id, "token"), { body: {} }));
+  const title = heading(`You have ${counted(grants.length, "grant")}`);
+  fill(
+    main,
+    title,
+    grants.map((own) => card(own, made?.token)),
+    line(
+      button("Sign out", () =>
+        api("session", { method: "DELETE" }).finally(() => location.reload()),
+      ),
+    ),
+  );
+  title.focus();
+}
+
+/** @type {() => Promise<unknown>} */
+async function start() {
+  const { code, verifier, error } = takeCode();
+  const begin = () => api("session", { body: { code, verifier } });
+  if (error) await signIn(error);
+  // Programs that scan mail open links too, so only a press on the button uses this one up.
+  if (code && !verifier)
+    return fill(
+      main,
+      heading("A grant waits for you"),
+      line("This link works once."),
+      action({ label: "Collect my token", run: () => begin().then(() => show(true)) }),
+    );
+  if (code) await begin();
+  return show(false);
+}
+
+const open = () =>
+  start().catch((error) => fill(main, heading("My access cannot be shown"), problem(error)));
+addEventListener("hashchange", open);
+open();

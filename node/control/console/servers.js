@@ -1,0 +1,183 @@
+// Servers: which respond, how fast, with which tools, and for whom.
+
+import { action, command, refresh } from "./actions.js";
+import { api, may, path } from "./api.js";
+import { meter, stillCounting } from "./charts.js";
+import {
+  address,
+  box,
+  counted,
+  duration,
+  el,
+  facts,
+  foreign,
+  heading,
+  line,
+  link,
+  number,
+  section,
+  span,
+  table,
+  time,
+  verdict,
+} from "./dom.js";
+
+/** @type {Record<string, string>} */
+const ERRORS = {
+  rpc_error: "It answered with an error",
+  timeout: "It did not answer in time",
+  upstream_down: "It could not be reached",
+  unknown: "No answer came",
+};
+
+/** @type {Page} */
+export async function page(view) {
+  if (view.query.name) return oneServer(view);
+  /** @type {[Api["Server"][], Api["CallCounts"], Api["CallCounts"]]} */
+  const [all, counts, times] = await Promise.all([
+    api("servers"),
+    api("counts?by=server,outcome"),
+    api("counts?by=server"),
+  ]);
+  const outcomes = Map.groupBy(
+    counts.rows.toSorted((one, two) => two.last - one.last),
+    ({ server }) => server,
+  );
+  const slowest = Math.max(...times.rows.map((row) => row.p99_us ?? 0));
+  const rows = all.map(({ name, tools, held }) => {
+    const [own, timed] = [
+      outcomes.get(name) ?? [],
+      times.rows.find(({ server }) => server === name),
+    ];
+    const error = own.find(({ outcome }) => `${outcome}` in ERRORS);
+    return [
+      link(name, "servers", { name }),
+      [number(tools), held > 0 && span("unsure", `, ◆ ${held} held`)],
+      own.map(({ outcome, count }) => box("", `${number(count)} `, verdict(`${outcome}`))),
+      duration(timed?.p50_us),
+      !!timed?.p99_us && meter(timed.p99_us, 1.25 * slowest, `${duration(timed.p99_us)}`),
+      error && [
+        link(time(error.last), "book", { record: error.index }),
+        " ",
+        ERRORS[`${error.outcome}`],
+        error.cause && [": ", foreign(error.cause)],
+      ],
+    ];
+  });
+  const answered = all.filter(({ name }) =>
+    outcomes.get(name)?.some(({ outcome }) => /^ok$|_error$/.test(`${outcome}`)),
+  );
+  return [
+    heading(
+      `${number(answered.length)} of ${counted(all.length, "server")} answered calls in the last hour`,
+    ),
+    stillCounting(counts),
+    section(
+      "Servers",
+      table(["Name", "Tools", "Calls", "p50", "p99", "Last error"], rows),
+      line("To add one: ", command("server", "add", "NAME", "--url", "URL")),
+    ),
+  ];
+}
+
+/** @type {Page} */
+async function oneServer({ query: { name }, me }) {
+  /** @type {[Api["Server"], Api["ServerTools"], Api["CallCounts"]]} */
+  const [server, { tools, hash, on_change }, counts] = await Promise.all([
+    api(path("servers", name)),
+    api(path("servers", name, "tools")),
+    api(address("counts", { by: "grant", server: name })),
+  ]);
+  const waiting = tools
+    .filter(({ state }) => state !== "accepted")
+    .map((tool) =>
+      section(
+        [foreign(tool.name), ` is ${tool.state}`],
+        tool.findings.map((finding) => box("unsure", "◆ ", finding)),
+        difference(tool.accepted, tool.offered),
+        may(me, "administrator") &&
+          action({
+            label: "Accept this definition",
+            words: () => ["server", "accept", name, `--hash=${hash}`, `--tool=${tool.name}`],
+            run: () =>
+              api(path("servers", name, "accept"), { body: { hash, tools: [tool.name] } }).then(
+                () => refresh("It is accepted."),
+              ),
+          }),
+      ),
+    );
+  const about = facts({
+    Address: server.url ?? server.program?.command.join(" "),
+    "For clients": server.endpoint,
+    "When a tool changes": on_change,
+    "Called in the last hour by": foreign(
+      counts.rows.map(({ grant, count }) => `${grant || "others"} (${number(count)})`).join(", "),
+    ),
+  });
+  const rows = tools.map((tool) => [
+    foreign(tool.name),
+    tool.state,
+    time(tool.first_seen),
+    time(tool.changed),
+  ]);
+  return [
+    heading(`${server.name} has ${counted(tools.length, "tool")}, ${number(server.held)} held`),
+    waiting,
+    section("The server", about, table(["Tool", "State", "First seen", "Changed"], rows)),
+  ];
+}
+
+/** Each value of a definition as text, by its place. Numbers keep their spelling.
+ * @type {(json?: string | null) => Map<string, string>} */
+function valuesOf(json) {
+  const found = new Map();
+  /** @type {(value: unknown, place: string) => void} */
+  const walk = (value, place) => {
+    const members = value && typeof value === "object" ? Object.entries(value) : [];
+    for (const [key, member] of members)
+      walk(member, `${place}/${key.replaceAll("~", "~0").replaceAll("/", "~1")}`);
+    if (!members.length)
+      found.set(place, typeof value === "symbol" ? value.description : JSON.stringify(value));
+  };
+  /** @type {(key: string, value: unknown, context?: {source: string}) => unknown} */
+  const spelt = (_, value, context) =>
+    typeof value === "number" ? Symbol(context?.source ?? value) : value;
+  if (json) walk(JSON.parse(json, spelt), "");
+  return found;
+}
+
+/** Nothing of it is cut, since it is what somebody accepts.
+ * @type {(accepted?: string | null, offered?: string | null) => Child} */
+function difference(accepted, offered) {
+  const [before, after] = [valuesOf(accepted), valuesOf(offered)];
+  const places = [...new Set([...after.keys(), ...before.keys()])].filter(
+    (at) => before.get(at) !== after.get(at),
+  );
+  return table(
+    ["Place", "Difference"],
+    places.map((place) => {
+      const [old, now] = [before, after].map((values) => (values.get(place) ?? "").split(/\b/));
+      let [head, tail] = [0, 0];
+      while (head < old.length && old[head] === now[head]) head++;
+      while (
+        head + tail < Math.min(old.length, now.length) &&
+        old.at(-1 - tail) === now.at(-1 - tail)
+      )
+        tail++;
+      const [gone, come] = [old, now].map((words) =>
+        words.slice(head, words.length - tail).join(""),
+      );
+      return [
+        place,
+        el(
+          "bdi",
+          {},
+          old.slice(0, head).join(""),
+          gone && el("del", {}, gone),
+          come && el("ins", {}, come),
+          old.slice(old.length - tail).join(""),
+        ),
+      ];
+    }),
+  );
+}

@@ -1,0 +1,70 @@
+// The sign-in form. It appears over the page, which keeps what was typed.
+
+import { action, command } from "./actions.js";
+import { api, BASE } from "./api.js";
+import { address, el, field, line, problem } from "./dom.js";
+
+const isConsole = BASE !== "/me/";
+
+/** @type {(bytes: Uint8Array) => string} */
+const base64url = (bytes) =>
+  btoa(String.fromCharCode(...bytes))
+    .replaceAll("+", "-")
+    .replaceAll("/", "_")
+    .replaceAll("=", "");
+
+/** @type {(people: string) => Promise<Child>} */
+async function toCompany(people) {
+  const [state, verifier] = [16, 32].map((bytes) =>
+    base64url(crypto.getRandomValues(new Uint8Array(bytes))),
+  );
+  sessionStorage.signIn = JSON.stringify({ state, verifier, hash: location.hash });
+  const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(verifier));
+  location.assign(
+    address(`${people}/authorize`, {
+      response_type: "code",
+      client_id: isConsole ? "console" : "my-access",
+      redirect_uri: location.origin + location.pathname,
+      code_challenge: base64url(new Uint8Array(digest)),
+      code_challenge_method: "S256",
+      state,
+    }),
+  );
+  return null;
+}
+
+/** Ends when somebody has signed in.
+ * @type {(why: string) => Promise<void>} */
+export async function ask(why) {
+  /** @type {Api["SignInWays"]} */
+  const { people, has_provider } = await api("session");
+  const byToken = action({
+    label: "Sign in",
+    fields: field("Your token", { name: "token", type: "password", required: true, size: 48 }),
+    run: async (body) => {
+      dispatchEvent(new CustomEvent("signed-in", { detail: await api("session", { body }) }));
+      dialog.close("done");
+      return null;
+    },
+  });
+  const dialog = el(
+    "dialog",
+    { ariaLabel: "Sign in" },
+    el("h2", {}, "Sign in"),
+    why && el("p", { role: "alert" }, problem(why)),
+    !isSecureContext &&
+      line(problem("Browsers keep a session only over https, or on the node's own machine.")),
+    has_provider &&
+      people &&
+      action({ label: "Sign in with the company account", run: () => toCompany(people) }),
+    isConsole
+      ? [byToken, line("Or let a command sign you in: ", command("console"))]
+      : line("An administrator can send you a link for a new grant."),
+  );
+  document.body.append(dialog);
+  while (dialog.returnValue !== "done") {
+    dialog.showModal();
+    await new Promise((closed) => dialog.addEventListener("close", closed));
+  }
+  dialog.remove();
+}

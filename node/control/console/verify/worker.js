@@ -1,0 +1,233 @@
+// A verifier of the book for browsers. It shares no code with the node's, and runs in a worker.
+// The files of this folder are joined into one script, so that it also works from a disk.
+
+/** Files of one folder by the numbers in their names, ascending.
+ * @type {(files: LogFiles, name: RegExp) => [number, LogFile][]} */
+function numbered(files, name) {
+  /** @type {[number, LogFile][]} */
+  const all = Array.from(files.values(), (file) => [Number(name.exec(file.path)?.[1]), file]);
+  return all.filter(([number]) => number < 2 ** 64).sort(([one], [two]) => one - two);
+}
+
+/** One verification: reads the files, and holds the notes against the log. */
+class Verification {
+  /** Notes that the log has not reached: the auditor's, the newest, and the next of the folder.
+   * @type {Note[]} */
+  ahead = [];
+  /** The newest note that agrees, and the newest of them that counts. */
+  agreed = { size: 0, pruned: 0 };
+  counted = { size: 0, pruned: 0, epoch: 0, root: "", signers: /** @type {string[]} */ ([]) };
+  /** The first note by a key that only the log's own records name. */
+  unexplained = "";
+  signedTo = 0;
+  isVouched = false;
+  tornBytes = 0;
+
+  /** @param {LogFiles} files @param {Trust} trust */
+  constructor(files, trust) {
+    this.files = files;
+    this.log = new Log(trust);
+    this.segments = numbered(files, /^seg\/(\d{20})\.tbs$/);
+    this.unread = numbered(files, /^checkpoints\/(0|[1-9]\d*)\.note$/).reverse();
+  }
+
+  /** @type {(known?: LogFile) => Promise<CheckReport>} */
+  async run(known) {
+    const { log, unread } = this;
+    const newest = this.files.get("checkpoint");
+    must(this.segments.length || newest || unread.length, "read", "unreadable", "seg");
+    if (known) this.ahead.push(await openNote(known, log.trust, true));
+    if (newest) this.ahead.push(await openNote(newest, log.trust, false));
+    const kept = this.ahead.find((note) => note.isKept)?.size;
+    this.signedTo = Math.max(
+      unread[0]?.[0] ?? 0,
+      this.ahead.find((note) => !note.isKept)?.size ?? 0,
+    );
+    if (this.segments[0]?.[0]) await this.skipPruned(this.segments[0][0]);
+    await this.loadNote();
+    for (const note of this.ahead.toReversed()) this.checkOrigin(note);
+    this.isVouched = this.ahead.some((note) => note.isSigned && !note.isKept);
+    const progress = () =>
+      postMessage({ first: log.first, records: log.tree.size, total: this.signedTo, kept });
+    try {
+      for (const [first, file] of this.segments) {
+        log.place.file = file.path;
+        must(first === log.place.record, "segment_name");
+        for (let at = 0; at < file.size; at = await this.readOn(file, at)) progress();
+      }
+      must(
+        this.ahead.every((note) => note.isKept),
+        "short",
+      );
+      must(!this.ahead.length, "short", "diverged");
+    } catch (error) {
+      throw error instanceof Stop ? log.placed(error) : error;
+    } finally {
+      progress();
+    }
+    return this.conclude();
+  }
+
+  /** @type {(note: Note) => void} */
+  checkOrigin({ isSigned, isKept, origin, file }) {
+    if (!isSigned) return;
+    this.log.origin ||= origin;
+    must(origin === this.log.origin, "origin", isKept ? "unreadable" : "tampered", file);
+  }
+
+  /** @returns {Promise<void>} */
+  async loadNote() {
+    const [size, file] = this.unread.pop() ?? [];
+    if (!file) return;
+    const note = await openNote(file, this.log.trust, false, size);
+    this.checkOrigin(note);
+    this.ahead.push(note);
+  }
+
+  /** Takes the tree of pruned records from tiles, and holds the notes of their time against it.
+   * @type {(first: number) => Promise<void>} */
+  async skipPruned(first) {
+    const { log, files } = this;
+    const tree = new Tree();
+    if (first >= 2 ** 53 || !(await growByTiles(tree, first, files))) {
+      // Without a record that lets it go, the beginning is simply missing.
+      return must(!(await this.saysPruned(first)), "read", "unreadable", "tile");
+    }
+    log.tree = tree;
+    log.first = log.place.record = first;
+    log.calls.isWithin = true;
+    /** @type {(note: Note) => Promise<void>} */
+    const compare = async ({ size, root, isKept, file }) => {
+      const old = new Tree();
+      const tiled = (await growByTiles(old, size, files)) && old.root();
+      const isWhole = tiled && (await growByTiles(old, first, files));
+      must(isWhole ? old.root() === tree.root() : !isKept, "read", "unreadable", "tile");
+      must(!isWhole || tiled === root, "root", isKept ? "diverged" : "tampered", file);
+    };
+    for (const note of this.ahead) if (note.size <= first) await compare(note);
+    for (const [size, file] of this.unread.toReversed()) {
+      if (size <= first) await compare(await openNote(file, log.trust, false, size));
+    }
+    this.ahead = this.ahead.filter(({ size }) => size > first);
+    this.unread = this.unread.filter(([size]) => size > first);
+  }
+
+  /** @type {(first: number) => Promise<boolean>} */
+  async saysPruned(first) {
+    const prune = new RegExp(
+      `"k":"prune","t":\\d+,"node":\\d+,"actor":${TEXT},"before":(\\d+)`,
+      "g",
+    );
+    for (const [, file] of this.segments) {
+      for (let at = 0; at < file.size; at += READ_BYTES - FRAME_BYTES_MAX) {
+        const text = new TextDecoder().decode(await readBytes(file, at, at + READ_BYTES));
+        if ([...text.matchAll(prune)].some(([, before]) => +before >= first)) return true;
+      }
+    }
+    return false;
+  }
+
+  /** Reads the frames of one piece of a segment, and says where they end.
+   * @type {(file: LogFile, from: number) => Promise<number>} */
+  async readOn(file, from) {
+    const { log } = this;
+    const bytes = await readBytes(file, from, from + READ_BYTES);
+    const end = bytes.length - (from + bytes.length < file.size ? FRAME_BYTES_MAX : 0);
+    let at = 0;
+    while (at < end) {
+      let frame;
+      try {
+        frame = readFrame(bytes.subarray(at));
+      } catch (error) {
+        if (file !== this.segments.at(-1)?.[1] || log.tree.size < this.signedTo) throw error;
+        await checkTornTail(file, from + at);
+        this.tornBytes = file.size - from - at;
+        return file.size;
+      }
+      log.checkHeader(frame);
+      for (const record of frame.records) {
+        log.add(frame, record, this.isVouched);
+        if (this.ahead.some(({ size }) => size === log.tree.size)) await this.compareNotes(frame);
+        log.place.record += 1;
+      }
+      log.last = frame;
+      log.place.frame += 1;
+      at += frame.length;
+    }
+    return from + at;
+  }
+
+  /** @type {(frame: Frame) => Promise<void>} */
+  async compareNotes({ epoch }) {
+    const { log } = this;
+    const [size, root] = [log.tree.size, log.tree.root()];
+    const due = this.ahead.filter((note) => note.size === size);
+    this.ahead = this.ahead.filter((note) => note.size > size);
+    if (due.some((note) => !note.isKept && note.file !== "checkpoint")) await this.loadNote();
+    for (const note of due) {
+      if (!note.isSigned) {
+        must(log.origin || log.trusts(note.origin), "other_log", "unreadable", note.file);
+        const key = readKey(log.key.text, LOG_KEY);
+        must(key && (await hasSigned(note, key, LOG_KEY)), "note", "tampered", note.file);
+        this.unexplained ||= note.file;
+      }
+      must(note.root === root, "root", note.isKept ? "diverged" : "tampered", note.file);
+      must(log.sealed.size === size, "checkpoint_seal", "tampered", note.file);
+      this.agreed = { size, pruned: log.pruned };
+      if (note.counts) this.counted = { ...this.agreed, epoch, root, signers: note.signers };
+    }
+  }
+
+  /** @returns {CheckReport} */
+  conclude() {
+    const { log, agreed, counted } = this;
+    const { first, place, calls } = log;
+    must(!this.unexplained || log.key.wasTrusted, "note", "tampered", this.unexplained);
+    if (log.unsupported) throw log.unsupported;
+    must(agreed.size, "no_checkpoint", "incomplete", place.file);
+    must(counted.size, "no_quorum", "incomplete", place.file);
+    const isOld =
+      counted.epoch !== log.last?.epoch || (counted.pruned < first && first <= agreed.pruned);
+    must(agreed.size === counted.size || !isOld, "outdated_trust", "incomplete", place.file);
+    if (counted.pruned < first) {
+      return {
+        verdict: "tampered",
+        finding: { check: "segment_name", file: this.segments[0][1].path, record: first },
+      };
+    }
+    const counts = {
+      "Calls without an outcome": calls.open.size,
+      "Records above the newest checkpoint that counts": place.record - counted.size,
+      "Bytes of a frame that is half written": this.tornBytes,
+      "Records about the clock": log.clocks,
+      "Earlier books that this one continues": Number(calls.continues),
+      "Records that were pruned": first,
+    };
+    const exceptions = Object.entries(counts).filter(([, count]) => count);
+    const { root, size, signers } = counted;
+    const summary = {
+      origin: log.origin,
+      root,
+      size,
+      signers,
+      exceptions,
+      passed: log.passed,
+      isSingleSigner: log.trust.quorum === "none",
+    };
+    return { verdict: exceptions.length ? "exceptions" : "valid", summary };
+  }
+}
+
+/** @type {(job: CheckJob) => Promise<CheckReport>} */
+async function verify({ files, trust, known }) {
+  try {
+    const keys = readTrust(await readBytes(trust, 0, 2 ** 18 + 1), trust.path);
+    return await new Verification(new Map(files.map((file) => [file.path, file])), keys).run(known);
+  } catch (error) {
+    if (error instanceof Stop) return { verdict: error.verdict, finding: error.finding };
+    // A browser without Ed25519, for one. That says nothing against the book.
+    return { verdict: "unreadable", finding: { check: "browser", detail: String(error) } };
+  }
+}
+
+self.onmessage = async ({ data }) => postMessage(await verify(data));

@@ -1,0 +1,124 @@
+//! `/api/v1/audit/pages`: records, the newest first.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use axum::extract::{Extension, RawQuery, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_audit::dir::Records;
+use tollbook_audit::{Head, Micros};
+
+use super::{Filter, RecordsWanted, note_reading, push_line};
+use crate::admin::Plane;
+use crate::admin::api::RecordPage;
+use crate::admin::guard::Admin;
+use crate::admin::problem::Refused;
+use crate::admin::respond::{self, Queried};
+
+const LIMIT: usize = 50;
+const LIMIT_MAX: usize = 500;
+/// The book is read backwards in steps of so many records, and one answer takes so many steps.
+const STEP_RECORDS: u64 = 2000;
+const STEPS_MAX: usize = 50;
+
+pub(in crate::admin) async fn page(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Admin>,
+    RawQuery(query): RawQuery,
+    Queried(asked): Queried<RecordsWanted>,
+) -> Result<Response, Refused> {
+    let limit = asked.limit.unwrap_or(LIMIT);
+    if asked.follow || asked.last.is_some() || !(1..=LIMIT_MAX).contains(&limit) {
+        return Err(Refused::Query {
+            reason: "a page has a `limit` of 1 to 500, and neither `follow` nor `last`".to_owned(),
+        });
+    }
+    let permit = Arc::clone(&plane.readers)
+        .try_acquire_owned()
+        .map_err(|_| Refused::ReadersBusy)?;
+    let (filter, size) = plane.replica.read(|state| {
+        (
+            Filter::new(asked, state.grants(), state.servers()),
+            state.head().map_or(0, Head::size),
+        )
+    });
+    note_reading(&plane, &admin, query.unwrap_or_default()).await;
+    let held = plane.book.cluster.reach().borrow().from;
+    let page = respond::blocking(move || {
+        let _permit = permit;
+        read(&plane.identity.dir.log(), &filter, (held, size), limit)
+    });
+    respond::object(
+        StatusCode::OK,
+        &page.await?.map_err(respond::unreadable)?,
+        None,
+    )
+}
+
+/// Index of the first record from this time on; none if the book ends before.
+fn index_at(log: &Path, time: u64) -> io::Result<Option<u64>> {
+    let is_late = |bytes: &[u8]| {
+        serde_json::from_slice::<super::Fields<'_>>(bytes).is_ok_and(|fields| fields.t >= time)
+    };
+    for record in Records::since(log, Micros(time))? {
+        let (index, bytes) = record.map_err(io::Error::other)?;
+        if is_late(&bytes) {
+            return Ok(Some(index));
+        }
+    }
+    Ok(None)
+}
+
+fn read(
+    log: &Path,
+    filter: &Filter,
+    (held, size): (u64, u64),
+    limit: usize,
+) -> io::Result<RecordPage> {
+    let asked = &filter.asked;
+    let first = index_at(log, asked.since)?
+        .unwrap_or(size)
+        .max(held)
+        .max(asked.from);
+    let until = asked
+        .until
+        .map(|until| index_at(log, until))
+        .transpose()?
+        .flatten();
+    let (mut before, mut records) = (
+        asked.before.into_iter().chain(until).fold(size, u64::min),
+        Vec::new(),
+    );
+    for _ in 0..STEPS_MAX {
+        if before <= first || records.len() == limit {
+            break;
+        }
+        let (from, mut found) = (before.saturating_sub(STEP_RECORDS).max(first), Vec::new());
+        for record in Records::open(log, from)? {
+            let (index, bytes) = record.map_err(io::Error::other)?;
+            if index >= before {
+                break;
+            }
+            if filter.wants(&bytes) {
+                found.push((index, bytes));
+            }
+        }
+        before = from;
+        for (index, bytes) in found.into_iter().rev() {
+            let mut line = Vec::new();
+            push_line(index, &bytes, &mut line);
+            records.push(serde_json::from_slice(&line)?);
+            if records.len() == limit {
+                before = index;
+                break;
+            }
+        }
+    }
+    Ok(RecordPage {
+        records,
+        before: (before > first).then_some(before),
+    })
+}

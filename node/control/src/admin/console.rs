@@ -1,0 +1,165 @@
+//! Signing in to the console: `/api/v1/session` and `/api/v1/me`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Extension, State};
+use axum::response::{Redirect, Response};
+use axum::routing::{get, post};
+use base64ct::{Base64UrlUnpadded, Encoding as _};
+use http::{HeaderMap, Method, StatusCode};
+use sha2::{Digest as _, Sha256};
+
+use tollbook_gate::token::{Class, Token};
+use tollbook_state::command::{ConsoleCommand, Staff, StaffRole, Ticket, TicketHolder, TokenHash};
+
+use super::api::{ConsoleLink, Me, SessionNew, SignInWays};
+use super::guard::{self, Admin};
+use super::problem::{self, Refused};
+use super::respond::Json;
+use super::sessions::{self, Bearer, SESSION_FOR};
+use super::{Plane, respond, static_files};
+use crate::tickets::TicketPurpose;
+
+pub(super) fn routes() -> Router<Arc<Plane>> {
+    Router::new()
+        .route("/me", get(me))
+        .route("/session/links", post(link))
+        .route("/openapi.json", get(static_files::openapi))
+}
+
+/// What needs neither token nor session.
+pub(super) fn open_routes() -> Router<Arc<Plane>> {
+    let to_console = get(async || Redirect::to("/console/"));
+    static_files::routes()
+        .route("/", to_console.clone())
+        .route("/console", to_console)
+        .route("/console/", get(static_files::console))
+        .route("/api/v1/session", get(ways).post(begin).delete(end))
+}
+
+async fn me(
+    Extension(admin): Extension<Admin>,
+    Extension(staff): Extension<Option<Staff>>,
+) -> Result<Response, Refused> {
+    let me = Me {
+        name: admin.0,
+        is_person: staff.is_some(),
+        role: staff.map_or(StaffRole::Administrator, |staff| staff.role),
+    };
+    respond::object(StatusCode::OK, &me, None)
+}
+
+/// It needs the token itself: a session must not make one that outlasts it.
+async fn link(
+    State(plane): State<Arc<Plane>>,
+    Extension(bearer): Extension<Bearer>,
+    headers: HeaderMap,
+) -> Result<Response, Refused> {
+    if !headers.contains_key(http::header::AUTHORIZATION) {
+        return Err(Refused::TokenMissing);
+    }
+    respond::object(
+        StatusCode::OK,
+        &ConsoleLink {
+            path: plane.console.sessions.link(bearer),
+        },
+        None,
+    )
+}
+
+pub(super) async fn ways(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+    let ways = SignInWays {
+        people: plane.broker.people.url.clone(),
+        has_provider: plane.replica.read(|state| state.sign_in_rules().is_some()),
+    };
+    respond::object(StatusCode::OK, &ways, None)
+}
+
+async fn begin(
+    State(plane): State<Arc<Plane>>,
+    headers: HeaderMap,
+    Json(asked): Json<SessionNew>,
+) -> Result<Response, Refused> {
+    guard::check_names(&plane, &headers)?;
+    guard::check_own_page(&Method::POST, &headers)?;
+    let bearer = match (asked.token, asked.code, asked.verifier) {
+        (Some(token), None, None) => Token::parse_as(Class::Admin, token.trim())
+            .map_err(Refused::TokenWrong)
+            .and_then(|token| guard::bearer_of(&plane, &token)),
+        (None, Some(code), None) => plane.console.sessions.use_link(&code),
+        (None, Some(code), Some(verifier)) => {
+            confirmed(
+                &plane,
+                TicketPurpose::Console(&challenge(&verifier)).hash(&code),
+            )
+            .await
+        }
+        _ => Err(Refused::TokenMissing),
+    };
+    let bearer = bearer
+        .inspect_err(|error| tracing::warn!(%error, "a sign-in to the console was refused"))?;
+    let (admin, staff) = guard::authorize(&plane, &bearer, StaffRole::Reader).await?;
+    tracing::info!(admin = admin.0, "somebody signed in to the console");
+    let response = me(Extension(admin), Extension(staff)).await?;
+    Ok(sessions::with_cookie(
+        response,
+        &guard::cookie_name(&headers),
+        &plane.console.sessions.begin(bearer),
+        SESSION_FOR,
+    ))
+}
+
+async fn end(State(plane): State<Arc<Plane>>, headers: HeaderMap) -> Result<Response, Refused> {
+    guard::check_own_page(&Method::DELETE, &headers)?;
+    let name = guard::cookie_name(&headers);
+    if let Some(session) = sessions::of_cookie(&headers, &name) {
+        plane.console.sessions.end(session);
+    }
+    Ok(sessions::with_cookie(
+        ways(State(plane)).await?,
+        &name,
+        "",
+        Duration::ZERO,
+    ))
+}
+
+/// The role of somebody who comes back from the company's provider.
+async fn confirmed(plane: &Plane, code: TokenHash) -> Result<Bearer, Refused> {
+    let TicketHolder::Person(person) = ticket_holder(plane, code)? else {
+        return Err(Refused::LinkUnknown);
+    };
+    use_ticket(plane, code, None).await?;
+    let token = plane
+        .replica
+        .read(|state| Some(state.staff_member(&person)?.token));
+    token.map(Bearer::Person).ok_or(Refused::RoleOver)
+}
+
+/// RFC 7636, `S256`.
+pub(super) fn challenge(verifier: &str) -> String {
+    Base64UrlUnpadded::encode_string(&Sha256::digest(verifier))
+}
+
+pub(super) fn ticket_holder(plane: &Plane, hash: TokenHash) -> Result<TicketHolder, Refused> {
+    match plane.replica.read(|state| state.ticket(&hash).cloned()) {
+        None => Err(Refused::LinkUnknown),
+        Some(ticket) if ticket.is_used => Err(Refused::LinkUsed),
+        Some(ticket) if ticket.until <= respond::now(plane) => Err(Refused::LinkLate),
+        Some(ticket) => Ok(ticket.holder),
+    }
+}
+
+/// Of two who come at once, one is refused.
+pub(super) async fn use_ticket(
+    plane: &Plane,
+    hash: TokenHash,
+    next: Option<Ticket>,
+) -> Result<(), Refused> {
+    let result = plane
+        .replica
+        .commit(&ConsoleCommand::TicketUse(hash, next).into())
+        .await?;
+    problem::put(result, "", |_| Refused::LinkUsed, None).map(drop)
+}

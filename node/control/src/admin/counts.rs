@@ -1,0 +1,213 @@
+//! `/api/v1/counts` and `/api/v1/audit/live`: what has been counted of the book.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Extension, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use futures_util::stream;
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use serde::Deserialize;
+
+use tollbook_audit::Head;
+
+use super::api::{CallCounts, CountRow, LiveCall, LiveCalls};
+use super::guard::Admin;
+use super::problem::Refused;
+use super::respond::Queried;
+use super::{Plane, audit, respond};
+use crate::counts::Counts;
+use crate::counts::table::{CallSum, CountKey, MINUTE_US};
+
+const NAMES: [&str; 5] = ["grant", "server", "tool", "rule", "outcome"];
+/// Rows of one answer; those with the fewest calls are left out.
+const ROWS_MAX: usize = 2000;
+const LINE_EVERY: Duration = Duration::from_secs(1);
+
+pub(super) fn routes() -> Router<Arc<Plane>> {
+    Router::new()
+        .route("/counts", get(counts))
+        .route("/audit/live", get(live))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct CountsWanted {
+    by: String,
+    since: Option<String>,
+    step: Option<String>,
+    grant: Option<String>,
+    server: Option<String>,
+    tool: Option<String>,
+    rule: Option<String>,
+    outcome: Option<String>,
+}
+
+async fn counts(
+    State(plane): State<Arc<Plane>>,
+    Queried(asked): Queried<CountsWanted>,
+) -> Result<Response, Refused> {
+    let since = respond::ago(&plane, asked.since.as_deref().unwrap_or("1h"))?.0;
+    let step = asked.step.as_deref().map(respond::micros).transpose()?;
+    if asked
+        .by
+        .split_terminator(',')
+        .any(|name| !NAMES.contains(&name))
+        || step.is_some_and(|step| step == 0 || step % MINUTE_US != 0)
+    {
+        return Err(Refused::Query {
+            reason: format!(
+                "`step` is whole minutes, and `by` some of {}",
+                NAMES.join(",")
+            ),
+        });
+    }
+    let (size, now) = (
+        plane
+            .replica
+            .read(|state| state.head().map_or(0, Head::size)),
+        respond::now(&plane).0,
+    );
+    let found = respond::blocking(move || {
+        let counts = plane.console.counts.lock();
+        let (rows, total) = grouped(&counts, &asked, since, step);
+        CallCounts {
+            since: since.max(counts.table.since),
+            now,
+            behind: size.saturating_sub(counts.next),
+            total,
+            rows,
+        }
+    });
+    respond::object(StatusCode::OK, &found.await?, None)
+}
+
+/// The rows, and the calls of all of them.
+fn grouped(
+    counts: &Counts,
+    asked: &CountsWanted,
+    since: u64,
+    step: Option<u64>,
+) -> (Vec<CountRow>, u64) {
+    let by = NAMES.map(|name| asked.by.split(',').any(|one| one == name));
+    let wanted = [
+        &asked.grant,
+        &asked.server,
+        &asked.tool,
+        &asked.rule,
+        &asked.outcome,
+    ];
+    let mut groups = BTreeMap::<_, CallSum>::new();
+    for (start, key, sum) in counts.table.rows(since) {
+        let mut names = [&key.grant, &key.server, &key.tool, &key.rule, &key.outcome].map(Some);
+        if wanted
+            .iter()
+            .zip(names)
+            .all(|(wanted, name)| wanted.is_none() || wanted.as_ref() == name)
+        {
+            names
+                .iter_mut()
+                .zip(by)
+                .for_each(|(name, counts)| *name = name.filter(|_| counts));
+            groups
+                .entry((step.map(|step| start - start % step), names))
+                .or_default()
+                .add(sum);
+        }
+    }
+    let total = groups.values().map(|sum| sum.count).sum();
+    let mut groups = Vec::from_iter(groups);
+    groups.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.count));
+    let rows = groups.into_iter().take(ROWS_MAX).map(|((t, names), sum)| {
+        let [grant, server, tool, rule, outcome] = names.map(|name| name.cloned());
+        CountRow {
+            t,
+            grant,
+            server,
+            tool,
+            rule,
+            outcome,
+            count: sum.count,
+            first: sum.first,
+            last: sum.last,
+            index: sum.index,
+            p50_us: sum.percentile(50),
+            p99_us: sum.percentile(99),
+            cause: sum.cause,
+        }
+    });
+    (rows.collect(), total)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LiveWanted {
+    after: Option<u64>,
+}
+
+async fn live(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Admin>,
+    Queried(asked): Queried<LiveWanted>,
+) -> Result<Response, Refused> {
+    let view = Arc::clone(&plane.console.live_views)
+        .try_acquire_owned()
+        .map_err(|_| Refused::ReadersBusy)?;
+    audit::note_reading(&plane, &admin, "live".to_owned()).await;
+    let lines = stream::unfold(
+        (plane, asked.after, true, view),
+        async |(plane, after, is_first, view)| {
+            if !is_first && plane.gate.health.stops_within(LINE_EVERY).await {
+                return None;
+            }
+            let counts = Arc::clone(&plane.console.counts);
+            let news = respond::blocking(move || news(&counts.lock(), after))
+                .await
+                .ok()?;
+            Some((
+                serde_json::to_string(&news).map(|line| line + "\n"),
+                (plane, Some(news.after), false, view),
+            ))
+        },
+    );
+    Ok((
+        [(CONTENT_TYPE, "application/x-ndjson")],
+        Body::from_stream(lines),
+    )
+        .into_response())
+}
+
+fn news(counts: &Counts, after: Option<u64>) -> LiveCalls {
+    let new = after.map(|after| counts.calls.saturating_sub(after));
+    let shown = counts.recent.iter().zip(0..new.unwrap_or(u64::MAX));
+    let calls: Vec<_> = shown
+        .map(|(call, _)| {
+            let CountKey {
+                grant,
+                server,
+                tool,
+                rule,
+                outcome,
+            } = call.key.clone();
+            LiveCall {
+                index: call.index,
+                t: call.t,
+                grant,
+                server,
+                tool,
+                rule,
+                outcome,
+            }
+        })
+        .collect();
+    LiveCalls {
+        after: counts.calls,
+        skipped: new.map_or(0, |new| new - calls.len() as u64),
+        calls,
+    }
+}

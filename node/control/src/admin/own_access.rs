@@ -1,0 +1,315 @@
+//! "My access", at the people's listener: what somebody may do with their own grants. It is done by
+//! the administrators' handlers, in that person's name.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Extension, FromRequestParts, Path, Query, State};
+use axum::response::{Redirect, Response};
+use axum::routing::{delete, get, post, put};
+use http::request::Parts;
+use http::{HeaderMap, Method, StatusCode};
+use serde_json::Value;
+
+use tollbook_clients::{Client, Link, System, snippet, variable};
+use tollbook_state::command::{ConsoleCommand, GrantId, Micros, TicketHolder, TokenHash};
+use tollbook_state::{Grant, State as ClusterState};
+use tollbook_upstream::routes::Route;
+use tollbook_upstream::secret::Reference;
+
+use super::api::{ClientLines, CredentialValue, GrantTurn, OwnGrant, SessionNew};
+use super::console::{self, ticket_holder, use_ticket};
+use super::guard::{self, Admin};
+use super::problem::{self, Refused};
+use super::respond::{IfMatch, Json};
+use super::{Plane, credentials, grants, respond, sessions, static_files, usage};
+use crate::tickets::TicketPurpose;
+
+const COOKIE: &str = "__Host-my-access";
+const LINK_FOR: Duration = Duration::from_hours(72);
+const SESSION_FOR: Duration = Duration::from_mins(30);
+
+pub(super) fn routes() -> Router<Arc<Plane>> {
+    static_files::routes()
+        .route("/me", get(async || Redirect::to("/me/")))
+        .route("/me/", get(static_files::own_access))
+        .route("/me/session", get(console::ways).post(begin).delete(end))
+        .route("/me/grants", get(list))
+        .route("/me/grants/{id}", delete(give_back))
+        .route("/me/grants/{id}/token", post(token))
+        .route("/me/grants/{id}/keys/{name}", put(store_key))
+}
+
+/// The link by which a grant's token is collected.
+pub(super) async fn link(plane: &Plane, grant: GrantId) -> Result<String, Refused> {
+    let (code, ticket) =
+        TicketPurpose::Access("").draw(TicketHolder::Grant(grant), respond::now(plane), LINK_FOR);
+    problem::put(
+        plane
+            .replica
+            .commit(&ConsoleCommand::TicketPut(ticket).into())
+            .await?,
+        "",
+        |_| Refused::Internal,
+        None,
+    )?;
+    Ok(plane.broker.url("/me/#code=") + &code)
+}
+
+/// Who asks, by their cookie.
+struct Visitor {
+    holder: TicketHolder,
+    session: TokenHash,
+}
+
+impl FromRequestParts<Arc<Plane>> for Visitor {
+    type Rejection = Refused;
+
+    async fn from_request_parts(parts: &mut Parts, plane: &Arc<Plane>) -> Result<Self, Refused> {
+        check_page(plane, &parts.method, &parts.headers)?;
+        let session = sessions::of_cookie(&parts.headers, COOKIE).ok_or(Refused::SessionOver)?;
+        let find = || ticket_holder(plane, session).map_err(|_| Refused::SessionOver);
+        // Strangers do not get as far as a question to the leader.
+        find()?;
+        respond::catch_up(plane).await?;
+        Ok(Self {
+            holder: find()?,
+            session,
+        })
+    }
+}
+
+/// Behind a proxy, or over HTTP/2, `Host` does not say what the browser sees.
+fn check_page(plane: &Plane, method: &Method, headers: &HeaderMap) -> Result<(), Refused> {
+    match headers.get(http::header::ORIGIN) {
+        Some(origin) => (*origin == plane.broker.url(""))
+            .then_some(())
+            .ok_or(Refused::OriginForbidden),
+        None => guard::check_own_page(method, headers),
+    }
+}
+
+impl Visitor {
+    fn grants<'s>(&self, state: &'s ClusterState) -> Vec<&'s Grant> {
+        let mut own: Vec<_> = match &self.holder {
+            TicketHolder::Grant(id) => state.grant(id).into_iter().collect(),
+            TicketHolder::Person(name)
+                if state.person(name).is_none_or(|person| person.removed) =>
+            {
+                Vec::new()
+            }
+            TicketHolder::Person(name) => state
+                .grants()
+                .filter(|grant| grant.owner.as_ref() == Some(name))
+                .collect(),
+        };
+        own.retain(|grant| grant.revoked_at.is_none());
+        own.sort_by_key(|grant| &grant.label);
+        own
+    }
+
+    /// One of them, and the actor that records name. A link does not prove who has it.
+    fn grant(&self, plane: &Plane, id: &str) -> Result<(Grant, Extension<Admin>), Refused> {
+        let found = plane.replica.read(|state| {
+            self.grants(state)
+                .into_iter()
+                .find(|grant| grant.id.0 == id.as_bytes())
+                .cloned()
+        });
+        let actor = match &self.holder {
+            TicketHolder::Grant(_) => format!("link for {id}"),
+            TicketHolder::Person(name) => name.clone(),
+        };
+        Ok((
+            found.ok_or_else(|| Refused::GrantUnknown {
+                name: id.to_owned(),
+            })?,
+            Extension(Admin(actor)),
+        ))
+    }
+}
+
+async fn begin(
+    State(plane): State<Arc<Plane>>,
+    headers: HeaderMap,
+    Json(asked): Json<SessionNew>,
+) -> Result<Response, Refused> {
+    check_page(&plane, &Method::POST, &headers)?;
+    let challenge = asked
+        .verifier
+        .as_deref()
+        .map(console::challenge)
+        .unwrap_or_default();
+    let code = TicketPurpose::Access(&challenge).hash(&asked.code.unwrap_or_default());
+    let (cookie, session) = TicketPurpose::Session.draw(
+        ticket_holder(&plane, code)?,
+        respond::now(&plane),
+        SESSION_FOR,
+    );
+    use_ticket(&plane, code, Some(session)).await?;
+    plane.probe.wait_until_applied().await;
+    Ok(sessions::with_cookie(
+        console::ways(State(plane)).await?,
+        COOKIE,
+        &cookie,
+        SESSION_FOR,
+    ))
+}
+
+async fn end(State(plane): State<Arc<Plane>>, visitor: Visitor) -> Result<Response, Refused> {
+    use_ticket(&plane, visitor.session, None).await?;
+    Ok(sessions::with_cookie(
+        console::ways(State(plane)).await?,
+        COOKIE,
+        "",
+        Duration::ZERO,
+    ))
+}
+
+async fn list(
+    State(plane): State<Arc<Plane>>,
+    visitor: Visitor,
+    headers: HeaderMap,
+) -> Result<Response, Refused> {
+    let browser = headers
+        .get(http::header::USER_AGENT)
+        .and_then(|name| name.to_str().ok())
+        .unwrap_or_default();
+    let system = [("Windows", System::Windows), ("Mac", System::Mac)]
+        .into_iter()
+        .find(|(word, _)| browser.contains(word))
+        .map_or(System::Linux, |(_, system)| system);
+    let own = respond::blocking(move || {
+        let (now, own) = (
+            respond::now(&plane),
+            plane
+                .replica
+                .read(|state| Vec::from_iter(visitor.grants(state).into_iter().cloned())),
+        );
+        Vec::from_iter(own.iter().map(|grant| shown(&plane, grant, system, now)))
+    });
+    respond::object(StatusCode::OK, &own.await?, None)
+}
+
+fn shown(plane: &Plane, grant: &Grant, system: System, now: Micros) -> OwnGrant {
+    let (usage, keys, policy) = plane.replica.read(|state| {
+        let keys = key_names(state, grant).into_iter().map(|name| {
+            let is_stored = state.credential(grant.owner.as_deref(), &name).is_some();
+            (name, is_stored)
+        });
+        (
+            usage::shown(plane, state, grant, now),
+            keys.collect(),
+            grant
+                .policy
+                .as_ref()
+                .and_then(|name| Some(state.policy(name)?.text.clone())),
+        )
+    });
+    let policy: Value =
+        serde_json::from_str(policy.unwrap_or_default().trim_start_matches('\u{feff}'))
+            .unwrap_or_default();
+    let mut tools = policy
+        .get("tools")
+        .and_then(Value::as_object)
+        .cloned()
+        .unwrap_or_default();
+    for hidden in policy
+        .get("hide")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+    {
+        tools.remove(hidden);
+    }
+    let server = &usage.grant.server;
+    let link = Link {
+        endpoint: usage.grant.endpoint.clone(),
+        variable: variable(server),
+        program: "tollbook".to_owned(),
+        token_file: format!("/path/to/{server}.token"),
+    };
+    let clients = Client::ALL.map(|client| {
+        let lines = snippet(client, server, &link, system);
+        ClientLines {
+            client: client.title().to_owned(),
+            text: lines.text,
+            place: lines.place,
+            token: lines.token,
+        }
+    });
+    OwnGrant {
+        allows_others: policy
+            .get("default")
+            .is_some_and(|action| action == "allow"),
+        tools: tools.into_iter().collect(),
+        keys,
+        clients: clients.into(),
+        usage,
+    }
+}
+
+/// The `own:` credentials that a grant's server is called with.
+fn key_names(state: &ClusterState, grant: &Grant) -> Vec<String> {
+    let route = state
+        .server(&grant.server)
+        .filter(|_| grant.owner.is_some())
+        .and_then(|server| Route::new(&server.upstream).ok());
+    let own = route
+        .iter()
+        .flat_map(Route::references)
+        .filter(|one| matches!(one, Reference::Own(_)));
+    own.map(|one| one.name().to_owned()).collect()
+}
+
+async fn token(
+    plane: State<Arc<Plane>>,
+    visitor: Visitor,
+    id: Path<String>,
+) -> Result<Response, Refused> {
+    let (_, actor) = visitor.grant(&plane, &id)?;
+    grants::rotate(
+        plane,
+        actor,
+        id,
+        IfMatch::Absent,
+        Json(GrantTurn {
+            overlap: Some("0s".to_owned()),
+        }),
+    )
+    .await
+}
+
+async fn give_back(
+    plane: State<Arc<Plane>>,
+    visitor: Visitor,
+    id: Path<String>,
+) -> Result<Response, Refused> {
+    let (_, actor) = visitor.grant(&plane, &id)?;
+    grants::revoke(plane, actor, id, IfMatch::Absent).await
+}
+
+async fn store_key(
+    plane: State<Arc<Plane>>,
+    visitor: Visitor,
+    Path((id, name)): Path<(String, String)>,
+    value: Json<CredentialValue>,
+) -> Result<Response, Refused> {
+    let (grant, actor) = visitor.grant(&plane, &id)?;
+    if !plane
+        .replica
+        .read(|state| key_names(state, &grant).contains(&name))
+    {
+        return Err(Refused::CredentialUnknown { name });
+    }
+    credentials::set(
+        plane,
+        actor,
+        Path(name),
+        Query(credentials::Of { owner: grant.owner }),
+        value,
+    )
+    .await
+}

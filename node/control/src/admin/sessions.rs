@@ -1,0 +1,192 @@
+//! Sessions of the console, and the one-time codes of `tollbook console`. They are in this node's
+//! memory alone, so the console also opens without a quorum, when it is needed most.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use axum::response::Response;
+use http::header::{COOKIE, SET_COOKIE};
+use http::{HeaderMap, HeaderValue};
+use parking_lot::Mutex;
+
+use tollbook_state::command::TokenHash;
+use tollbook_upstream::clock::{Clock, Moment};
+
+use super::problem::Refused;
+use crate::oauth::client::random_text;
+use crate::tickets::TicketPurpose;
+
+pub(super) const SESSION_FOR: Duration = Duration::from_hours(12);
+const IDLE_FOR: Duration = Duration::from_mins(30);
+const LINK_FOR: Duration = Duration::from_mins(10);
+/// Sessions and links of one token; the oldest make room.
+const EACH_MAX: usize = 32;
+const LINK: TicketPurpose<'_> = TicketPurpose::Console("");
+
+/// The token that a request, or its session, rests on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Bearer {
+    /// The directory's, by its public id.
+    Directory(String),
+    /// A person's, whose role is looked up at each request.
+    Person(TokenHash),
+}
+
+#[derive(Debug)]
+struct ConsoleSession {
+    bearer: Bearer,
+    /// When it ends unless it is used; none once a link is used up.
+    idle_end: Option<Moment>,
+    end: Moment,
+}
+
+/// By the hashes of their secrets.
+#[derive(Debug)]
+pub(crate) struct ConsoleSessions {
+    clock: Clock,
+    all: Mutex<HashMap<[u8; 32], ConsoleSession>>,
+}
+
+impl ConsoleSessions {
+    pub(crate) fn new(clock: Clock) -> Self {
+        Self {
+            clock,
+            all: Mutex::default(),
+        }
+    }
+
+    fn insert(&self, bearer: Bearer, purpose: TicketPurpose<'_>, idle: Duration) -> String {
+        let (secret, now, mut all) = (random_text(), self.clock.moment(), self.all.lock());
+        all.retain(|_, one| now < one.end);
+        let own = all.iter().filter(|(_, one)| one.bearer == bearer);
+        if own.clone().count() >= EACH_MAX
+            && let Some(oldest) = own
+                .min_by_key(|(_, one)| one.idle_end)
+                .map(|(hash, _)| *hash)
+        {
+            all.remove(&oldest);
+        }
+        all.insert(
+            purpose.hash(&secret).0,
+            ConsoleSession {
+                bearer,
+                idle_end: Some(now.after(idle)),
+                end: now.after(SESSION_FOR),
+            },
+        );
+        secret
+    }
+
+    /// The path of a link. Browsers send nobody what stands behind the `#`.
+    pub(crate) fn link(&self, bearer: Bearer) -> String {
+        format!("/console/#code={}", self.insert(bearer, LINK, LINK_FOR))
+    }
+
+    pub(super) fn use_link(&self, code: &str) -> Result<Bearer, Refused> {
+        let mut all = self.all.lock();
+        let link = all
+            .get_mut(&LINK.hash(code).0)
+            .ok_or(Refused::LinkUnknown)?;
+        if link.idle_end.ok_or(Refused::LinkUsed)? <= self.clock.moment() {
+            return Err(Refused::LinkLate);
+        }
+        link.idle_end = None;
+        Ok(link.bearer.clone())
+    }
+
+    /// The value of the new session's cookie.
+    pub(super) fn begin(&self, bearer: Bearer) -> String {
+        self.insert(bearer, TicketPurpose::Session, IDLE_FOR)
+    }
+
+    /// `is_activity`: a person has done something, so the session is not idle.
+    pub(super) fn find(&self, session: TokenHash, is_activity: bool) -> Result<Bearer, Refused> {
+        self.find_at(self.clock.moment(), session, is_activity)
+    }
+
+    fn find_at(
+        &self,
+        now: Moment,
+        session: TokenHash,
+        is_activity: bool,
+    ) -> Result<Bearer, Refused> {
+        let mut all = self.all.lock();
+        let found = all
+            .get_mut(&session.0)
+            .filter(|one| Some(now) < one.idle_end && now < one.end)
+            .ok_or(Refused::SessionOver)?;
+        if is_activity {
+            found.idle_end = Some(now.after(IDLE_FOR));
+        }
+        Ok(found.bearer.clone())
+    }
+
+    pub(super) fn end(&self, session: TokenHash) {
+        self.all.lock().remove(&session.0);
+    }
+}
+
+/// The session that a request's cookie of this name stands for.
+pub(super) fn of_cookie(headers: &HeaderMap, name: &str) -> Option<TokenHash> {
+    let mut cookies = headers
+        .get_all(COOKIE)
+        .iter()
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let value = cookies.find_map(|cookie| {
+        str::from_utf8(cookie)
+            .ok()?
+            .trim_ascii()
+            .strip_prefix(name)?
+            .strip_prefix('=')
+    })?;
+    Some(TicketPurpose::Session.hash(value))
+}
+
+pub(super) fn with_cookie(
+    mut response: Response,
+    name: &str,
+    value: &str,
+    life: Duration,
+) -> Response {
+    let life = life.as_secs();
+    let cookie =
+        format!("{name}={value}; Max-Age={life}; Path=/; Secure; HttpOnly; SameSite=Strict");
+    response.headers_mut().extend(
+        HeaderValue::try_from(cookie)
+            .ok()
+            .map(|cookie| (SET_COOKIE, cookie)),
+    );
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_ends_after_half_an_idle_hour_or_twelve_busy_ones() {
+        let sessions = ConsoleSessions::new(Clock::default());
+        for (is_activity, last_minute) in [(false, 29), (true, 719)] {
+            let session =
+                TicketPurpose::Session.hash(&sessions.begin(Bearer::Directory(String::new())));
+            let begun = sessions.clock.moment();
+            let is_open = |minute: &u64| {
+                sessions
+                    .find_at(
+                        begun.after(Duration::from_mins(*minute)),
+                        session,
+                        is_activity,
+                    )
+                    .is_ok()
+            };
+            assert_eq!((0..1000).take_while(is_open).last(), Some(last_minute));
+        }
+    }
+
+    #[test]
+    fn a_late_link_says_so() {
+        let sessions = ConsoleSessions::new(Clock::default());
+        let code = sessions.insert(Bearer::Directory(String::new()), LINK, Duration::ZERO);
+        assert!(matches!(sessions.use_link(&code), Err(Refused::LinkLate)));
+    }
+}

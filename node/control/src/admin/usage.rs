@@ -1,0 +1,113 @@
+//! `/api/v1/usage`: grants by page, with their last use and what their limits have left.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use serde::Deserialize;
+
+use tollbook_state::command::{Micros, Window};
+use tollbook_state::limits::WEEK_US;
+use tollbook_state::{Grant, State as ClusterState};
+
+use super::api::{GrantUsage, LimitUsage, UsagePage};
+use super::problem::Refused;
+use super::respond::Queried;
+use super::{Plane, grants, respond};
+
+const PAGE: usize = 100;
+/// Grants that are looked at before the state may change again.
+const TURN: usize = 64;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct UsageWanted {
+    /// A part of the name, the owner or the policy, in any letter case.
+    find: String,
+    after: String,
+    /// Only those that end within a week, or have a counter above 80 %.
+    attention: bool,
+}
+
+pub(super) async fn list(
+    State(plane): State<Arc<Plane>>,
+    Queried(asked): Queried<UsageWanted>,
+) -> Result<Response, Refused> {
+    respond::object(
+        StatusCode::OK,
+        &respond::blocking(move || page(&plane, asked)).await?,
+        None,
+    )
+}
+
+fn page(plane: &Plane, asked: UsageWanted) -> UsagePage {
+    let (now, find) = (respond::now(plane), asked.find.to_lowercase());
+    let is_found = |grant: &Grant| {
+        [&grant.label]
+            .into_iter()
+            .chain(&grant.owner)
+            .chain(&grant.policy)
+            .any(|name| name.to_lowercase().contains(&find))
+    };
+    let mut page = UsagePage {
+        grants: Vec::new(),
+        after: Some(asked.after),
+    };
+    while page.grants.len() < PAGE
+        && let Some(after) = page.after.take()
+    {
+        plane.replica.read(|state| {
+            for grant in state
+                .grants_after(&after)
+                .take(TURN.min(PAGE - page.grants.len()))
+            {
+                page.after = Some(grant.label.clone());
+                if is_found(grant) && (!asked.attention || needs_attention(state, grant, now)) {
+                    page.grants.push(shown(plane, state, grant, now));
+                }
+            }
+        });
+    }
+    let counts = plane.console.counts.lock();
+    for one in &mut page.grants {
+        one.last_used = counts.last_used.get(&one.grant.id).copied();
+    }
+    page
+}
+
+fn needs_attention(state: &ClusterState, grant: &Grant, now: Micros) -> bool {
+    grant
+        .expires
+        .is_some_and(|end| now < end && end.0 - now.0 < WEEK_US)
+        || state
+            .usage(grant, now)
+            .any(|(limit, used)| used * 5 > limit.max * 4)
+}
+
+pub(super) fn shown(plane: &Plane, state: &ClusterState, grant: &Grant, now: Micros) -> GrantUsage {
+    let limits = state.usage(grant, now).map(|(limit, used)| {
+        let window = match limit.window {
+            Window::Minute => "minute",
+            Window::Hour => "hour",
+            Window::Day => "day",
+            Window::Month => "month",
+        };
+        LimitUsage {
+            counter: limit.counter.clone(),
+            window: window.to_owned(),
+            max: limit.max,
+            used,
+        }
+    });
+    let mut limits: Vec<_> = limits.collect();
+    // Several tools may share a counter.
+    limits.sort();
+    limits.dedup();
+    GrantUsage {
+        grant: grants::shown(plane, state, grant),
+        is_of_sign_ins: grant.is_of_sign_ins(),
+        last_used: None,
+        limits,
+    }
+}

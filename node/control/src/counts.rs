@@ -1,0 +1,222 @@
+//! Counts of calls, made from the book in the background. This is also the one reader that all
+//! live views share. Their file is a cache: without it they are made again.
+
+pub(crate) mod table;
+
+use std::collections::{HashMap, VecDeque};
+use std::error::Error;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use tollbook_audit::dir::Records;
+use tollbook_audit::{Head, Micros};
+
+use self::table::{CountKey, CountTable, CountedCall, KEPT_US};
+use crate::book::Book;
+use crate::dir::write_whole;
+use crate::spare_time;
+
+/// The name has the version of its form.
+const FILE: &str = "counts-1.json";
+const READ_EVERY: Duration = Duration::from_millis(250);
+/// After a crash at most so many records are counted again.
+const SAVE_EVERY_RECORDS: u64 = 2_000_000;
+/// Records that are read before the counts are changed.
+const TURN_RECORDS: usize = 4096;
+/// Calls in one line of a live view.
+const RECENT_MAX: usize = 10;
+
+/// All that has been counted.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Counts {
+    /// Index of the next record to read.
+    pub(crate) next: u64,
+    pub(crate) table: CountTable,
+    /// How many calls have ended, and the newest of them.
+    pub(crate) calls: u64,
+    pub(crate) recent: VecDeque<CountedCall>,
+    /// By the id of a grant.
+    pub(crate) last_used: HashMap<String, u64>,
+    /// Calls without an outcome, each with the index of its intent.
+    open: HashMap<String, (CountKey, u64)>,
+    origin: String,
+}
+
+/// What is read of a record.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct CountedFields {
+    call: String,
+    t: u64,
+    grant: String,
+    label: String,
+    server_name: String,
+    method: String,
+    tool: Option<String>,
+    rule: Option<String>,
+    status: Option<String>,
+    cause: Option<String>,
+    duration_us: Option<u64>,
+}
+
+impl Counts {
+    /// A denied call counts at its intent, another one at its outcome.
+    fn add(&mut self, index: u64, record: CountedFields) {
+        let (mut key, index) = if record.status.is_some() {
+            let Some(open) = self.open.remove(&record.call) else {
+                return;
+            };
+            open
+        } else {
+            self.last_used.insert(record.grant, record.t);
+            let key = CountKey {
+                grant: record.label,
+                server: record.server_name,
+                tool: record.tool.unwrap_or(record.method),
+                rule: record.rule.unwrap_or_default(),
+                outcome: String::new(),
+            };
+            if key.rule.is_empty() {
+                return drop(self.open.insert(record.call, (key, index)));
+            }
+            (key, index)
+        };
+        key.outcome = record.status.unwrap_or_else(|| "denied".to_owned());
+        let call = CountedCall {
+            index,
+            t: record.t,
+            key,
+        };
+        self.table.add(&call, record.duration_us, record.cause);
+        self.calls += 1;
+        self.recent.truncate(RECENT_MAX - 1);
+        self.recent.push_front(call);
+    }
+}
+
+/// Counts until the node stops.
+pub(crate) async fn keep_up(book: Arc<Book>, counts: Arc<Mutex<Counts>>) {
+    let runtime = tokio::runtime::Handle::current();
+    let counted = spare_time::run("counts", move || {
+        let mut counter = BookCounter {
+            file: book.identity.dir.root().join(FILE),
+            book: &book,
+            counts: &counts,
+            saved: 0,
+        };
+        counter.load();
+        let mut had_error = false;
+        while !runtime.block_on(book.gate.health.stops_within(READ_EVERY)) {
+            let read = counter.read_on();
+            if let (Err(error), false) = (&read, had_error) {
+                tracing::warn!(%error, "the book cannot be read, so the counts stand still");
+            }
+            had_error = read.is_err();
+        }
+        counter.save(1);
+    });
+    if let Err(error) = counted.await {
+        tracing::warn!(%error, "calls are not counted for the console");
+    }
+}
+
+struct BookCounter<'a> {
+    book: &'a Book,
+    counts: &'a Mutex<Counts>,
+    file: PathBuf,
+    /// How many records the file covers.
+    saved: u64,
+}
+
+impl BookCounter<'_> {
+    fn size(&self) -> u64 {
+        self.book
+            .cluster
+            .read(|state| state.head().map_or(0, Head::size))
+    }
+
+    fn load(&mut self) {
+        let origin = self.book.identity.config.cluster.origin.clone();
+        let found = std::fs::read(&self.file)
+            .ok()
+            .and_then(|bytes| serde_json::from_slice::<Counts>(&bytes).ok());
+        let counts = found
+            .filter(|counts| counts.origin == origin && counts.next <= self.size())
+            .unwrap_or_default();
+        self.saved = counts.next;
+        *self.counts.lock() = Counts { origin, ..counts };
+    }
+
+    /// Writes the file if it is behind by so many records.
+    fn save(&mut self, behind: u64) {
+        let oldest = self.oldest();
+        let mut shared = self.counts.lock();
+        if shared.next < self.saved + behind {
+            return;
+        }
+        shared.last_used.retain(|_, time| *time >= oldest.0);
+        let counts = shared.clone();
+        drop(shared);
+        self.saved = counts.next;
+        if let Err(error) = write_whole(
+            &self.file,
+            &serde_json::to_vec(&counts).unwrap_or_default(),
+            0o600,
+        ) {
+            tracing::warn!(%error, "the counts were not saved; the next start makes them again");
+        }
+    }
+
+    fn oldest(&self) -> Micros {
+        Micros(self.book.gate.replica.now().0.saturating_sub(KEPT_US))
+    }
+
+    fn read_on(&mut self) -> Result<(), Box<dyn Error>> {
+        let (next, log) = (self.counts.lock().next, self.book.identity.dir.log());
+        let reach = *self.book.cluster.reach().borrow();
+        // The others' segments are still on their way, or nothing is new.
+        if (!reach.whole && next < reach.from) || next >= self.size() {
+            return Ok(());
+        }
+        let mut records = if next == 0 {
+            Records::since(&log, self.oldest())?
+        } else {
+            Records::open(&log, next)?
+        };
+        while !self.book.gate.health.stopping.is_cancelled() {
+            let (mut calls, mut last, mut read) = (Vec::new(), None, 0);
+            for record in records.by_ref().take(TURN_RECORDS) {
+                let (index, bytes) = record?;
+                (last, read) = (Some(index), read + 1);
+                if is_of_call(&bytes) {
+                    calls.extend(
+                        serde_json::from_str(str::from_utf8(&bytes)?)
+                            .ok()
+                            .map(|fields| (index, fields)),
+                    );
+                }
+            }
+            let mut counts = self.counts.lock();
+            counts.next = last.map_or(counts.next, |last| last + 1);
+            for (index, fields) in calls {
+                counts.add(index, fields);
+            }
+            drop(counts);
+            self.save(SAVE_EVERY_RECORDS);
+            if read < TURN_RECORDS {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a record is an intent or an outcome.
+pub(crate) fn is_of_call(record: &[u8]) -> bool {
+    let kind = record.get(r#"{"v":2,"k":"#.len()..).unwrap_or_default();
+    kind.starts_with(br#""intent""#) || kind.starts_with(br#""outcome""#)
+}

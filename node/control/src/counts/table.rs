@@ -1,0 +1,215 @@
+//! Calls by minute, and after a day by hour. Clients choose the names of tools, so the rows are
+//! bounded: where they run out, further calls are counted without their names.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) const MINUTE_US: u64 = 60_000_000;
+const HOUR_US: u64 = 60 * MINUTE_US;
+const DAY_US: u64 = 24 * HOUR_US;
+pub(crate) const KEPT_US: u64 = 30 * DAY_US;
+/// Beyond so many rows in a minute or hour calls lose their grant; beyond twice, tool and rule.
+const SPAN_ROWS: usize = 512;
+/// Beyond so many in all, minutes become hours early, and then the oldest hours go.
+const ROWS_MAX: usize = 200_000;
+
+/// What calls are counted by. An empty name is none, or one that had no room.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct CountKey {
+    pub(crate) grant: String,
+    pub(crate) server: String,
+    pub(crate) tool: String,
+    pub(crate) rule: String,
+    /// `denied`, or the status of the outcome.
+    pub(crate) outcome: String,
+}
+
+/// A call that has ended.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct CountedCall {
+    /// Of its intent.
+    pub(crate) index: u64,
+    pub(crate) t: u64,
+    #[serde(flatten)]
+    pub(crate) key: CountKey,
+}
+
+/// Calls of one key.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct CallSum {
+    pub(crate) count: u64,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+    /// The newest one's intent, and the cause of its outcome.
+    pub(crate) index: u64,
+    pub(crate) cause: Option<String>,
+    /// How many took each time, which is rounded down by at most a fifth.
+    durations: BTreeMap<u64, u64>,
+}
+
+impl CallSum {
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.first = if self.count == 0 {
+            other.first
+        } else {
+            self.first.min(other.first)
+        };
+        self.count += other.count;
+        if other.last >= self.last {
+            (self.last, self.index, self.cause) = (other.last, other.index, other.cause.clone());
+        }
+        for (duration, count) in &other.durations {
+            *self.durations.entry(*duration).or_default() += count;
+        }
+    }
+
+    pub(crate) fn percentile(&self, percent: u64) -> Option<u64> {
+        let mut left = (self.durations.values().sum::<u64>() * percent).div_ceil(100);
+        self.durations.iter().find_map(|(duration, count)| {
+            left = left.saturating_sub(*count);
+            (left == 0).then_some(*duration)
+        })
+    }
+}
+
+/// The rows of one minute or hour, ordered by key.
+type SpanRows = Vec<(CountKey, CallSum)>;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct CountTable {
+    minutes: BTreeMap<u64, SpanRows>,
+    hours: BTreeMap<u64, SpanRows>,
+    /// Older counts have made room.
+    pub(crate) since: u64,
+}
+
+fn add_row(rows: &mut SpanRows, key: &CountKey, sum: &CallSum) {
+    let find = |key: &CountKey| rows.binary_search_by(|(other, _)| other.cmp(key));
+    let at = match find(key) {
+        Ok(at) => at,
+        Err(_) if rows.len() >= SPAN_ROWS && !key.grant.is_empty() => {
+            return add_row(
+                rows,
+                &CountKey {
+                    grant: String::new(),
+                    ..key.clone()
+                },
+                sum,
+            );
+        }
+        Err(_) if rows.len() >= 2 * SPAN_ROWS && !key.tool.is_empty() => {
+            return add_row(
+                rows,
+                &CountKey {
+                    tool: String::new(),
+                    rule: String::new(),
+                    ..key.clone()
+                },
+                sum,
+            );
+        }
+        Err(at) => {
+            rows.insert(at, (key.clone(), CallSum::default()));
+            at
+        }
+    };
+    if let Some((_, all)) = rows.get_mut(at) {
+        all.add(sum);
+    }
+}
+
+impl CountTable {
+    pub(super) fn add(
+        &mut self,
+        call: &CountedCall,
+        duration_us: Option<u64>,
+        cause: Option<String>,
+    ) {
+        let minute = call.t - call.t % MINUTE_US;
+        if !self.minutes.contains_key(&minute) {
+            self.age(minute);
+        }
+        let rounded = |time: u64| {
+            let lost = time.max(4).ilog2() - 2;
+            (time >> lost << lost, 1)
+        };
+        let mut sum = CallSum {
+            count: 1,
+            first: call.t,
+            last: call.t,
+            index: call.index,
+            cause,
+            durations: BTreeMap::new(),
+        };
+        sum.durations.extend(duration_us.map(rounded));
+        add_row(self.minutes.entry(minute).or_default(), &call.key, &sum);
+    }
+
+    fn age(&mut self, now: u64) {
+        let is_full = |table: &Self| {
+            table
+                .minutes
+                .values()
+                .chain(table.hours.values())
+                .map(Vec::len)
+                .sum::<usize>()
+                > ROWS_MAX
+        };
+        let by_minute = if is_full(self) { 2 * HOUR_US } else { DAY_US };
+        for (minute, rows) in self
+            .minutes
+            .extract_if(..now.saturating_sub(by_minute), |_, _| true)
+        {
+            let hour = self.hours.entry(minute - minute % HOUR_US).or_default();
+            rows.iter().for_each(|(key, sum)| add_row(hour, key, sum));
+        }
+        while let Some(hour) = self.hours.keys().next().copied()
+            && (hour + HOUR_US + KEPT_US < now || is_full(self))
+        {
+            self.hours.remove(&hour);
+            self.since = hour + HOUR_US;
+        }
+    }
+
+    /// The rows that have a call at this time or later, each with the start of its minute or hour.
+    pub(crate) fn rows(&self, since: u64) -> impl Iterator<Item = (u64, &CountKey, &CallSum)> {
+        let spans = [&self.hours, &self.minutes]
+            .into_iter()
+            .flat_map(move |spans| spans.range(since - since % HOUR_US..));
+        spans
+            .flat_map(|(start, rows)| rows.iter().map(|(key, sum)| (*start, key, sum)))
+            .filter(move |(.., sum)| sum.last >= since)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn add(table: &mut CountTable, t: u64, name: u64) {
+        let key = CountKey {
+            grant: name.to_string(),
+            tool: name.to_string(),
+            ..CountKey::default()
+        };
+        table.add(&CountedCall { index: 0, t, key }, Some(name), None);
+    }
+
+    #[test]
+    fn no_call_is_lost_among_many_names_or_when_minutes_become_hours() {
+        let mut table = CountTable::default();
+        (1..=10_000).for_each(|name| add(&mut table, MINUTE_US * (1 + name / 5_000), name));
+        add(&mut table, 2 * DAY_US, 1);
+        let mut all = CallSum::default();
+        table.rows(0).for_each(|(.., sum)| all.add(sum));
+        assert_eq!(
+            (all.count, all.percentile(50), all.percentile(99)),
+            (10_001, Some(4096), Some(8192))
+        );
+        assert_eq!(table.minutes.len(), 1);
+        assert!(table.hours[&0].len() <= 2 * SPAN_ROWS + 1);
+        add(&mut table, 31 * DAY_US, 1);
+        assert_eq!((table.rows(0).count(), table.since), (2, HOUR_US));
+    }
+}

@@ -1,0 +1,148 @@
+//! The gate's own pages as clients of its authorization server: the console, and "My access". Such
+//! a sign-in makes no grant. Its code is exchanged for a cookie by the page that asked.
+
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderMap, Request, Response};
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
+use url::Url;
+
+use tollbook_state::CommandResult;
+use tollbook_state::command::{CONSOLE, ConsoleCommand, ServerId, TicketHolder};
+
+use super::clients::is_loopback;
+use super::flow::{Flow, FlowStep, OwnPage, WaitingClient, lost};
+use super::rejected::Rejected;
+use super::{AuthorizationServer, Routed, page};
+use crate::oauth::client::Attempt;
+use crate::oauth::form::Parameters;
+use crate::tickets::TicketPurpose;
+
+const CODE_WITHIN: Duration = Duration::from_secs(60);
+
+impl AuthorizationServer {
+    pub(super) async fn pass_to_own_access(&self, head: &Parts, body: Bytes) -> Routed {
+        let Ok(response) = TowerToHyperService::new(self.own_access.clone())
+            .call(Request::from_parts(head.clone(), Body::from(body)))
+            .await;
+        let (head, body) = response.into_parts();
+        Ok(Response::from_parts(
+            head,
+            to_bytes(body, usize::MAX).await.map_err(|_| lost())?,
+        ))
+    }
+
+    /// The first step, with the same consent as any client's.
+    pub(super) fn authorize_own(
+        &self,
+        own: OwnPage,
+        asked: &Parameters,
+        headers: &HeaderMap,
+    ) -> Routed {
+        let (provider, text) = (
+            self.broker.provider()?,
+            asked.get("redirect_uri").unwrap_or_default(),
+        );
+        if self
+            .broker
+            .store
+            .replica
+            .read(|state| state.version() < CONSOLE)
+        {
+            return Err(Rejected::request(
+                "a node's program is too old for this; upgrade all nodes",
+            ));
+        }
+        let redirect = Url::parse(text).ok().filter(|url| match own {
+            OwnPage::Access => text == self.broker.url("/me/"),
+            OwnPage::Console => {
+                text == url.origin().ascii_serialization() + "/console/"
+                    && (is_loopback(url) || provider.rules.redirects.iter().any(|one| one == text))
+            }
+        });
+        let redirect = redirect.ok_or_else(|| {
+            Rejected::request(
+                "the address of this page is not in `redirects`; an administrator can add it",
+            )
+        })?;
+        let challenge = asked
+            .get("code_challenge")
+            .filter(|text| !text.is_empty() && asked.get("code_challenge_method") == Some("S256"));
+        let challenge = challenge
+            .ok_or_else(|| Rejected::request("PKCE with `S256` is required"))?
+            .to_owned();
+        let client = WaitingClient {
+            id: [0; 32],
+            name: String::new(),
+            redirect,
+            state: asked.get("state").map(str::to_owned),
+            challenge,
+        };
+        let flow = Flow {
+            step: FlowStep::Consent,
+            attempt: Attempt::draw(),
+            server: ServerId([0; 16]),
+            client: Some(client),
+            own: Some(own),
+        };
+        let title = match own {
+            OwnPage::Access => "Open My access?",
+            OwnPage::Console => "Open the console in your name?",
+        };
+        self.begin(
+            &flow,
+            headers,
+            page::consent(title, &[("Access goes to", text)], &flow.attempt.state),
+        )
+    }
+
+    /// Before anything is stored of a person.
+    pub(super) fn check_own_access(&self, own: OwnPage, owner: &str) -> Result<(), Rejected> {
+        let (has_it, lacks) = self.broker.store.replica.read(|state| match own {
+            OwnPage::Access => (
+                state
+                    .grants()
+                    .any(|grant| grant.owner.as_deref() == Some(owner)),
+                "no grant yet",
+            ),
+            OwnPage::Console => (
+                state
+                    .staff()
+                    .any(|staff| staff.person.eq_ignore_ascii_case(owner)),
+                "no role, and the console needs the role `reader`",
+            ),
+        });
+        if has_it {
+            Ok(())
+        } else {
+            Err(Rejected::denied(&format!(
+                "`{owner}` has {lacks}; ask an administrator"
+            )))
+        }
+    }
+
+    /// The last step: the browser goes back to the page with a code.
+    pub(super) async fn finish_own(&self, own: OwnPage, flow: &Flow, owner: String) -> Routed {
+        let (client, store) = (flow.client.as_ref().ok_or_else(lost)?, &self.broker.store);
+        let purpose = match own {
+            OwnPage::Access => TicketPurpose::Access(&client.challenge),
+            OwnPage::Console => TicketPurpose::Console(&client.challenge),
+        };
+        let (code, ticket) = purpose.draw(TicketHolder::Person(owner), store.now(), CODE_WITHIN);
+        let Ok(CommandResult::Put { .. }) = store
+            .replica
+            .commit(&ConsoleCommand::TicketPut(ticket).into())
+            .await
+        else {
+            return Err(Rejected::request(
+                "the cluster did not take the sign-in; try again",
+            ));
+        };
+        self.probe.wait_until_applied().await;
+        Ok(self.send_back(client, &[("code", &code)]))
+    }
+}

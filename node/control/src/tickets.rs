@@ -1,0 +1,56 @@
+//! The secrets of links, codes and cookies, and what the state knows them by.
+
+use std::time::Duration;
+
+use tollbook_state::command::{Micros, Ticket, TicketHolder, TokenHash};
+
+use crate::oauth::client::random_text;
+use crate::times::after;
+
+/// What a secret opens. It is hashed with the secret, so that none opens anything else.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TicketPurpose<'a> {
+    /// The console, for the browser that has the verifier of this PKCE challenge.
+    Console(&'a str),
+    /// The same for "My access". The link for a grant has no challenge.
+    Access(&'a str),
+    /// It is a cookie.
+    Session,
+}
+
+impl TicketPurpose<'_> {
+    pub(crate) fn hash(self, secret: &str) -> TokenHash {
+        let (context, challenge) = match self {
+            Self::Console(challenge) => ("tollbook console code 1", challenge),
+            Self::Access(challenge) => ("tollbook access code 1", challenge),
+            Self::Session => ("tollbook session 1", ""),
+        };
+        TokenHash(
+            *blake3::keyed_hash(
+                &blake3::derive_key(context, challenge.as_bytes()),
+                secret.as_bytes(),
+            )
+            .as_bytes(),
+        )
+    }
+
+    /// A new secret and its ticket.
+    pub(crate) fn draw(
+        self,
+        holder: TicketHolder,
+        now: Micros,
+        life: Duration,
+    ) -> (String, Ticket) {
+        let secret = random_text();
+        let hash = self.hash(&secret);
+        (
+            secret,
+            Ticket {
+                hash,
+                holder,
+                until: after(now, life),
+                is_used: false,
+            },
+        )
+    }
+}

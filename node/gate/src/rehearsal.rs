@@ -1,0 +1,201 @@
+//! Judges recorded calls again by a draft, with the code that judged them when they came.
+
+mod limits;
+
+use std::collections::HashMap;
+use std::fmt;
+
+use serde::Deserialize;
+
+use tollbook_audit::hex;
+use tollbook_policy::json::{ProfileLimits, parse};
+use tollbook_policy::{LimitCause, Pin, Policy, Schema, ToolDefinition, Verdict};
+use tollbook_raft::Replica;
+use tollbook_state::command::{CallId, GrantId, Micros, ServerId};
+
+use self::limits::{Recount, Room};
+
+/// Takes the arguments of calls whose intent is in the book. It must not wait.
+pub trait ArgumentKeeper: fmt::Debug + Send + Sync {
+    /// `index` is that of the intent.
+    fn keep(&self, index: u64, grant: GrantId, call: CallId, arguments: &str);
+}
+
+/// What a rehearsal reads of an intent or an outcome.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+#[expect(missing_docs, reason = "FORMAT.md has the fields")]
+pub struct RecordedCall {
+    pub call: String,
+    pub t: u64,
+    pub node: u32,
+    pub grant: String,
+    pub label: String,
+    pub tool: Option<String>,
+    pub rule: Option<String>,
+    pub commitments: Vec<(String, String)>,
+    policy: Option<RecordedPolicy>,
+    owner: Option<String>,
+    server: String,
+    tool_definition: Option<String>,
+    reservations: Vec<RecordedCharge>,
+    refunds: Vec<RecordedCharge>,
+    argument_keys: Vec<String>,
+    argument_keys_more: u64,
+    clear: Vec<(String, String)>,
+    resumes: Option<String>,
+    status: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct RecordedPolicy {
+    name: String,
+}
+
+#[derive(Debug, Deserialize)]
+struct RecordedCharge {
+    counter: String,
+    window: String,
+    scope: String,
+    amount: u64,
+}
+
+impl RecordedCall {
+    /// Whether it is a call of a tool that was judged by the policy of this name.
+    pub fn is_under(&self, name: &str) -> bool {
+        self.tool.is_some()
+            && self
+                .policy
+                .as_ref()
+                .is_some_and(|policy| policy.name == name)
+    }
+}
+
+/// What a draft does with a call.
+#[derive(Debug, PartialEq, Eq)]
+pub enum DraftVerdict {
+    /// It passes.
+    Passes,
+    /// This rule denies it.
+    Denied(String),
+    /// It cannot be said, for this reason.
+    Unknown(&'static str),
+}
+
+/// One draft, and what the calls so far have used of its limits.
+#[derive(Debug)]
+pub struct Rehearser<'p> {
+    draft: &'p Policy,
+    replica: Replica,
+    recount: Recount<'p>,
+    /// By the hash of a definition; none if it cannot be used.
+    schemas: HashMap<String, Option<Schema>>,
+}
+
+impl<'p> Rehearser<'p> {
+    /// All counters begin at 0.
+    pub fn new(draft: &'p Policy, replica: Replica) -> Self {
+        Self {
+            draft,
+            replica,
+            recount: Recount::new(draft),
+            schemas: HashMap::new(),
+        }
+    }
+
+    /// From when on calls must be judged so that the counters are right at `since`.
+    pub fn begins(&self, since: Micros) -> Micros {
+        self.recount.begins(since)
+    }
+
+    /// Takes note of an outcome, or of a call under another policy, which may share a counter.
+    pub fn observe(&mut self, record: &RecordedCall) {
+        self.recount.observe(record);
+    }
+
+    /// Judges the next call. `kept` are its arguments, if they open its commitment.
+    pub fn judge(&mut self, call: &RecordedCall, kept: Option<String>) -> DraftVerdict {
+        let (draft, tool) = (self.draft, call.tool.as_deref().unwrap_or_default());
+        if let Some(rule) = call.rule.as_ref().filter(|rule| rule.starts_with("/pin/")) {
+            return DraftVerdict::Denied(rule.clone());
+        }
+        let permit = match self.decide(call, tool, kept) {
+            Ok(Verdict::Allow(permit)) => permit,
+            Ok(Verdict::Deny(cause)) => {
+                return DraftVerdict::Denied(draft.explain(cause, tool).rule);
+            }
+            Err(why) => {
+                self.recount
+                    .charge(call, &draft.possible_charges(tool), false);
+                return DraftVerdict::Unknown(why);
+            }
+        };
+        let doubt = match self.recount.room(call, permit.charges()) {
+            Room::None(limit) => {
+                return DraftVerdict::Denied(draft.explain_limit(limit, LimitCause::Spent).rule);
+            }
+            _ if !permit.deferred().is_empty() => Some("it depends on `seen` or `ask`"),
+            Room::Unknown => Some("a limit depends on calls that cannot be said"),
+            Room::Enough => None,
+        };
+        self.recount.charge(call, permit.charges(), doubt.is_none());
+        doubt.map_or(DraftVerdict::Passes, DraftVerdict::Unknown)
+    }
+
+    fn decide(
+        &mut self,
+        call: &RecordedCall,
+        tool: &str,
+        kept: Option<String>,
+    ) -> Result<Verdict, &'static str> {
+        let (draft, is_cut) = (self.draft, |text: &str| text.ends_with('…'));
+        if is_cut(tool) {
+            return Err("the book has only a part of the tool's name");
+        }
+        let has_keys =
+            call.argument_keys_more == 0 && !call.argument_keys.iter().any(|key| is_cut(key));
+        let text = kept
+            .or_else(|| draft.stand_in(tool, has_keys.then_some(&call.argument_keys), &call.clear));
+        let json = text
+            .and_then(|text| parse(text, &ProfileLimits::CALL).ok())
+            .ok_or("the value was not kept")?;
+        let schema = match &call.tool_definition {
+            Some(hash) if draft.needs_schema(tool) && draft.shows(tool) => {
+                self.schema(&call.server, tool, hash)?
+            }
+            Some(_) | None => None,
+        };
+        Ok(draft.decide_pinned(tool, Some(json.root()), Pin::Free(schema)))
+    }
+
+    fn schema(
+        &mut self,
+        server: &str,
+        tool: &str,
+        hash: &str,
+    ) -> Result<Option<&Schema>, &'static str> {
+        if !self.schemas.contains_key(hash) {
+            let server = ServerId(
+                uuid::Uuid::try_parse(server)
+                    .unwrap_or_default()
+                    .into_bytes(),
+            );
+            let text = self.replica.read(|state| {
+                state
+                    .pin(server, tool)
+                    .1
+                    .filter(|accepted| hex(&accepted.hash) == hash)?
+                    .text
+                    .clone()
+            });
+            let definition = text
+                .and_then(ToolDefinition::read)
+                .ok_or("the tool's definition has changed since")?;
+            let schema = definition
+                .input_schema()
+                .and_then(|schema| Schema::compile(schema.raw(), &mut 0).ok());
+            self.schemas.insert(hash.to_owned(), schema);
+        }
+        Ok(self.schemas.get(hash).and_then(Option::as_ref))
+    }
+}

@@ -1,0 +1,188 @@
+//! A draft's limits, counted again by the log's time. A call that cannot be said may have charged
+//! or not, so each counter has a least and a most.
+
+use std::collections::{BTreeMap, HashMap};
+
+use tollbook_policy::{Charge, LimitRow, Policy, Scope, Window};
+use tollbook_state::command::{self, Micros};
+use tollbook_state::windows::{Span, span};
+
+use super::RecordedCall;
+
+/// The window's end comes first, so that counters which are over are easy to drop.
+type CounterName<'p> = (Micros, Window, Scope, &'p str, String);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct UsedRange {
+    least: u64,
+    most: u64,
+}
+
+/// Whether a call's charges fit.
+pub(super) enum Room {
+    Enough,
+    /// Not in this limit.
+    None(u32),
+    Unknown,
+}
+
+#[derive(Debug)]
+pub(super) struct Recount<'p> {
+    limits: &'p [LimitRow],
+    counters: BTreeMap<CounterName<'p>, UsedRange>,
+    /// What calls without an outcome have charged.
+    open: HashMap<String, Vec<(CounterName<'p>, UsedRange)>>,
+}
+
+fn window_at(window: Window, time: Micros) -> Span {
+    let window = match window {
+        Window::Minute => command::Window::Minute,
+        Window::Hour => command::Window::Hour,
+        Window::Day => command::Window::Day,
+        Window::Month => command::Window::Month,
+    };
+    span(window, time)
+}
+
+fn name_of<'p>(limit: &'p LimitRow, call: &RecordedCall) -> CounterName<'p> {
+    let account = match limit.scope {
+        Scope::Grant => &call.grant,
+        Scope::Policy => "",
+        Scope::Server => &call.server,
+        Scope::Owner => call.owner.as_ref().unwrap_or(&call.grant),
+    };
+    (
+        window_at(limit.window, Micros(call.t)).end,
+        limit.window,
+        limit.scope,
+        &limit.counter,
+        account.to_owned(),
+    )
+}
+
+impl<'p> Recount<'p> {
+    pub(super) fn new(draft: &'p Policy) -> Self {
+        Self {
+            limits: draft.limits(),
+            counters: BTreeMap::new(),
+            open: HashMap::new(),
+        }
+    }
+
+    pub(super) fn begins(&self, since: Micros) -> Micros {
+        self.limits
+            .iter()
+            .map(|limit| window_at(limit.window, since).start)
+            .fold(since, Micros::min)
+    }
+
+    /// A call that goes on with another one was paid for by that.
+    fn limit_of(&self, call: &RecordedCall, charge: &Charge) -> Option<&'p LimitRow> {
+        self.limits
+            .get(charge.limit as usize)
+            .filter(|_| call.resumes.is_none())
+    }
+
+    pub(super) fn room(&self, call: &RecordedCall, charges: &[Charge]) -> Room {
+        let mut room = Room::Enough;
+        for charge in charges {
+            let Some(limit) = self.limit_of(call, charge) else {
+                continue;
+            };
+            let used = self
+                .counters
+                .get(&name_of(limit, call))
+                .copied()
+                .unwrap_or_default();
+            let fits = |used: u64| {
+                charge
+                    .amount
+                    .is_some_and(|amount| used.saturating_add(amount) <= limit.max)
+            };
+            if !fits(used.least) {
+                return Room::None(charge.limit);
+            }
+            if !fits(used.most) {
+                room = Room::Unknown;
+            }
+        }
+        room
+    }
+
+    pub(super) fn charge(&mut self, call: &RecordedCall, charges: &[Charge], is_sure: bool) {
+        for charge in charges {
+            if let Some(limit) = self.limit_of(call, charge) {
+                let most = charge.amount.unwrap_or(limit.max);
+                self.add(
+                    call,
+                    limit,
+                    UsedRange {
+                        least: if is_sure { most } else { 0 },
+                        most,
+                    },
+                );
+            }
+        }
+    }
+
+    fn add(&mut self, call: &RecordedCall, limit: &'p LimitRow, amount: UsedRange) {
+        while self
+            .counters
+            .first_key_value()
+            .is_some_and(|((end, ..), _)| end.0 <= call.t)
+        {
+            self.counters.pop_first();
+        }
+        let name = name_of(limit, call);
+        let used = self.counters.entry(name.clone()).or_default();
+        used.least = used.least.saturating_add(amount.least);
+        used.most = used.most.saturating_add(amount.most);
+        // What was denied at the time has no outcome.
+        if call.rule.is_none() {
+            self.open
+                .entry(call.call.clone())
+                .or_default()
+                .push((name, amount));
+        }
+    }
+
+    pub(super) fn observe(&mut self, record: &RecordedCall) {
+        for held in record
+            .reservations
+            .iter()
+            .filter(|held| held.scope != Scope::Policy.name())
+        {
+            let is_same = |limit: &&LimitRow| {
+                limit.counter == held.counter
+                    && limit.window.name() == held.window
+                    && limit.scope.name() == held.scope
+            };
+            if let Some(limit) = self.limits.iter().find(is_same) {
+                self.add(
+                    record,
+                    limit,
+                    UsedRange {
+                        least: held.amount,
+                        most: held.amount,
+                    },
+                );
+            }
+        }
+        let Some(status) = record.status.as_deref() else {
+            return;
+        };
+        // A server that was down may have been reached or not; only the record's own refunds say.
+        let is_refunded = status == "not_sent" || !record.refunds.is_empty();
+        for (name, amount) in self.open.remove(&record.call).into_iter().flatten() {
+            let Some(used) = self.counters.get_mut(&name) else {
+                continue;
+            };
+            if is_refunded || status == "upstream_down" {
+                used.least = used.least.saturating_sub(amount.least);
+            }
+            if is_refunded {
+                used.most = used.most.saturating_sub(amount.most);
+            }
+        }
+    }
+}

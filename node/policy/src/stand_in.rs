@@ -1,0 +1,121 @@
+//! Judging a recorded call again whose arguments were not kept.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::compile::{Plan, Policy};
+use crate::decide::charge;
+use crate::fold::folded;
+use crate::json::push_quoted;
+use crate::model::Amount;
+use crate::path::{Path, Step};
+use crate::verdict::Charge;
+
+/// What is known of a value: all of its JSON, or some of its members.
+#[derive(Default)]
+struct PartialValue<'a> {
+    json: Option<&'a str>,
+    members: BTreeMap<String, Self>,
+}
+
+impl PartialValue<'_> {
+    fn answers(&self, steps: &[Step]) -> bool {
+        self.json.is_some()
+            || matches!(steps, [Step::Key { exact, .. }, rest @ ..]
+if self.members.get(&**exact).is_some_and(|member| member.answers(rest)))
+    }
+
+    fn write(&self, out: &mut String) {
+        if let Some(json) = self.json {
+            return out.push_str(json);
+        }
+        out.push('{');
+        for (at, (key, member)) in self.members.iter().enumerate() {
+            out.extend((at > 0).then_some(','));
+            push_quoted(out, key);
+            out.push(':');
+            member.write(out);
+        }
+        out.push('}');
+    }
+}
+
+fn paths_of(plan: &Plan) -> impl Iterator<Item = &Path> {
+    let rules = plan
+        .require
+        .iter()
+        .chain(&plan.deny_if)
+        .chain(&plan.deferred);
+    let conditions = rules
+        .flat_map(|rule| &rule.conditions)
+        .filter(|one| one.seen().is_none());
+    let amounts = plan.limits.iter().filter_map(|limit| match &limit.amount {
+        Amount::From(path) => Some(path),
+        Amount::Fixed(_) => None,
+    });
+    conditions.map(|one| &one.path).chain(amounts)
+}
+
+impl Policy {
+    /// Arguments that this policy judges exactly as it would the real ones, if a record says
+    /// enough: `keys`, if it names all top-level keys, and `clear`, paths with their JSON.
+    pub fn stand_in(
+        &self,
+        tool: &str,
+        keys: Option<&[String]>,
+        clear: &[(String, String)],
+    ) -> Option<String> {
+        let own = self.plan(tool);
+        if !self.shows(tool) || own.is_some_and(|plan| plan.deny.is_some()) {
+            return Some("{}".into());
+        }
+        let mut known = PartialValue::default();
+        known.members.extend(
+            keys.into_iter()
+                .flatten()
+                .map(|key| (key.clone(), PartialValue::default())),
+        );
+        for (path, json) in clear {
+            let place = Path::parse(path)
+                .ok()?
+                .steps
+                .iter()
+                .try_fold(&mut known, |at, step| match step {
+                    Step::Key { exact, .. } => {
+                        Some(at.members.entry(String::from(&**exact)).or_default())
+                    }
+                    Step::Index(_) | Step::Every => None,
+                });
+            if let Some(place) = place {
+                place.json = Some(json);
+            }
+        }
+        let is_absent = |path: &Path| match (keys, path.steps.first()) {
+            (Some(keys), Some(Step::Key { folded: wanted, .. })) => {
+                keys.iter().all(|key| folded(key) != **wanted)
+            }
+            _ => false,
+        };
+        let needs_all = self.needs_schema(tool)
+            || (keys.is_none() && own.is_some_and(|plan| plan.only.is_some()));
+        let mut paths = own.into_iter().chain([&self.star]).flat_map(paths_of);
+        let is_enough = (!needs_all || known.json.is_some())
+            && paths.all(|path| known.answers(&path.steps) || is_absent(path));
+        is_enough.then(|| {
+            let mut text = String::new();
+            known.write(&mut text);
+            text
+        })
+    }
+
+    /// What a call of this tool charges if it passes. Amounts that come from arguments are none.
+    pub fn possible_charges(&self, tool: &str) -> Vec<Charge> {
+        self.plan(tool)
+            .into_iter()
+            .chain([&self.star])
+            .flat_map(|plan| &plan.limits)
+            .map(|limit| charge(limit, None))
+            .collect()
+    }
+}

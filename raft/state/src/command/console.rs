@@ -1,0 +1,128 @@
+//! What is said of changes that need a second person, and of one-time links.
+
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+
+use super::{GrantId, Micros, PolicyDigest, PolicyPut, TokenHash};
+use crate::times::micros;
+
+/// New variants go at the end: the order is part of the format.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum ConsoleCommand {
+    /// Makes a change, or lets it wait under this id where it needs a second person.
+    Propose(String, ProposedChange, ChangeKind),
+    /// A person approves a change that waits, which makes it, or refuses it.
+    Decide {
+        /// Who.
+        person: String,
+        /// Which change.
+        request: String,
+        /// Why not; none approves.
+        refusal: Option<String>,
+    },
+    /// Sets who is needed without asking anybody.
+    Force {
+        /// Who.
+        actor: String,
+        /// The new setting.
+        setting: SecondPerson,
+        /// Why the glass is broken; none in a restore.
+        reason: Option<String>,
+    },
+    /// Keeps a ticket.
+    TicketPut(Ticket),
+    /// Uses a ticket up, and perhaps keeps another in its place.
+    TicketUse(TokenHash, Option<Ticket>),
+}
+
+/// Which changes of a policy need a second person, from the weakest setting to the strongest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SecondPerson {
+    /// None.
+    #[default]
+    Never,
+    /// All but those that only make it stricter.
+    Loosens,
+    /// All.
+    Always,
+}
+
+impl SecondPerson {
+    /// All settings.
+    pub const ALL: [Self; 3] = [Self::Never, Self::Loosens, Self::Always];
+
+    /// The word for it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Never => "never",
+            Self::Loosens => "loosens",
+            Self::Always => "always",
+        }
+    }
+}
+
+/// What may need a second person.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum ProposedChange {
+    /// A policy's next revision.
+    Policy(PolicyPut),
+    /// Somebody wants another setting.
+    Setting(String, SecondPerson),
+}
+
+impl ProposedChange {
+    /// Who wants it.
+    #[must_use]
+    pub fn actor(&self) -> &str {
+        match self {
+            Self::Policy(put) => &put.actor,
+            Self::Setting(actor, _) => actor,
+        }
+    }
+
+    /// The revision, if it is of a policy.
+    #[must_use]
+    pub fn policy(&self) -> Option<&PolicyPut> {
+        match self {
+            Self::Policy(put) => Some(put),
+            Self::Setting(..) => None,
+        }
+    }
+}
+
+/// What the proposing node knows that decides whether a policy's change waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChangeKind {
+    /// It waits under every setting: its author may only propose.
+    Proposal,
+    /// It waits unless the setting is `never`.
+    Change,
+    /// It is stricter than the policy of this digest.
+    Tightening(PolicyDigest),
+}
+
+/// What a one-time code or the cookie of "My access" is good for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ticket {
+    /// Of the secret and its purpose.
+    pub hash: TokenHash,
+    /// Whose it is.
+    pub holder: TicketHolder,
+    /// When it ends. It is kept a week longer, so that a refusal can say why.
+    #[serde(with = "micros")]
+    pub until: Micros,
+    /// It is used up.
+    pub is_used: bool,
+}
+
+/// Whose a ticket is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TicketHolder {
+    /// A person whom the company's provider has confirmed.
+    Person(String),
+    /// Whoever got the link for this grant.
+    Grant(GrantId),
+}

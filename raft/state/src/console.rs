@@ -1,0 +1,94 @@
+//! Second persons, former texts of policies, and tickets: their tables and commands.
+
+mod changes;
+mod former;
+mod tickets;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::State;
+use crate::book::Entry;
+use crate::codec::{CodecError, decode, encode};
+use crate::command::{ConsoleCommand, Micros, Ticket};
+use crate::effects::CommandResult;
+use crate::rows::console::{self as rows, ChangeControl, ChangeRequest, ConsoleRow, FormerText};
+
+/// All rows, and what is made from them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct ConsoleTables {
+    control: Option<ChangeControl>,
+    changes: BTreeMap<String, ChangeRequest>,
+    former: BTreeMap<(String, u64), FormerText>,
+    tickets: BTreeMap<[u8; 32], Ticket>,
+    tickets_by_end: BTreeSet<(Micros, [u8; 32])>,
+}
+
+impl ConsoleTables {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = ConsoleRow> {
+        let former = self
+            .former
+            .keys()
+            .cloned()
+            .map(|(name, revision)| ConsoleRow::Former(name, revision));
+        former
+            .chain(self.control.iter().map(|_| ConsoleRow::Control))
+            .chain(self.changes.keys().cloned().map(ConsoleRow::Change))
+            .chain(self.tickets.keys().copied().map(ConsoleRow::Ticket))
+    }
+
+    pub(crate) fn value(&self, row: &ConsoleRow) -> Option<Vec<u8>> {
+        match row {
+            ConsoleRow::Change(id) => self.changes.get(id).map(encode),
+            ConsoleRow::Control => self.control.as_ref().map(encode),
+            ConsoleRow::Former(name, revision) => {
+                self.former.get(&(name.clone(), *revision)).map(encode)
+            }
+            ConsoleRow::Ticket(hash) => self.tickets.get(hash).map(encode),
+        }
+    }
+
+    /// Takes one row in and says which one it is; none: it is of no table here.
+    pub(crate) fn load(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<Option<ConsoleRow>, CodecError> {
+        Ok(Some(match key.first().copied() {
+            Some(rows::CHANGE) => self.insert_change(decode(value)?),
+            Some(rows::CONTROL) => {
+                self.control = Some(decode(value)?);
+                ConsoleRow::Control
+            }
+            Some(rows::FORMER) => self.insert_former(decode(value)?),
+            Some(rows::TICKET) => self.insert_ticket(decode(value)?),
+            Some(_) | None => return Ok(None),
+        }))
+    }
+}
+
+impl State {
+    pub(crate) fn console_command(
+        &mut self,
+        entry: &mut Entry,
+        command: ConsoleCommand,
+    ) -> CommandResult {
+        let (Ok(result) | Err(result)) = match command {
+            ConsoleCommand::Propose(id, change, kind) => self.propose(entry, id, change, kind),
+            ConsoleCommand::Decide {
+                person,
+                request,
+                refusal,
+            } => self.decide_change(entry, &person, &request, refusal.as_deref()),
+            ConsoleCommand::Force {
+                actor,
+                setting,
+                reason,
+            } => self.force(entry, &actor, setting, reason),
+            ConsoleCommand::TicketPut(ticket) => self.ticket_put(entry, ticket),
+            ConsoleCommand::TicketUse(hash, next) => self.ticket_use(entry, &hash, next),
+        };
+        result
+    }
+}

@@ -1,0 +1,80 @@
+//! One-time codes and the sessions of "My access". Only their hashes are kept.
+
+use super::ConsoleTables;
+use crate::applying::{Applying, DONE};
+use crate::book::Entry;
+use crate::command::{Ticket, TokenHash};
+use crate::effects::{Bound, CommandResult};
+use crate::rows::Row;
+use crate::rows::console::ConsoleRow;
+use crate::{State, limits};
+
+impl ConsoleTables {
+    pub(super) fn insert_ticket(&mut self, ticket: Ticket) -> ConsoleRow {
+        let hash = ticket.hash.0;
+        self.tickets_by_end.insert((ticket.until, hash));
+        self.tickets.insert(hash, ticket);
+        ConsoleRow::Ticket(hash)
+    }
+}
+
+impl State {
+    /// A ticket, also one that is used or over.
+    #[must_use]
+    pub fn ticket(&self, hash: &TokenHash) -> Option<&Ticket> {
+        self.console.tickets.get(&hash.0)
+    }
+
+    pub(super) fn ticket_put(&mut self, entry: &mut Entry, ticket: Ticket) -> Applying {
+        if self.ticket(&ticket.hash).is_some() {
+            return Err(CommandResult::Conflict { revision: 0 });
+        }
+        if self.console.tickets.len() >= limits::TICKETS && !self.forget_ticket(entry, 0) {
+            return Err(CommandResult::Full(Bound::Tickets));
+        }
+        entry.touch(Row::Console(self.console.insert_ticket(ticket)));
+        Ok(DONE)
+    }
+
+    pub(super) fn ticket_use(
+        &mut self,
+        entry: &mut Entry,
+        hash: &TokenHash,
+        next: Option<Ticket>,
+    ) -> Applying {
+        let open = self
+            .ticket(hash)
+            .filter(|ticket| !ticket.is_used && entry.t < ticket.until);
+        let used = Ticket {
+            is_used: true,
+            ..open.ok_or(CommandResult::NotFound)?.clone()
+        };
+        if let Some(next) = next {
+            self.ticket_put(entry, next)?;
+        }
+        entry.touch(Row::Console(self.console.insert_ticket(used)));
+        Ok(DONE)
+    }
+
+    pub(crate) fn forget_tickets(&mut self, entry: &mut Entry) {
+        for _ in 0..limits::FORGET_ROWS {
+            if !self.forget_ticket(entry, limits::WEEK_US) {
+                return;
+            }
+        }
+    }
+
+    /// Forgets the oldest ticket if it has been over for so long.
+    fn forget_ticket(&mut self, entry: &mut Entry, over_us: u64) -> bool {
+        let oldest = self.console.tickets_by_end.first().copied();
+        let Some((until, hash)) =
+            oldest.filter(|(until, _)| until.0.saturating_add(over_us) <= entry.t.0)
+        else {
+            return false;
+        };
+        self.console.tickets_by_end.remove(&(until, hash));
+        self.console.tickets.remove(&hash);
+        entry.touch(Row::Console(ConsoleRow::Ticket(hash)));
+        true
+    }
+}
