@@ -64,7 +64,7 @@ const fn body(
 
 const ROWS: &[Row] = &[
     row("unknown path", "GET /api/v1/nope", 404, "TB-ADMIN-PATH"),
-    row("path outside the api", "GET /", 404, "TB-ADMIN-PATH"),
+    row("path outside the api", "GET /nope", 404, "TB-ADMIN-PATH"),
     row(
         "unknown method",
         "PATCH /api/v1/grants",
