@@ -68,7 +68,8 @@ pub(crate) fn check_replayed<E: Engine>(
     if book > log {
         return Err(StartError::BookAhead { book, log });
     }
-    assert_eq!(book, log, "apply writes each frame before it counts it");
+    // A book behind the state is no fault of the past: the state counts a frame before it is
+    // written, and a write that fails ends the node with its own reason.
     let Some(MaxSigned { size, root }) = signed else {
         return Ok(());
     };

@@ -65,7 +65,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// A thread for each core that this program may use. A run lives on one of them from its start to
+/// One run for each core that this program may use. It lives on one thread from its start to
 /// its end and shares nothing with the others, so a seed's trace does not depend on them.
 fn run_all(asked: &Arguments) -> Sum {
     let count = asked.seeds.end - asked.seeds.start;
@@ -74,7 +74,7 @@ fn run_all(asked: &Arguments) -> Sum {
     let take = || left.lock().next();
     let work = || {
         while let Some(seed) = take() {
-            let outcome = run(seed, &asked.setting, asked.trace.then_some(say));
+            let outcome = run_named(seed, asked);
             report(seed, asked, &outcome);
             let mut sum = sum.lock();
             sum.done += 1;
@@ -96,6 +96,17 @@ fn run_all(asked: &Arguments) -> Sum {
         }
     });
     sum.into_inner()
+}
+
+/// On a thread with the seed's name: a panic may end the whole program, and its message is then all
+/// that tells which seed it was.
+fn run_named(seed: u64, asked: &Arguments) -> Outcome {
+    let work = || run(seed, &asked.setting, asked.trace.then_some(say));
+    thread::scope(|scope| {
+        let named = thread::Builder::new().name(format!("seed {seed}"));
+        let running = named.spawn_scoped(scope, work).expect("a thread starts");
+        running.join().expect("the simulator does not panic")
+    })
 }
 
 /// Says of each planted bug what found it.
