@@ -28,6 +28,7 @@ use self::report::Rehearsal;
 use crate::book::Book;
 use crate::cluster::asks::marked;
 use crate::counts::is_of_call;
+use crate::spare_time;
 
 const CALLS_MAX: u64 = 1_000_000;
 /// Less than a command waits for its answer.
@@ -72,6 +73,7 @@ impl RehearsalJob {
             let mut turn: Vec<(u64, RecordedCall)> = Vec::new();
             for record in records.by_ref().take(TURN_RECORDS) {
                 let (index, bytes) = record.map_err(io::Error::other)?;
+                spare_time::give_way(index);
                 if is_of_call(&bytes) {
                     turn.push((index, serde_json::from_slice(&bytes)?));
                 }
@@ -81,6 +83,7 @@ impl RehearsalJob {
                 &mut report.silent_nodes,
             );
             for (index, call) in turn {
+                spare_time::give_way(index);
                 if !call.is_under(name) {
                     rehearser.observe(&call);
                     continue;

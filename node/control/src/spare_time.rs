@@ -6,6 +6,16 @@ use tokio::sync::oneshot;
 
 /// The niceness of the lowest priority.
 const LOWEST: i32 = 19;
+/// Records that take about a tenth of a millisecond.
+const RECORDS_AT_A_TIME: u64 = 16;
+
+/// For a loop over records. Whatever its priority, a thread that has the core may keep it for
+/// milliseconds, which a call would wait.
+pub(crate) fn give_way(index: u64) {
+    if index.is_multiple_of(RECORDS_AT_A_TIME) {
+        std::thread::yield_now();
+    }
+}
 
 /// Does it on a thread of its own: one of a pool could not get its priority back.
 pub(crate) async fn run<T: Send + 'static>(
