@@ -89,7 +89,9 @@ fn results(what: &str, piece: &str) -> Result<(), Box<dyn Error>> {
     let message = json!({ "jsonrpc": "2.0", "id": 1, "result": result }).to_string();
     let ours = || inspection.examine(black_box(message.as_bytes())).delivery;
     let theirs = || {
-        let mut value: Value = serde_json::from_str(black_box(&message)).unwrap_or_default();
+        // Both begin with bytes, as they come from a server.
+        let mut value: Value =
+            serde_json::from_slice(black_box(message.as_bytes())).unwrap_or_default();
         if redact(&mut value, &patterns) {
             Delivery::Redacted(value.to_string())
         } else {

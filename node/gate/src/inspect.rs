@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use tollbook_mcp::{reply, with_meta};
-use tollbook_policy::{Delivery, Examined, Policy};
+use tollbook_policy::{Delivery, Examined, LABELS_KEY, LabelsPlace, Policy};
 use tollbook_state::command::{Inspected, Removal};
 
 use crate::answer::refusal::Asker;
@@ -45,6 +45,10 @@ impl Inspector {
 
     /// Judges a message, and counts it for the outcome.
     pub(crate) async fn examine(&self, message: Bytes) -> Delivery {
+        self.judge(message).await.0
+    }
+
+    async fn judge(&self, message: Bytes) -> (Delivery, Option<LabelsPlace>) {
         let examined = if message.len() <= INLINE_BYTES_MAX {
             Ok(self
                 .policy
@@ -61,9 +65,11 @@ impl Inspector {
             delivery,
             finds,
             text_bytes,
+            labels_place,
         }) = examined
         else {
-            return Delivery::Withheld("The answer could not be inspected.".to_owned());
+            let reason = "The answer could not be inspected.".to_owned();
+            return (Delivery::Withheld(reason), None);
         };
         let mut found = self.found.lock();
         found.text_bytes = found.text_bytes.saturating_add(text_bytes);
@@ -76,12 +82,13 @@ impl Inspector {
         if delivery != Delivery::Unchanged {
             found.removal = Some(Removal::Redacted);
         }
-        delivery
+        (delivery, labels_place)
     }
 
     /// What the client gets for the message that answers its call, and what that lacks.
     pub(crate) async fn answer(&self, came: Bytes) -> (Bytes, Option<Removal>) {
-        let (given, removal) = match self.examine(came.clone()).await {
+        let (delivery, place) = self.judge(came.clone()).await;
+        let (given, removal) = match delivery {
             Delivery::Unchanged => (came, None),
             Delivery::Redacted(rest) => (rest.into(), Some(Removal::Redacted)),
             Delivery::Withheld(reason) => {
@@ -94,11 +101,12 @@ impl Inspector {
             return (given, removal);
         }
         // Labels have no character that needs an escape.
-        let labels = format!("[\"{}\"]", self.labels.join("\",\""));
-        (
-            with_meta(&given, "tollbook/labels", &labels).map_or(given, Bytes::from),
-            removal,
-        )
+        let labels = ["[\"", &self.labels.join("\",\""), "\"]"].concat();
+        let labelled = match place {
+            Some(place) => place.insert(&given, &labels),
+            None => with_meta(&given, LABELS_KEY, &labels),
+        };
+        (labelled.map_or(given, Bytes::from), removal)
     }
 
     /// Notes what the answer lacks, and the commitment to what is delivered in its place.

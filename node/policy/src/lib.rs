@@ -49,7 +49,7 @@ pub use self::fold::{folded, folds_to};
 pub use self::layout::layout;
 pub use self::methods::{MethodVerdict, method_without_policy};
 pub use self::model::{Ask, AuditLevel, DefaultAction, Scope, Window};
-pub use self::results::{Delivery, Examined, Inspection};
+pub use self::results::{Delivery, Examined, Inspection, LABELS_KEY, LabelsPlace};
 pub use self::schema::{Misfit, Schema, Unusable};
 pub use self::trace::{
     Elements, Seen, Step, Trace, TracedCondition, TracedLimit, TracedRule, TracedStep, Why,

@@ -1,11 +1,13 @@
 //! What a policy says of a server's message: what is removed from it, or that it is withheld.
 
+mod labels;
 mod search;
 mod texts;
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
+pub use self::labels::{LABELS_KEY, LabelsPlace};
 use self::search::Search;
 use self::texts::Texts;
 use crate::compile::{Plan, Policy};
@@ -37,6 +39,8 @@ pub struct Examined {
     pub finds: Vec<(String, u64)>,
     /// Bytes of text that the client gets.
     pub text_bytes: u64,
+    /// Where labels can be added to an unchanged message without reading it again.
+    pub labels_place: Option<LabelsPlace>,
 }
 
 /// What the client gets of a message.
@@ -84,8 +88,9 @@ impl<'p> Inspection<'p> {
     pub fn examine(self, message: &[u8]) -> Examined {
         let rules = self.plans().flat_map(|plan| &plan.results);
         let mut searches: Vec<Search<'p>> = rules.map(Search::new).collect();
-        let (delivery, text_bytes) = match read(message) {
-            Some(json) => judge(&json, &mut searches).unwrap_or_else(|rule| {
+        let json = read(message);
+        let (delivery, text_bytes) = match &json {
+            Some(json) => judge(json, &mut searches).unwrap_or_else(|rule| {
                 let reason = rule
                     .on_deny
                     .as_deref()
@@ -97,7 +102,9 @@ impl<'p> Inspection<'p> {
             None => (Delivery::Withheld(UNREADABLE.into()), 0),
         };
         let finds = searches.iter().filter(|search| search.count > 0);
+        let unchanged = json.filter(|_| delivery == Delivery::Unchanged);
         Examined {
+            labels_place: unchanged.and_then(|json| LabelsPlace::of(json.root())),
             delivery,
             finds: finds
                 .map(|search| (search.rule.name.clone(), search.count))
@@ -109,8 +116,8 @@ impl<'p> Inspection<'p> {
 
 /// Numbers decide nothing here, so any may stand.
 fn read(message: &[u8]) -> Option<Json> {
-    let text = str::from_utf8(message).ok()?.into();
-    let read = json::read(text, &LIMITS, &mut Spare::default());
+    let text = simdutf8::basic::from_utf8(message).ok()?.into();
+    let read = json::read(text, &LIMITS, &mut Spare::for_short_document());
     read.or_else(|text| json::parse_any_numbers(text, &LIMITS))
         .ok()
 }

@@ -38,6 +38,15 @@ impl core::fmt::Debug for Spare {
 }
 
 impl Spare {
+    /// Room that a short document does not outgrow, for a reader that keeps no memory.
+    pub(crate) fn for_short_document() -> Self {
+        Self {
+            nodes: Vec::with_capacity(48),
+            open: Vec::with_capacity(8),
+            keys: Vec::with_capacity(16),
+        }
+    }
+
     /// Takes a document's memory over and gives its text back.
     pub fn recycle(&mut self, json: Json) -> String {
         if self.nodes.capacity() < json.nodes.capacity() {

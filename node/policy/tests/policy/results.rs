@@ -211,3 +211,36 @@ fn texts_that_are_made_to_take_long_come_to_an_end() {
     let growing = examine(&policy(&vec![pattern("."); 16]), &json!(vec!["a"; 1000]));
     assert!(matches!(growing.delivery, Delivery::Withheld(_)));
 }
+
+#[test]
+fn labels_are_inserted_only_where_nothing_has_to_be_replaced() {
+    let rules = r#"{"version":"1","tools":{"t":{"results":[{"find":"emails","do":"redact"}]}}}"#;
+    let policy = tollbook_policy::check(rules).unwrap();
+    let message = |result: &str| format!(r#"{{"id":"1","result":{result}}}"#);
+    for (result, expected) in [
+        (
+            r#"{"a":1e999 } "#,
+            Some(r#"{"a":1e999 ,"_meta":{"tollbook/labels":["x"]}} "#),
+        ),
+        (
+            r#"{"\u005fmeta":{"ä":1},"b":2}"#,
+            Some(r#"{"\u005fmeta":{"ä":1,"tollbook/labels":["x"]},"b":2}"#),
+        ),
+        (r#"{"_meta":{"tollbook\/labels":["forged"]}}"#, None),
+        (r#"{"_meta":{"a":1,"a":2}}"#, None),
+        (r#"{"_meta":{}}"#, None),
+        (r#"{"_meta":[1]}"#, None),
+        (r#"{"_meta":null}"#, None),
+        (r#"{"a":"ann@example.com"}"#, None),
+        ("{ }", None),
+        ("[1]", None),
+    ] {
+        let place = examine(&policy, &result).labels_place;
+        let labelled = place.and_then(|at| at.insert(message(result).as_bytes(), r#"["x"]"#));
+        assert_eq!(
+            labelled,
+            expected.map(|text| message(text).into_bytes()),
+            "{result}"
+        );
+    }
+}

@@ -68,7 +68,10 @@ fn unpack(packed: &[u8]) -> Result<Vec<Sum<'_>>, CodecError> {
 fn pack(sums: &[Sum<'_>]) -> Option<(u64, Box<[u8]>)> {
     Some((
         newest(sums)?,
-        postcard::to_allocvec(sums).ok()?.as_slice().into(),
+        postcard::to_extend(sums, Vec::with_capacity(256))
+            .ok()?
+            .as_slice()
+            .into(),
     ))
 }
 
@@ -118,10 +121,11 @@ impl ToolTables {
             self.sums_by_hour
                 .extend(after.map(|hour| (hour, account.clone())));
         }
-        match packed {
-            Some(packed) => self.sums.insert(account.clone(), packed),
-            None => self.sums.remove(&account),
-        };
+        match (packed, self.sums.get_mut(&account)) {
+            (Some(packed), Some(stored)) => *stored = packed,
+            (Some(packed), None) => drop(self.sums.insert(account.clone(), packed)),
+            (None, _) => drop(self.sums.remove(&account)),
+        }
         entry.touch(Row::Tools(ToolRow::Sums(account)));
     }
 }
