@@ -5,7 +5,7 @@ SHELL := /bin/bash
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/tollbook/target
 CARGO ?= cargo
 BIN := $(CARGO_TARGET_DIR)/debug
-# `dev` is for use and for figures. `test` compiles our own crates in a quarter of the time, and its
+# `dev` is for use and for figures. `test` compiles in less than half of the time, and its
 # programs are as correct, but slower.
 export PROFILE ?= dev
 PROGRAMS = $(CARGO) build --locked --workspace --bins --profile $(PROFILE)
@@ -30,12 +30,12 @@ verifier: setup ## For an auditor's laptop: `tollbook-verify` as one static file
 	ls -l "$(CARGO_TARGET_DIR)/$$host/verifier/tollbook-verify" $(CARGO_TARGET_DIR)/verify.html
 
 demo: setup ## An agent's calls through the gate, their verdicts, and the book verified
-	@echo 'building the gate: about 13 minutes on two cores the first time, then seconds'
+	@echo 'building the gate: about 5 minutes on two cores the first time, then seconds'
 	$(CARGO) build --locked --workspace --bin tollbook --profile test
 	$(BIN)/tollbook demo
 
 test: setup ## All tests that need no other program
-	@echo 'building and running all tests: about 25 minutes on two cores the first time, then 10'
+	@echo 'building and running all tests: about 18 minutes on two cores the first time, then 11'
 	suite=$$(bash .ci/schema-suite) && \
 		TOLLBOOK_SCHEMA_SUITE="$$suite" $(CARGO) test --locked --workspace --all-targets
 
