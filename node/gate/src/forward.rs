@@ -78,12 +78,14 @@ pub(crate) async fn forward(
     let began = gate.clock.moment();
     gate.metrics.admitted(began.micros_since(call.received()));
     let mut exchange = Exchange::new(gate, grant, &call).await;
-    exchange.reply_key = admitted.reply_key();
     exchange.is_of_call = true;
-    // An answer is inspected as it came, and its position is added after that.
+    // An answer is inspected as it came, and gets its position and commitment after that.
     match &admitted.inspector {
         Some(inspector) => exchange.inspector = Some(Arc::clone(inspector)),
-        None => exchange.position = admitted.position().map(Box::new),
+        None => {
+            exchange.position = admitted.position().map(Box::new);
+            exchange.reply_key = admitted.reply_key();
+        }
     }
     let came = exchange.send(call, admitted.send_by(), answer).await;
     let (judged, bytes) = match came {

@@ -61,6 +61,9 @@ impl Approvals {
             let Some(controls) = &mut ruled.controls else {
                 continue;
             };
+            if controls.open.iter().all(|rule| rule.ask.is_none()) {
+                continue;
+            }
             let matching = self
                 .replica
                 .read(|state| state.matching_rules(&grant.id, &controls.open, &[]));

@@ -215,7 +215,7 @@ fn texts_that_are_made_to_take_long_come_to_an_end() {
 #[test]
 fn labels_are_inserted_only_where_nothing_has_to_be_replaced() {
     let rules = r#"{"version":"1","tools":{"t":{"results":[{"find":"emails","do":"redact"}]}}}"#;
-    let policy = tollbook_policy::check(rules).unwrap();
+    let policy = check(rules).unwrap();
     let message = |result: &str| format!(r#"{{"id":"1","result":{result}}}"#);
     for (result, expected) in [
         (
