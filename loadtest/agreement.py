@@ -16,7 +16,7 @@ from pathlib import Path
 from statistics import median
 
 PEERS, TOLLBOOK = Path(sys.argv[1]), sys.argv[2]
-ROUNDS, TIME, CONNECTIONS, WITHIN = 5, "3s", 16, 0.10
+ROUNDS, TIME, CONNECTIONS, WITHIN = 15, "2s", 16, 0.10
 # Without sessions, since wrk and oha send the same request, with the same id, each time.
 REVISION, TOOL = "2026-07-28", "test_simple_text"
 HEADERS = [

@@ -14,7 +14,9 @@ use crate::drive;
 use crate::peers::{Gate, POLICY, PeerError, Upstream, program};
 
 const CALLS: u64 = 100_000;
-const TURNS: usize = 9;
+const TURNS: usize = 15;
+/// The command that asks starts on the callers' core, and that is not what is measured.
+const COMMAND_STARTS_IN: Duration = Duration::from_millis(100);
 /// Shorter than a rehearsal, so that all of its calls meet one.
 const TURN: Duration = Duration::from_secs(1);
 /// 1,000 calls a second.
@@ -44,7 +46,11 @@ pub(super) fn run() -> Result<[Row; 2], PeerError> {
     for _ in 0..TURNS {
         let alone = p99();
         let (said, beside) = std::thread::scope(|scope| {
-            let (beside, begin) = (scope.spawn(p99), Instant::now());
+            let beside = scope.spawn(|| {
+                std::thread::sleep(COMMAND_STARTS_IN);
+                p99()
+            });
+            let begin = Instant::now();
             let said = gate.command(&[
                 "policy",
                 "rehearse",
