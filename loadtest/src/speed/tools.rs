@@ -34,7 +34,11 @@ pub(super) fn rate(connections: usize) -> Result<Row, PeerError> {
         }
     };
     let controlled = POLICY.replace(r#""tools": {"#, CONTROL);
-    let turn = |_| Ok(under(&controlled)? * 1000 / under(POLICY)?.max(1));
+    // In this order, what a node does once a second does not always meet the same policy.
+    let turn = |_| {
+        let [first, second, third, fourth] = [&controlled, POLICY, POLICY, &controlled].map(under);
+        Ok((first? + fourth?) * 1000 / (second? + third?).max(1))
+    };
     let thousandths = median((0..TURNS).map(turn).collect::<Result<_, PeerError>>()?);
     gate.stop_and_verify(&upstream)?;
     Ok(Row::aimed(
