@@ -5,7 +5,7 @@ SHELL := /bin/bash
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/tollbook/target
 CARGO ?= cargo
 BIN := $(CARGO_TARGET_DIR)/debug
-# `dev` is for use and for figures. `test` compiles in less than half of the time, and its
+# `dev` is for use and for figures. `test` compiles faster, and its
 # programs are as correct, but slower.
 export PROFILE ?= dev
 PROGRAMS = $(CARGO) build --locked --workspace --bins --profile $(PROFILE)
