@@ -22,7 +22,7 @@ const LARGE: [(&str, &str, &str); 4] = [
     ),
     (
         "storage/audit/src/read.rs",
-        "View",
+        "RecordView",
         "it is a record of data that keeps one field to itself",
     ),
     (

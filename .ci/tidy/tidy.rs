@@ -13,6 +13,8 @@ mod files;
 #[cfg(test)]
 mod imports;
 #[cfg(test)]
+mod names;
+#[cfg(test)]
 mod pages;
 #[cfg(test)]
 mod structs;

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::hint::black_box;
 
-use tollbook_mcp::{Limits, Reader};
+use tollbook_mcp::{MessageLimits, Reader};
 use tollbook_policy::{Policy, check};
 
 use crate::body::{ALLOWED, BYTES_MIN, call};
@@ -52,7 +52,7 @@ pub fn print() {
     );
     let small = check(&text()).expect("the small policy is valid");
     let body = call(&ALLOWED, BYTES_MIN);
-    let message = Reader::new(Limits::DEFAULT).read(body);
+    let message = Reader::new(MessageLimits::DEFAULT).read(body);
     let message = message.expect("the benchmark's calls are readable");
     let call = message.tool_call().expect("it is a call of a tool");
     let decide = |policy: &Policy| {

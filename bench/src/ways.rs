@@ -5,7 +5,7 @@ use std::mem;
 use regex::Regex;
 use serde_json::Value;
 
-use tollbook_mcp::{Limits, Reader};
+use tollbook_mcp::{MessageLimits, Reader};
 use tollbook_policy::{Policy, Verdict};
 
 use crate::policy::{self, ALLOWED, BODY_BYTES_MAX, CALLED, EXFILTRATION};
@@ -26,7 +26,7 @@ impl Tollbook {
     /// If it does not load.
     pub fn new(policy: &str) -> Self {
         Self {
-            reader: Reader::new(Limits::DEFAULT),
+            reader: Reader::new(MessageLimits::DEFAULT),
             memory: Vec::new(),
             policy: tollbook_policy::check(policy).expect("the benchmark's policies are valid"),
         }

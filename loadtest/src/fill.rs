@@ -7,7 +7,7 @@ use clap::Args;
 use uuid::Uuid;
 
 use tollbook_control::dir::Dir;
-use tollbook_raft::{Cluster, Options};
+use tollbook_raft::{Cluster, ClusterOptions};
 use tollbook_state::command::{
     CallId, Cause, Command, Decision, Element, Intent, Micros, Outcome, SPEAKS, Status,
 };
@@ -37,7 +37,7 @@ pub(crate) struct Fill {
 pub(crate) fn run(asked: &Fill) -> Result<(), PeerError> {
     let dir = Dir::open(&asked.dir).map_err(PeerError::of)?;
     let config = dir.config().map_err(PeerError::of)?;
-    let mut options = Options::new(config.node.id, now_us(), Arc::new(|| Micros(now_us())));
+    let mut options = ClusterOptions::new(config.node.id, now_us(), Arc::new(|| Micros(now_us())));
     (options.cluster, options.start) = (
         config.cluster.origin,
         dir.next_start().map_err(PeerError::of)?,

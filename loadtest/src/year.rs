@@ -24,7 +24,7 @@ use tollbook_audit::note::{Checkpoint, Note};
 use tollbook_audit::{dir, layout};
 use tollbook_control::config::Config;
 use tollbook_control::dir::Dir;
-use tollbook_raft::{Cluster, Options, Peer};
+use tollbook_raft::{Cluster, ClusterOptions, Peer};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, Genesis, Micros, SPEAKS};
 use tollbook_storage::{Paths, Rocks};
@@ -89,7 +89,7 @@ pub(crate) fn run(year: &Year) -> Result<(), PeerError> {
     println!("signed what came next after {:.1?}", begin.elapsed());
     let log = root.join("log");
     let begin = Instant::now();
-    dir::prove(&log, &dir::Wanted::Index(before / 3)).map_err(PeerError::of)?;
+    dir::prove(&log, &dir::RecordToProve::Index(before / 3)).map_err(PeerError::of)?;
     println!("proved an old record in {:.1?}", begin.elapsed());
     // In the middle of the log's time.
     let middle = ago(year.segments / 2).map_err(PeerError::of)?;
@@ -255,7 +255,7 @@ async fn fill(
     let clock = Arc::new(AtomicU64::new(now - (year.segments + 1) * HOUR_US));
     let stamps = Arc::clone(&clock);
     let stamp = Arc::new(move || Micros(stamps.load(Ordering::Relaxed)));
-    let mut options = Options::new(config.node.id, 1, stamp);
+    let mut options = ClusterOptions::new(config.node.id, 1, stamp);
     options.cluster.clone_from(&config.cluster.origin);
     options.start = dir.next_start().map_err(PeerError::of)?;
     let key = dir.node_key().map_err(PeerError::of)?;

@@ -18,7 +18,7 @@ use cedar_policy::{
 use tollbook_bench::policy::{BODY_BYTES_MAX, CALLED, OTHERS};
 use tollbook_bench::ways::{Plain, Tollbook};
 use tollbook_bench::{Way, large, table};
-use tollbook_mcp::{Limits, Reader};
+use tollbook_mcp::{MessageLimits, Reader};
 use tollbook_policy::json::Value;
 
 /// The policies of the called tool: what it may, and what it may not.
@@ -169,7 +169,7 @@ fn main() -> ExitCode {
     let (mut ours, plain) = (Tollbook::default(), Plain::default());
     let all = Cedar::new(&all_policies(), 24);
     let called = Cedar::new(&called_policies(), 3);
-    let (mut reader, mut memory) = (Reader::new(Limits::DEFAULT), Vec::new());
+    let (mut reader, mut memory) = (Reader::new(MessageLimits::DEFAULT), Vec::new());
     let mut ways = [
         Way::new("tollbook", |body| ours.allows(body)),
         Way::new("serde_json + regex", |body| plain.allows(body)),

@@ -11,7 +11,7 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use tollbook_bench::body::{ALLOWED, BYTES_MIN, SCHEMA, call};
 use tollbook_bench::table::SIZES;
 use tollbook_bench::ways::{Plain, Tollbook};
-use tollbook_mcp::{Limits, Reader};
+use tollbook_mcp::{MessageLimits, Reader};
 use tollbook_policy::Schema;
 
 #[global_allocator]
@@ -36,7 +36,7 @@ fn count(mut allows: impl FnMut() -> bool) -> usize {
 
 fn of_schema() -> usize {
     let schema = Schema::compile(SCHEMA, &mut 0).expect("the schema can be used");
-    let message = Reader::new(Limits::DEFAULT)
+    let message = Reader::new(MessageLimits::DEFAULT)
         .read(call(&ALLOWED, BYTES_MIN))
         .expect("the call can be read");
     let arguments = message.tool_call().and_then(|call| call.arguments);

@@ -12,14 +12,14 @@ use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
-use tollbook_audit::dir::{self, Options, TileWriter, Wanted};
+use tollbook_audit::dir::{self, RecordToProve, TileWriter, VerifyOptions};
 use tollbook_audit::layout::{CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, segment_name};
 use tollbook_audit::note::LogKey;
-use tollbook_audit::record::{Admin, Genesis, Intent, Verdict, Version};
+use tollbook_audit::record::{AdminRecord, GenesisRecord, IntentRecord, RecordVersion, Verdict};
 use tollbook_audit::report::Strictness;
 use tollbook_audit::trust::single_signer_text;
 use tollbook_audit::verify::Depth;
-use tollbook_audit::{Common, EntryMeta, Frame, Head, Micros, Record};
+use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, Record};
 use tollbook_bench::chart::{Bar, LONG_LABELS, svg};
 use tollbook_bench::measure::{thread_ns, wall_ns};
 
@@ -93,7 +93,7 @@ impl Log {
         fs::create_dir_all(dir.join(CHECKPOINTS))?;
         let key = LogKey::from_seed(ORIGIN, &[7; 32])?;
         put(&dir.join(TRUST), &single_signer_text(&key.verifier()))?;
-        let mut entry = EntryMeta {
+        let mut entry = FrameOrigin {
             term: 1,
             log_index: 1,
             config_epoch: 1,
@@ -101,7 +101,7 @@ impl Log {
             wall_us: Micros(1_786_700_000_000_000),
         };
         let verifier = key.verifier().to_string();
-        let genesis = Record::Genesis(Genesis {
+        let genesis = Record::Genesis(GenesisRecord {
             origin: ORIGIN,
             log_key: &verifier,
             members: &[(1, "n1")],
@@ -206,10 +206,10 @@ impl Log {
     }
 
     fn verified(&self, depth: Depth, jobs: usize, clock: fn() -> u64) -> Result<u64, String> {
-        let options = Options {
+        let options = VerifyOptions {
             depth,
             jobs: NonZero::new(jobs),
-            ..Options::default()
+            ..VerifyOptions::default()
         };
         let mut best = u64::MAX;
         for _ in 0..ROUNDS {
@@ -261,7 +261,7 @@ impl Log {
             // Spread over the log, in no order.
             let index = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % self.records;
             let began = wall_ns();
-            dir::prove(&self.dir, &Wanted::Index(index))?;
+            dir::prove(&self.dir, &RecordToProve::Index(index))?;
             times.push(wall_ns() - began);
         }
         times.sort_unstable();
@@ -293,7 +293,7 @@ fn children_ns() -> Result<u64, Box<dyn Error>> {
 }
 
 fn verify_alone(dir: &Path) -> Result<(), Box<dyn Error>> {
-    let report = dir::verify(dir, &Options::default());
+    let report = dir::verify(dir, &VerifyOptions::default());
     let status = fs::read_to_string("/proc/self/status")?;
     let most = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     println!(
@@ -315,10 +315,10 @@ fn sign(
     open: &mut Open,
     key: &LogKey,
     head: &mut Head,
-    entry: &EntryMeta,
+    entry: &FrameOrigin,
 ) -> Result<u64, Box<dyn Error>> {
     let sealed = head
-        .seal(entry, Version::One, None)
+        .seal(entry, RecordVersion::One, None)
         .ok_or("nothing to seal")?;
     let note = key.sign(&sealed.checkpoint);
     put(&dir.join(CHECKPOINTS).join(note_name(head.size())), &note)?;
@@ -345,10 +345,10 @@ fn write(dir: &Path, open: &mut Open, frames: Vec<Frame>) -> std::io::Result<u64
     Ok(bytes)
 }
 
-fn encoded(entry: &EntryMeta, call: Option<&str>, record: &Record<'_>) -> Vec<u8> {
+fn encoded(entry: &FrameOrigin, call: Option<&str>, record: &Record<'_>) -> Vec<u8> {
     let mut out = Vec::with_capacity(600);
     let common = Common {
-        version: Version::One,
+        version: RecordVersion::One,
         call,
         t: entry.wall_us,
         node: entry.node,
@@ -358,8 +358,8 @@ fn encoded(entry: &EntryMeta, call: Option<&str>, record: &Record<'_>) -> Vec<u8
 }
 
 /// Puts in force what the calls are decided under.
-fn published(entry: &EntryMeta, action: &str, target: &str) -> Vec<u8> {
-    let admin = Admin {
+fn published(entry: &FrameOrigin, action: &str, target: &str) -> Vec<u8> {
+    let admin = AdminRecord {
         actor: "init",
         action,
         target,
@@ -372,9 +372,9 @@ fn published(entry: &EntryMeta, action: &str, target: &str) -> Vec<u8> {
 }
 
 /// Half a kilobyte, as an intent mostly has.
-fn denied(entry: &EntryMeta, gs: u64) -> Vec<u8> {
+fn denied(entry: &FrameOrigin, gs: u64) -> Vec<u8> {
     let call = format!("019a5d2c-0000-7000-8000-{gs:012x}");
-    let intent = Intent {
+    let intent = IntentRecord {
         request: None,
         gs,
         grant: GRANT,

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tollbook_bench::body::{ALLOWED, BYTES_MIN, SCHEMA, call};
 use tollbook_bench::measure::interleaved;
 use tollbook_bench::table::ratio;
-use tollbook_mcp::{Limits, Reader};
+use tollbook_mcp::{MessageLimits, Reader};
 use tollbook_policy::{Delivery, Schema};
 
 const POLICY: &str = r#"{ "version": "1", "tools": { "*": { "results": [
@@ -62,7 +62,7 @@ fn verdict(is_met: bool) -> &'static str {
 
 fn schema() -> Result<(), Box<dyn Error>> {
     let schema = Schema::compile(SCHEMA, &mut 0)?;
-    let message = Reader::new(Limits::DEFAULT).read(call(&ALLOWED, BYTES_MIN));
+    let message = Reader::new(MessageLimits::DEFAULT).read(call(&ALLOWED, BYTES_MIN));
     let message = message.map_err(|_| "the call cannot be read")?;
     let arguments = message
         .tool_call()

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use tollbook_control::dir::Dir;
-use tollbook_control::node::{Node, Running, Start};
+use tollbook_control::node::{Node, Running, StartOptions};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{
     CallId, Charge, Command, Decision, Element, Intent, Outcome, Status,
@@ -42,7 +42,7 @@ pub(crate) fn serve(dir: &Path) -> Result<(), PeerError> {
     runtime.block_on(async {
         let dir = Dir::open(dir).map_err(PeerError::of)?;
         let config = dir.config().map_err(PeerError::of)?;
-        let running = Running::start(dir, config, Start::default())
+        let running = Running::start(dir, config, StartOptions::default())
             .await
             .map_err(PeerError::of)?;
         println!("{}", json!("ready"));

@@ -88,7 +88,7 @@ fn figure<'s>(samples: impl Iterator<Item = &'s Sample>, events: &[Event]) -> St
             })
             .collect(),
     };
-    let events = events.iter().map(|event| chart::Event {
+    let events = events.iter().map(|event| chart::ChartMarker {
         at: seconds(event.at_us),
         name: event.label.clone(),
     });

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use http::Method;
 
-use tollbook::client::{Client, Place};
+use tollbook::client::{AdminClient, NodeLocation};
 use tollbook_control::admin::api::{Grant, GrantMade, GrantNew};
 
 use super::gates::Gates;
@@ -74,11 +74,11 @@ pub(super) fn run(revokes: usize) -> Result<Vec<Row>, PeerError> {
 
 fn revoke_all(gates: &Gates, revokes: usize) -> Result<(Vec<u64>, After), PeerError> {
     let client = |dir: &std::path::PathBuf| {
-        let place = Place {
+        let place = NodeLocation {
             dir: Some(dir.clone()),
-            ..Place::default()
+            ..NodeLocation::default()
         };
-        Client::find(&place, |_| None).map_err(PeerError::of)
+        AdminClient::find(&place, |_| None).map_err(PeerError::of)
     };
     let clients: Result<Vec<_>, _> = gates.nodes.iter().map(|node| client(&node.dir)).collect();
     let clients = clients?;
@@ -131,7 +131,7 @@ fn call(mut line: Line, holder: &Holder, acknowledged: &AtomicBool) -> Vec<(u64,
     after
 }
 
-fn grant(at: &Client, name: String) -> Result<Holder, PeerError> {
+fn grant(at: &AdminClient, name: String) -> Result<Holder, PeerError> {
     let new = GrantNew {
         collect: false,
         name,

@@ -21,7 +21,7 @@ use tollbook_control::offline::backup::{
 };
 use tollbook_state::State;
 
-use crate::client::{Client, ClientError};
+use crate::client::{AdminClient, ClientError};
 
 const LOG: &str = "log";
 /// What is written before it has its name.
@@ -43,7 +43,7 @@ pub enum CreateError {
 }
 
 /// What there is of a backup.
-enum Found {
+enum BackupFiles {
     /// All of it.
     Earlier(Box<State>),
     Nothing,
@@ -55,13 +55,17 @@ enum Found {
 /// empty, or has an earlier backup of the same log: then what is new is copied and verified. `tell`
 /// hears how far it is. What fails leaves an earlier backup usable, and what was copied, with which
 /// the next attempt goes on.
-pub fn create(client: &Client, root: &Path, tell: impl FnMut(&str)) -> Result<Backup, CreateError> {
+pub fn create(
+    client: &AdminClient,
+    root: &Path,
+    tell: impl FnMut(&str),
+) -> Result<Backup, CreateError> {
     let found = look(root)?;
     make_folders(root)?;
-    let is_new = matches!(found, Found::Nothing);
+    let is_new = matches!(found, BackupFiles::Nothing);
     let earlier = match found {
-        Found::Earlier(state) => Some(*state),
-        Found::Nothing | Found::Unfinished => None,
+        BackupFiles::Earlier(state) => Some(*state),
+        BackupFiles::Nothing | BackupFiles::Unfinished => None,
     };
     let made = fetch(client, root, earlier.as_ref(), tell);
     if made.is_err() && is_new && segments(root).is_ok_and(|segments| segments.is_empty()) {
@@ -70,9 +74,9 @@ pub fn create(client: &Client, root: &Path, tell: impl FnMut(&str)) -> Result<Ba
     made
 }
 
-fn look(root: &Path) -> Result<Found, CreateError> {
+fn look(root: &Path) -> Result<BackupFiles, CreateError> {
     let entries = match fs::read_dir(root) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BackupFiles::Nothing),
         entries => entries.map_err(|source| io_error(root, source))?,
     };
     let (mut is_empty, mut has_state) = (true, false);
@@ -87,9 +91,9 @@ fn look(root: &Path) -> Result<Found, CreateError> {
         has_state |= name == STATE;
     }
     match (is_empty, has_state) {
-        (true, _) => Ok(Found::Nothing),
-        (false, true) => Ok(Found::Earlier(Box::new(read_state(root)?))),
-        (false, false) => Ok(Found::Unfinished),
+        (true, _) => Ok(BackupFiles::Nothing),
+        (false, true) => Ok(BackupFiles::Earlier(Box::new(read_state(root)?))),
+        (false, false) => Ok(BackupFiles::Unfinished),
     }
 }
 
@@ -108,7 +112,7 @@ struct Fetched {
 /// First the checkpoint, then the state, then the book: so the state has all that was signed, and
 /// the book all that the state counts. Where the node has deleted old records meanwhile, all of it
 /// again: the checkpoint must cover the record that allowed it.
-fn fetch_state(client: &Client, root: &Path) -> Result<Fetched, CreateError> {
+fn fetch_state(client: &AdminClient, root: &Path) -> Result<Fetched, CreateError> {
     let mut allowed = None;
     for _ in 0..TRIES {
         let before: BackupParts = client.get(&["backup"])?;
@@ -138,7 +142,7 @@ fn fetch_state(client: &Client, root: &Path) -> Result<Fetched, CreateError> {
 }
 
 fn fetch(
-    client: &Client,
+    client: &AdminClient,
     root: &Path,
     earlier: Option<&State>,
     mut tell: impl FnMut(&str),
@@ -188,7 +192,7 @@ fn fetch(
 
 /// Those that are not there, and the newest that is: it may have grown. Durable on return.
 fn copy_segments(
-    client: &Client,
+    client: &AdminClient,
     root: &Path,
     wanted: &[u64],
     head: &Head,
@@ -259,7 +263,12 @@ fn keep_note(root: &Path, text: &str) -> Result<(), BackupError> {
 
 /// Writes the first `upto` bytes of a segment, and gives it its name when all are there. What an
 /// earlier backup had of it must be its beginning.
-fn fetch_segment(client: &Client, root: &Path, first: u64, upto: u64) -> Result<(), CreateError> {
+fn fetch_segment(
+    client: &AdminClient,
+    root: &Path,
+    first: u64,
+    upto: u64,
+) -> Result<(), CreateError> {
     let path = segment_path(root, first);
     let unfinished = path.with_extension(UNFINISHED);
     let mut options = OpenOptions::new();

@@ -22,20 +22,20 @@ use url::Url;
 
 use tollbook_control::admin::api::Problem;
 use tollbook_control::dir::{Dir, DirError, read_token};
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 
 mod tls;
 
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// Longer than the node takes to say that it has no quorum.
-const ANSWER: Duration = Duration::from_secs(60);
+const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// One record is at most 32 KiB.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
 /// Where the node is, as flags say it. What they leave open the environment says.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
+pub struct NodeLocation {
     /// `--dir`.
     pub dir: Option<PathBuf>,
     /// `--addr`.
@@ -45,7 +45,7 @@ pub struct Place {
 }
 
 /// A node that can be asked.
-pub struct Client {
+pub struct AdminClient {
     base: Url,
     /// File of the certificate by which the node is known.
     known: Option<PathBuf>,
@@ -121,7 +121,7 @@ pub enum ClientError {
     },
 }
 
-impl Client {
+impl AdminClient {
     /// The node's address, as a browser on this machine reaches it.
     pub fn origin(&self) -> String {
         self.base
@@ -134,11 +134,11 @@ impl Client {
     /// Finds the node and its token. A flag counts before the environment (`TOLLBOOK_ADDR`,
     /// `TOLLBOOK_DIR`, `TOLLBOOK_TOKEN_FILE`), an address before a directory.
     pub fn find(
-        flags: &Place,
+        flags: &NodeLocation,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ClientError> {
         let set = |name| variable(name).filter(|value| !value.is_empty());
-        let environment = Place {
+        let environment = NodeLocation {
             dir: set("TOLLBOOK_DIR").map(PathBuf::from),
             addr: set("TOLLBOOK_ADDR").map(|addr| addr.to_string_lossy().into_owned()),
             token_file: set("TOLLBOOK_TOKEN_FILE").map(PathBuf::from),
@@ -152,7 +152,7 @@ impl Client {
             .iter()
             .find_map(|place| place.token())
             .ok_or(ClientError::NoToken)?;
-        let token = read_token(&file, Class::Admin)?;
+        let token = read_token(&file, TokenClass::Admin)?;
         let runtime = Builder::new_current_thread()
             .enable_all()
             .build()
@@ -293,7 +293,7 @@ impl Client {
     ) -> Result<(), E> {
         self.runtime.block_on(async {
             let head = self.answer(Method::GET, url, None, Bytes::new());
-            let mut response = within(ANSWER, url, head).await?;
+            let mut response = within(ANSWER_WITHIN, url, head).await?;
             while let Some(frame) = response.body_mut().frame().await {
                 let frame = frame.map_err(|source| ClientError::Broken {
                     url: url.clone(),
@@ -326,7 +326,7 @@ impl Client {
             let response = self.answer(method, url, revision, body).await?;
             read_whole(url, response).await
         };
-        let bytes = self.runtime.block_on(within(ANSWER, url, whole))?;
+        let bytes = self.runtime.block_on(within(ANSWER_WITHIN, url, whole))?;
         serde_json::from_slice(&bytes).map_err(|_| ClientError::Answer { url: url.clone() })
     }
 
@@ -361,19 +361,19 @@ impl Client {
 }
 
 /// A connection, with TLS or without.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait AdminSocket: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> AdminSocket for S {}
 
-impl fmt::Debug for Client {
+impl fmt::Debug for AdminClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client")
+        f.debug_struct("AdminClient")
             .field("base", &self.base.as_str())
             .finish_non_exhaustive()
     }
 }
 
-impl Place {
+impl NodeLocation {
     fn base(&self) -> Option<Result<(Url, Option<PathBuf>), ClientError>> {
         match (&self.addr, &self.dir) {
             (Some(addr), _) => Some(base(addr).map(|url| (url, None))),
@@ -462,7 +462,7 @@ pub fn post(url: &Url, text: String) -> Result<(StatusCode, Bytes), ClientError>
         let status = response.status();
         Ok((status, read_whole(url, response).await?))
     };
-    runtime.block_on(within(ANSWER, url, asked))
+    runtime.block_on(within(ANSWER_WITHIN, url, asked))
 }
 
 /// Sends a request over a connection of its own; the answer's head. `known`: see [`tls::encrypt`].
@@ -504,7 +504,7 @@ fn wrong(url: &Url) -> ClientError {
 }
 
 /// A connection to the URL's host, encrypted where it says so. `known`: see [`tls::encrypt`].
-async fn open(url: &Url, known: Option<&Path>) -> Result<Box<dyn Stream>, ClientError> {
+async fn open(url: &Url, known: Option<&Path>) -> Result<Box<dyn AdminSocket>, ClientError> {
     let (stream, host) = connect(url).await?;
     if url.scheme() == "http" {
         return Ok(Box::new(stream));
@@ -516,7 +516,7 @@ async fn open(url: &Url, known: Option<&Path>) -> Result<Box<dyn Stream>, Client
             source,
         })
     };
-    Ok(Box::new(within(CONNECT, url, shaken).await?))
+    Ok(Box::new(within(CONNECT_WITHIN, url, shaken).await?))
 }
 
 /// A connection to the URL's host, and that host's name.
@@ -536,7 +536,10 @@ async fn connect(url: &Url) -> Result<(TcpStream, String), ClientError> {
             source,
         })
     };
-    Ok((within(CONNECT, url, connected).await?, host.to_owned()))
+    Ok((
+        within(CONNECT_WITHIN, url, connected).await?,
+        host.to_owned(),
+    ))
 }
 
 async fn read_whole(url: &Url, response: Response<Incoming>) -> Result<Bytes, ClientError> {

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use crate::client::{Client, Place};
+use crate::client::{AdminClient, NodeLocation};
 
 mod admin;
 mod approval;
@@ -47,15 +47,15 @@ pub use out::{note, warn};
 )]
 struct Cli {
     #[command(subcommand)]
-    command: Command,
+    command: ProgramCommand,
     /// How data is printed on stdout [default: table; of `policy eval`: jsonl]
     #[arg(long, global = true, value_enum, value_name = "FORM")]
-    output: Option<Form>,
+    output: Option<OutputForm>,
 }
 
 /// How data may be asked for. What only one command has is not in [`Output`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Form {
+enum OutputForm {
     /// For people
     Table,
     /// One JSON document
@@ -67,7 +67,7 @@ enum Form {
     Sarif,
 }
 
-impl Form {
+impl OutputForm {
     /// The form that every command has.
     fn plain(self) -> Result<Output, Failure> {
         match self {
@@ -95,7 +95,7 @@ enum Output {
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum ProgramCommand {
     /// Try it: one node before the built-in sample server
     Dev(run::Dev),
     /// See it: an agent's calls, their verdicts, and the book verified
@@ -104,18 +104,18 @@ enum Command {
     Init(init::Init),
     Join(join::JoinCluster),
     /// Run the node of a directory
-    Serve(run::Serve),
+    Serve(run::ServeArgs),
     /// Open a node's console in the browser
     Console(console::OpenConsole),
     /// Upstream MCP servers
     #[command(subcommand)]
-    Server(server::Server),
+    Server(server::ServerCommand),
     /// Who may call which server, by which policy
     #[command(subcommand)]
-    Grant(grant::Grant),
+    Grant(grant::GrantCommand),
     /// Credentials of servers, which the gate keeps
     #[command(subcommand)]
-    Credential(credential::Credentials),
+    Credential(credential::CredentialCommand),
     /// What AI clients are configured with
     #[command(subcommand)]
     Client(client::Clients),
@@ -133,33 +133,33 @@ enum Command {
     SignIn(sign_in::SignIns),
     /// The keys that seal credentials
     #[command(subcommand)]
-    Seal(seal::Seal),
+    Seal(seal::SealCommand),
     /// The nodes that keep one book
     #[command(subcommand)]
-    Cluster(cluster::Cluster),
+    Cluster(cluster::ClusterCommand),
     /// Copies of book and state, and a new cluster from one
     #[command(subcommand)]
-    Backup(backup::Backup),
+    Backup(backup::BackupCommand),
     Recover(recover::Recover),
     /// Rules for calls
     #[command(subcommand)]
-    Policy(policy::Policy),
+    Policy(policy::PolicyCommand),
     /// The book
     #[command(subcommand)]
-    Audit(audit::Audit),
+    Audit(audit::AuditCommand),
     Connect(connect::Connect),
     /// Measure any MCP endpoint under load
     #[command(subcommand)]
     Load(load::Load),
     #[command(hide = true)]
-    Confine(confine::Confine),
+    Confine(confine::ConfineArgs),
     /// Print the version of this program
     Version,
 }
 
 /// Which node a command talks to.
 #[derive(Args, Debug, Default)]
-struct Node {
+struct NodeArgs {
     /// Directory of the node; it holds the address and the admin token [env: `TOLLBOOK_DIR`]
     #[arg(long, value_name = "D")]
     dir: Option<PathBuf>,
@@ -171,14 +171,14 @@ struct Node {
     token_file: Option<PathBuf>,
 }
 
-impl Node {
-    fn client(self) -> Result<Client, Failure> {
-        let place = Place {
+impl NodeArgs {
+    fn client(self) -> Result<AdminClient, Failure> {
+        let place = NodeLocation {
             dir: self.dir,
             addr: self.addr,
             token_file: self.token_file,
         };
-        Ok(Client::find(&place, |name| std::env::var_os(name))?)
+        Ok(AdminClient::find(&place, |name| std::env::var_os(name))?)
     }
 }
 
@@ -206,33 +206,33 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn run(command: Command, asked: Option<Form>) -> Result<Exit, Failure> {
-    let form = asked.unwrap_or(Form::Table);
+fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failure> {
+    let form = asked.unwrap_or(OutputForm::Table);
     match command {
-        Command::Dev(dev) => run::dev(dev),
-        Command::Demo(demo) => run::demo(&demo),
-        Command::Init(init) => init::run(init, form.plain()?),
-        Command::Join(join) => join::run(join, form.plain()?),
-        Command::Serve(serve) => run::serve(serve),
-        Command::Console(asked) => console::run(asked, form.plain()?),
-        Command::Server(server) => server::run(server, form.plain()?),
-        Command::Grant(grant) => grant::run(grant, form.plain()?),
-        Command::Credential(command) => credential::run(command, form.plain()?),
-        Command::Client(command) => client::run(command, form.plain()?),
-        Command::Owner(command) => credential::owner(command, form.plain()?),
-        Command::Admin(command) => admin::run(command, form.plain()?),
-        Command::Approval(command) => approval::run(command, form.plain()?),
-        Command::SignIn(command) => sign_in::run(command, form.plain()?),
-        Command::Seal(command) => seal::run(command, form.plain()?),
-        Command::Cluster(cluster) => cluster::run(cluster, form.plain()?),
-        Command::Backup(backup) => backup::run(backup, form.plain()?),
-        Command::Recover(recover) => recover::run(&recover),
-        Command::Policy(policy) => policy::run(policy, form, asked),
-        Command::Audit(audit) => audit::run(audit, form.plain()?),
-        Command::Connect(asked) => connect::run(&asked),
-        Command::Load(load) => load::run(load, form.plain()?),
-        Command::Confine(given) => confine::run(given),
-        Command::Version => version(form.plain()?),
+        ProgramCommand::Dev(dev) => run::dev(dev),
+        ProgramCommand::Demo(demo) => run::demo(&demo),
+        ProgramCommand::Init(init) => init::run(init, form.plain()?),
+        ProgramCommand::Join(join) => join::run(join, form.plain()?),
+        ProgramCommand::Serve(serve) => run::serve(serve),
+        ProgramCommand::Console(asked) => console::run(asked, form.plain()?),
+        ProgramCommand::Server(server) => server::run(server, form.plain()?),
+        ProgramCommand::Grant(grant) => grant::run(grant, form.plain()?),
+        ProgramCommand::Credential(command) => credential::run(command, form.plain()?),
+        ProgramCommand::Client(command) => client::run(command, form.plain()?),
+        ProgramCommand::Owner(command) => credential::owner(command, form.plain()?),
+        ProgramCommand::Admin(command) => admin::run(command, form.plain()?),
+        ProgramCommand::Approval(command) => approval::run(command, form.plain()?),
+        ProgramCommand::SignIn(command) => sign_in::run(command, form.plain()?),
+        ProgramCommand::Seal(command) => seal::run(command, form.plain()?),
+        ProgramCommand::Cluster(cluster) => cluster::run(cluster, form.plain()?),
+        ProgramCommand::Backup(backup) => backup::run(backup, form.plain()?),
+        ProgramCommand::Recover(recover) => recover::run(&recover),
+        ProgramCommand::Policy(policy) => policy::run(policy, form, asked),
+        ProgramCommand::Audit(audit) => audit::run(audit, form.plain()?),
+        ProgramCommand::Connect(asked) => connect::run(&asked),
+        ProgramCommand::Load(load) => load::run(load, form.plain()?),
+        ProgramCommand::Confine(given) => confine::run(given),
+        ProgramCommand::Version => version(form.plain()?),
     }
 }
 

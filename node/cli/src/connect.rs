@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use tollbook_mcp::headers::mirrored;
-use tollbook_mcp::inspect::{Class, Seen, inspect};
+use tollbook_mcp::inspect::{ResponseClass, ServerMessage, inspect};
 use tollbook_mcp::methods::{LISTEN, TOOLS_LIST, mirrored_param};
 use tollbook_mcp::{Id, reply, sse};
 use tollbook_upstream::clock::Clock;
@@ -40,7 +40,7 @@ pub(crate) mod params;
 pub(crate) mod sign_in;
 
 use self::messages::{VERSION_AT, addressed, is_events, is_modern, retry_of};
-use self::params::Params;
+use self::params::HeaderParams;
 use self::sign_in::{SignInClient, SignInError};
 
 /// Bytes of one message, either way.
@@ -53,8 +53,8 @@ const REPLY_WITHIN: Duration = Duration::from_secs(600);
 /// nobody.
 const HEARD_WITHIN: Duration = Duration::from_millis(20);
 /// Before a broken stream is asked for again, where the server does not say.
-const RETRY: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How often an answer is asked for whose stream broke.
 const RESUMES_MAX: usize = 100;
 
@@ -73,10 +73,10 @@ struct Bridge {
     sign_in: Option<SignInClient>,
     clock: Clock,
     answers: mpsc::Sender<Bytes>,
-    session: Mutex<Session>,
+    session: Mutex<RelaySession>,
     /// Held by who begins a session anew: the others go on with that one.
     renewing: tokio::sync::Mutex<()>,
-    params: Params,
+    params: HeaderParams,
     /// Requests of the modern era, which are cancelled by hanging up.
     cancels: Mutex<HashMap<String, CancellationToken>>,
     /// The client has closed its end: it answers nothing more.
@@ -101,7 +101,7 @@ struct Before {
 
 /// What the legacy era has a client remember.
 #[derive(Clone, Debug, Default)]
-struct Session {
+struct RelaySession {
     id: Option<HeaderValue>,
     protocol: Option<HeaderValue>,
     /// The client's `initialize`, for when the server has forgotten the session.
@@ -110,7 +110,7 @@ struct Session {
 
 /// Why a message has no answer of the server's.
 #[derive(Debug, thiserror::Error)]
-enum Fault {
+enum RelayFault {
     #[error("the reply broke off; the call may have run")]
     Broken(#[from] Broken),
     #[error("signing in did not work: {0}")]
@@ -124,7 +124,7 @@ enum Fault {
 }
 
 /// How a stream of events ended.
-enum Ended {
+enum EventStreamEnd {
     Answered,
     /// Before the answer: after this event, and to be asked for again so much later.
     Open {
@@ -153,7 +153,7 @@ pub(crate) async fn connect(
         answers,
         session: Mutex::default(),
         renewing: tokio::sync::Mutex::default(),
-        params: Params::default(),
+        params: HeaderParams::default(),
         cancels: Mutex::default(),
         closed: CancellationToken::new(),
         end: CancellationToken::new(),
@@ -216,11 +216,11 @@ impl Bridge {
         let value: Value = serde_json::from_slice(&message).unwrap_or_default();
         let seen = inspect(&message);
         // An answer goes at once: the request before it may wait for that.
-        if !matches!(seen, Seen::Response(_)) {
+        if !matches!(seen, ServerMessage::Response(_)) {
             drop(tokio::time::timeout(before.most, before.heard.cancelled()).await);
         }
         match seen {
-            Seen::Request { id, method } => {
+            ServerMessage::Request { id, method } => {
                 let most = match &*method {
                     "initialize" => REPLY_WITHIN,
                     _ => HEARD_WITHIN,
@@ -251,7 +251,7 @@ impl Bridge {
                     bridge.cancels().remove(id.token());
                 });
             }
-            Seen::Notification { method } => {
+            ServerMessage::Notification { method } => {
                 let of = value.pointer("/params/requestId").map(Value::to_string);
                 if method == "notifications/cancelled"
                     && let Some(cancel) = of.and_then(|of| self.cancels().remove(&of))
@@ -264,8 +264,8 @@ impl Bridge {
                     open.streams.spawn(async move { bridge.listen().await });
                 }
             }
-            Seen::Response(_) => self.tell(&message, &value, "").await,
-            Seen::Rubbish(_) => self.refuse("not one JSON-RPC message a line").await,
+            ServerMessage::Response(_) => self.tell(&message, &value, "").await,
+            ServerMessage::Rubbish(_) => self.refuse("not one JSON-RPC message a line").await,
         }
     }
 
@@ -292,9 +292,9 @@ impl Bridge {
         heard: &CancellationToken,
     ) {
         if method == "initialize" {
-            *self.session() = Session {
+            *self.session() = RelaySession {
                 initialize: Some(message.clone()),
-                ..Session::default()
+                ..RelaySession::default()
             };
         }
         let answered = self.try_ask(id, method, message, value, heard).await;
@@ -312,7 +312,7 @@ impl Bridge {
         message: &Bytes,
         value: &Value,
         heard: &CancellationToken,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), RelayFault> {
         // A session that is being begun anew is waited for.
         drop(self.renewing.lock().await);
         let session = self.session().id.clone();
@@ -327,7 +327,7 @@ impl Bridge {
         }
         let (head, body) = response;
         if head.status == StatusCode::UNAUTHORIZED {
-            return Err(Fault::Token);
+            return Err(RelayFault::Token);
         }
         if method == "initialize" {
             self.session().id = head.headers.get(SESSION_ID).cloned();
@@ -338,7 +338,7 @@ impl Bridge {
         }
         let mut ended = self.pass_events(body, Some(id), method).await?;
         for _ in 0..RESUMES_MAX {
-            let Ended::Open {
+            let EventStreamEnd::Open {
                 last: Some(last),
                 retry,
             } = ended
@@ -348,13 +348,13 @@ impl Bridge {
             tokio::time::sleep(retry).await;
             let (head, body) = self.get(Some(last)).await?;
             if !head.status.is_success() {
-                return Err(Fault::Wordless(head.status));
+                return Err(RelayFault::Wordless(head.status));
             }
             ended = self.pass_events(body, Some(id), method).await?;
         }
         match ended {
-            Ended::Answered => Ok(()),
-            Ended::Open { .. } => Err(Fault::Broken(Broken::Ended)),
+            EventStreamEnd::Answered => Ok(()),
+            EventStreamEnd::Open { .. } => Err(RelayFault::Broken(Broken::Ended)),
         }
     }
 
@@ -365,9 +365,9 @@ impl Bridge {
         method: &str,
         status: StatusCode,
         body: &Bytes,
-    ) -> Result<(), Fault> {
-        let Seen::Response(answer) = inspect(body) else {
-            return Err(Fault::Wordless(status));
+    ) -> Result<(), RelayFault> {
+        let ServerMessage::Response(answer) = inspect(body) else {
+            return Err(RelayFault::Wordless(status));
         };
         let body = addressed(id, &answer, body);
         self.note(method, &body);
@@ -381,9 +381,9 @@ impl Bridge {
         mut body: ReplyBody,
         id: Option<&Id>,
         method: &str,
-    ) -> Result<Ended, Fault> {
+    ) -> Result<EventStreamEnd, RelayFault> {
         let mut splitter = sse::Splitter::new(MESSAGE_BYTES_MAX);
-        let (mut last, mut retry) = (None, RETRY);
+        let (mut last, mut retry) = (None, RETRY_PAUSE);
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else {
                 continue;
@@ -401,22 +401,22 @@ impl Bridge {
                 };
                 let message = Bytes::from(message);
                 match (id, inspect(&message)) {
-                    (Some(id), Seen::Response(answer))
-                        if answer.is_for(id) || answer.class == Class::RpcError =>
+                    (Some(id), ServerMessage::Response(answer))
+                        if answer.is_for(id) || answer.class == ResponseClass::RpcError =>
                     {
                         let message = addressed(id, &answer, &message);
                         self.note(method, &message);
                         self.answer(message).await;
-                        return Ok(Ended::Answered);
+                        return Ok(EventStreamEnd::Answered);
                     }
-                    (_, Seen::Request { id, method }) if self.closed.is_cancelled() => {
+                    (_, ServerMessage::Request { id, method }) if self.closed.is_cancelled() => {
                         self.decline(&id, &method).await;
                     }
                     (_, _) => self.answer(message).await,
                 }
             }
         }
-        Ok(Ended::Open { last, retry })
+        Ok(EventStreamEnd::Open { last, retry })
     }
 
     /// What of an answer later requests must say.
@@ -445,15 +445,15 @@ impl Bridge {
 
     /// Begins another session as the client began the first, in the place of the one that the
     /// server has forgotten; the client need not know.
-    async fn renew(&self, forgotten: Option<HeaderValue>) -> Result<(), Fault> {
+    async fn renew(&self, forgotten: Option<HeaderValue>) -> Result<(), RelayFault> {
         let _alone = self.renewing.lock().await;
         if self.session().id != forgotten {
             return Ok(());
         }
         let initialize = self.session().initialize.clone();
-        *self.session() = Session {
+        *self.session() = RelaySession {
             initialize: initialize.clone(),
-            ..Session::default()
+            ..RelaySession::default()
         };
         let Some(initialize) = initialize else {
             return Ok(());
@@ -483,12 +483,12 @@ impl Bridge {
 
     /// What the server says by itself, for as long as it has a stream for it.
     async fn listen(&self) {
-        let (mut last, mut wait) = (None, RETRY);
+        let (mut last, mut wait) = (None, RETRY_PAUSE);
         while !self.end.is_cancelled() {
             let passed = async {
                 let (head, body) = self.get(last.take()).await?;
                 if !head.status.is_success() || !is_events(&head.headers) {
-                    return Err(Fault::Wordless(head.status));
+                    return Err(RelayFault::Wordless(head.status));
                 }
                 self.pass_events(body, None, "").await
             };
@@ -497,13 +497,15 @@ impl Bridge {
                 () = self.end.cancelled() => return,
             };
             match ended {
-                Ok(Ended::Open { last: seen, retry }) => (last, wait) = (seen, retry),
+                Ok(EventStreamEnd::Open { last: seen, retry }) => (last, wait) = (seen, retry),
                 // No such stream, or no longer: what is asked is answered all the same.
-                Err(Fault::Wordless(status)) if status != StatusCode::NOT_FOUND => return,
-                Ok(Ended::Answered) | Err(Fault::SignIn(_) | Fault::Token) => return,
+                Err(RelayFault::Wordless(status)) if status != StatusCode::NOT_FOUND => return,
+                Ok(EventStreamEnd::Answered) | Err(RelayFault::SignIn(_) | RelayFault::Token) => {
+                    return;
+                }
                 // It comes back, or the next request begins a session anew.
-                Err(Fault::Broken(_) | Fault::Unsent(_) | Fault::Wordless(_)) => {
-                    wait = (wait * 2).min(RETRY_MAX);
+                Err(RelayFault::Broken(_) | RelayFault::Unsent(_) | RelayFault::Wordless(_)) => {
+                    wait = (wait * 2).min(RETRY_PAUSE_MAX);
                 }
             }
             let pause = tokio::time::sleep(wait);
@@ -518,14 +520,14 @@ impl Bridge {
         if self.session().id.is_some() {
             let sent = self.send(Method::DELETE, self.headers(), Bytes::new());
             // Servers forget sessions by themselves, too.
-            drop(tokio::time::timeout(RETRY, sent).await);
+            drop(tokio::time::timeout(RETRY_PAUSE, sent).await);
         }
     }
 
     async fn get(
         &self,
         last: Option<HeaderValue>,
-    ) -> Result<(http::response::Parts, ReplyBody), Fault> {
+    ) -> Result<(http::response::Parts, ReplyBody), RelayFault> {
         let mut headers = self.headers();
         headers.insert(ACCEPT, EVENTS);
         if let Some(last) = last {
@@ -539,7 +541,7 @@ impl Bridge {
         message: &Bytes,
         value: &Value,
         method: &str,
-    ) -> Result<(http::response::Parts, ReplyBody), Fault> {
+    ) -> Result<(http::response::Parts, ReplyBody), RelayFault> {
         let mut headers = self.headers();
         headers.insert(CONTENT_TYPE, JSON);
         headers.insert(ACCEPT, BOTH);
@@ -571,7 +573,7 @@ impl Bridge {
         drop(self.answers.send(message).await);
     }
 
-    fn session(&self) -> MutexGuard<'_, Session> {
+    fn session(&self) -> MutexGuard<'_, RelaySession> {
         self.session.lock()
     }
 

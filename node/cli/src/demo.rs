@@ -12,13 +12,13 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use tollbook_audit::dir::{Options, Records, verify};
+use tollbook_audit::dir::{Records, VerifyOptions, verify};
 use tollbook_audit::report::Report;
-use tollbook_control::node::Start;
+use tollbook_control::node::StartOptions;
 use tollbook_upstream::clock::Clock;
 
 use self::agent::{Agent, AgentError};
-use self::script::{ACTS, Act};
+use self::script::{ACTS, DemoStory};
 use crate::trial::{Granted, Trial, TrialError};
 
 /// Why the demo did not come to its end.
@@ -55,9 +55,9 @@ pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), 
     let trial = Trial::start(
         &dir,
         0,
-        Start {
+        StartOptions {
             clock,
-            ..Start::default()
+            ..StartOptions::default()
         },
     )
     .await?;
@@ -79,7 +79,7 @@ pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), 
 async fn play(
     trial: &Trial,
     dir: &Path,
-    act: &Act,
+    act: &DemoStory,
     show: &mut dyn FnMut(&str),
 ) -> Result<u64, DemoError> {
     trial.apply(act.policy, act.text).await?;
@@ -126,7 +126,7 @@ async fn revoked(trial: &Trial, show: &mut dyn FnMut(&str)) -> Result<u64, DemoE
 /// Verifies the book, then a copy with one byte flipped.
 fn inspect(dir: &Path, copy: &Path, show: &mut dyn FnMut(&str)) -> Result<(), DemoError> {
     show("The book, verified offline:\n");
-    let report = verify(dir, &Options::default());
+    let report = verify(dir, &VerifyOptions::default());
     show(&indented(&report));
     if report.verdict.name() != "valid" {
         return Err(DemoError::Verdict(report.verdict.name()));
@@ -136,9 +136,9 @@ fn inspect(dir: &Path, copy: &Path, show: &mut dyn FnMut(&str)) -> Result<(), De
     let trust = Some(dir.join("trust.policy"));
     let report = verify(
         copy,
-        &Options {
+        &VerifyOptions {
             trust,
-            ..Options::default()
+            ..VerifyOptions::default()
         },
     );
     show(&indented(&report));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use tollbook_control::node::Start;
+use tollbook_control::node::StartOptions;
 use tollbook_gate::survey::survey;
 
 use crate::serve::StopSignal;
@@ -16,7 +16,7 @@ const POLICY: &str = include_str!("../../../deploy/policies/refund-over-100.json
 const NAME: &str = "refund-over-100";
 
 /// How long a new directory keeps arguments for rehearsals.
-const KEEP: Duration = Duration::from_hours(7 * 24);
+const ARGUMENTS_KEPT_FOR: Duration = Duration::from_hours(7 * 24);
 
 /// Why it does not run.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +47,13 @@ pub async fn run(
             Home::Temporary(TempDir::with_prefix("tollbook-dev-").map_err(DevError::Temporary)?)
         }
     };
-    let trial = Trial::start_with(&home.path(), port, Start::default(), Some(KEEP)).await?;
+    let trial = Trial::start_with(
+        &home.path(),
+        port,
+        StartOptions::default(),
+        Some(ARGUMENTS_KEPT_FOR),
+    )
+    .await?;
     trial.apply(NAME, POLICY).await?;
     if let Err(reason) = survey(&trial.running.node.gate, trial.server).await {
         tracing::warn!(reason, "the sample server gave no list of its tools");

@@ -34,15 +34,15 @@ pub(crate) mod times;
 mod wire;
 
 use self::clock::SECOND;
-pub(crate) use self::greet::Call;
 use self::greet::Contact;
-pub(crate) use self::line::Kept;
+pub(crate) use self::greet::LoadCall;
+pub(crate) use self::line::ConnectionReuse;
+use self::plan::LoadPlan;
 pub(crate) use self::plan::Pace;
-use self::plan::Plan;
-use self::report::{FORM, Figures, Generator, Measured, Report, Seen, Setup, Slice};
-use self::run::{Hand, Run, Site};
+use self::report::{FORM, Figures, Generator, LoadReport, Measured, SeenFault, Setup, SliceReport};
+use self::run::{Hand, LoadRun, Site};
 use self::speech::CALLS_MAX;
-use self::tally::Tally;
+use self::tally::LoadTally;
 
 /// Connections where calls wait for one another, unless somebody says how many.
 const LINES: usize = 16;
@@ -55,21 +55,21 @@ const NEWS_EVERY: Duration = Duration::from_secs(1);
 
 /// A token for an endpoint, as its header has it.
 #[derive(Clone, Debug)]
-pub(crate) struct Token(HeaderValue);
+pub(crate) struct BearerHeader(HeaderValue);
 
 /// What is to be measured, and how.
 #[derive(Debug)]
 pub(crate) struct Asked {
     /// One, or the direct one and the gate: URL and token of each.
-    pub(crate) endpoints: Vec<(String, Option<Token>)>,
-    pub(crate) call: Call,
+    pub(crate) endpoints: Vec<(String, Option<BearerHeader>)>,
+    pub(crate) call: LoadCall,
     pub(crate) pace: Pace,
     pub(crate) length: Duration,
     /// None: the newest that the endpoint speaks.
     pub(crate) revision: Option<Version>,
     pub(crate) connections: Option<usize>,
     pub(crate) threads: usize,
-    pub(crate) kept: Kept,
+    pub(crate) kept: ConnectionReuse,
     pub(crate) within: Duration,
 }
 
@@ -96,7 +96,7 @@ pub(crate) enum News {
 
 /// Why nothing was measured.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum LoadError {
+pub(crate) enum LoadTestError {
     /// What answers does not speak MCP.
     #[error(
         "{url} does not answer as an MCP server: {said}; check the path, which often is `/mcp`"
@@ -152,7 +152,7 @@ pub(crate) enum LoadError {
     Url(TargetError),
 }
 
-impl Token {
+impl BearerHeader {
     /// None: no header can hold it.
     pub(crate) fn new(text: &str) -> Option<Self> {
         let mut header = HeaderValue::try_from(format!("Bearer {text}")).ok()?;
@@ -171,13 +171,16 @@ impl Token {
 }
 
 /// Measures until the time is over or somebody ends it; a second signal ends it at once.
-pub(crate) async fn run(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Report, LoadError> {
+pub(crate) async fn run(
+    asked: &Asked,
+    tell: &mut dyn FnMut(&News),
+) -> Result<LoadReport, LoadTestError> {
     let mut signal = StopSignal::in_terminal()?;
     let sites = tokio::select! {
         sites = prepare(asked, tell) => sites?,
-        () = signal.wait() => return Err(LoadError::Stopped),
+        () = signal.wait() => return Err(LoadTestError::Stopped),
     };
-    let run = Run::new(sites, asked.threads);
+    let run = LoadRun::new(sites, asked.threads);
     let begun = time(Clock::default().wall());
     let hands = run.start()?;
     let stopped = watch(&run, &hands, &mut signal, tell).await;
@@ -191,7 +194,7 @@ pub(crate) async fn run(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Re
 
 /// Tells how the run goes until it is over; when it was ended early, if it was.
 async fn watch(
-    run: &Run,
+    run: &LoadRun,
     hands: &[Hand],
     signal: &mut StopSignal,
     tell: &mut dyn FnMut(&News),
@@ -221,7 +224,7 @@ async fn watch(
     stopped.filter(|at| *at < run.length())
 }
 
-fn goes(run: &Run, tell: &mut dyn FnMut(&News)) {
+fn goes(run: &LoadRun, tell: &mut dyn FnMut(&News)) {
     if !run.has_begun() {
         return;
     }
@@ -241,14 +244,16 @@ fn goes(run: &Run, tell: &mut dyn FnMut(&News)) {
 }
 
 /// Gets to know the endpoints, and makes a call to each.
-async fn prepare(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Vec<Site>, LoadError> {
+async fn prepare(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Vec<Site>, LoadTestError> {
     let mut contacts = Vec::new();
     for (url, token) in &asked.endpoints {
         let contact = Contact::make(url, token.clone(), asked.revision, asked.within);
         contacts.push(contact.await?);
     }
     // A gate shows no tool that it would not let pass.
-    let chooses = contacts.last().ok_or(LoadError::Url(TargetError::Scheme))?;
+    let chooses = contacts
+        .last()
+        .ok_or(LoadTestError::Url(TargetError::Scheme))?;
     let chosen = chooses.choose(&asked.call)?;
     let server = |one: &Contact| (one.place.shown(), one.speech.revision.name().to_owned());
     tell(&News::Begins {
@@ -258,11 +263,11 @@ async fn prepare(asked: &Asked, tell: &mut dyn FnMut(&News)) -> Result<Vec<Site>
         servers: contacts.iter().map(server).collect(),
     });
     let endpoints = u64::try_from(contacts.len()).unwrap_or(1);
-    let plans = Plan::of(asked.pace, asked.length, endpoints);
+    let plans = LoadPlan::of(asked.pace, asked.length, endpoints);
     let mut sites = Vec::new();
     for (contact, plan) in contacts.into_iter().zip(plans) {
         if let Some(calls) = plan.calls().filter(|calls| *calls > CALLS_MAX) {
-            return Err(LoadError::Calls { calls });
+            return Err(LoadTestError::Calls { calls });
         }
         let template = contact.template(&chosen, asked.call.bytes);
         let took = contact.try_once(&template, &asked.call, asked.within);
@@ -300,7 +305,13 @@ fn lines(asked: &Asked, took: u64) -> (usize, usize) {
     )
 }
 
-fn report(asked: &Asked, run: &Arc<Run>, begun: String, stopped: Option<u64>, busy: f64) -> Report {
+fn report(
+    asked: &Asked,
+    run: &Arc<LoadRun>,
+    begun: String,
+    stopped: Option<u64>,
+    busy: f64,
+) -> LoadReport {
     let ended = stopped.unwrap_or_else(|| run.length());
     let mut behind = times::Times::default();
     let mut endpoints = Vec::new();
@@ -320,7 +331,7 @@ fn report(asked: &Asked, run: &Arc<Run>, begun: String, stopped: Option<u64>, bu
         Pace::Ramp { from, to } => ("ramp", Some((from, to))),
     };
     let first = run.sites().first();
-    Report {
+    LoadReport {
         form: FORM.to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         begun,
@@ -331,7 +342,7 @@ fn report(asked: &Asked, run: &Arc<Run>, begun: String, stopped: Option<u64>, bu
             rate,
             connections: first.map_or(0, |site| site.lines_max),
             threads: asked.threads,
-            new_connections: asked.kept == Kept::No,
+            new_connections: asked.kept == ConnectionReuse::No,
             timeout_seconds: asked.within.as_secs_f64(),
             request_bytes: first.map_or(0, |site| site.template.len()),
             accept_errors: asked.call.accept_errors,
@@ -344,12 +355,12 @@ fn report(asked: &Asked, run: &Arc<Run>, begun: String, stopped: Option<u64>, bu
     }
 }
 
-fn measured(site: &Site, name: Option<&str>, tally: &Tally, ended: u64) -> Measured {
+fn measured(site: &Site, name: Option<&str>, tally: &LoadTally, ended: u64) -> Measured {
     let seconds = |nanos: u64| nanos as f64 / SECOND as f64;
     let slices = site.plan.slices().zip(&tally.slices);
     let slices = slices.filter(|((begin, ..), _)| *begin < ended);
-    let slices: Vec<Slice> = slices
-        .map(|((begin, length, rate), slice)| Slice {
+    let slices: Vec<SliceReport> = slices
+        .map(|((begin, length, rate), slice)| SliceReport {
             at: seconds(begin),
             seconds: seconds(length.min(ended - begin)),
             rate,
@@ -361,7 +372,7 @@ fn measured(site: &Site, name: Option<&str>, tally: &Tally, ended: u64) -> Measu
             times_us: slice.times.as_deref().cloned().unwrap_or_default(),
         })
         .collect();
-    let seen = tally.faults.iter().map(|(fault, met)| Seen {
+    let seen = tally.faults.iter().map(|(fault, met)| SeenFault {
         kind: fault.kind(),
         what: fault.to_string(),
         words: met.words.clone(),

@@ -13,7 +13,7 @@ use tracing_subscriber::EnvFilter;
 
 use tollbook_control::config::{Config, LogFormat};
 use tollbook_control::dir::{Dir, DirError};
-use tollbook_control::node::{NodeError, Running, Start};
+use tollbook_control::node::{NodeError, Running, StartOptions};
 use tollbook_upstream::clock::Clock;
 
 /// What `tollbook serve` was asked for, beside the directory.
@@ -58,7 +58,7 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
     keep_memory_private();
     let mut stop = StopSignal::new().map_err(ServeError::Signal)?;
     let passing = Passing::new().map_err(ServeError::Signal)?;
-    let mut start = Start {
+    let mut start = StartOptions {
         clock: Clock::default(),
         accept_clock: serve.accept_clock,
         on_frames: None,

@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError};
-use tollbook_control::node::{NodeError, Running, Start};
+use tollbook_control::node::{NodeError, Running, StartOptions};
 pub use tollbook_gate::decide::policies::policy_put;
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, GrantId, GrantPut, Micros, ServerId, ServerPut, Upstream};
 
@@ -73,7 +73,7 @@ pub enum TrialError {
 
 impl Trial {
     /// Starts both. The directory is made where it does not exist or is empty.
-    pub async fn start(dir: &Path, port: u16, start: Start) -> Result<Self, TrialError> {
+    pub async fn start(dir: &Path, port: u16, start: StartOptions) -> Result<Self, TrialError> {
         Self::start_with(dir, port, start, None).await
     }
 
@@ -81,7 +81,7 @@ impl Trial {
     pub async fn start_with(
         dir: &Path,
         port: u16,
-        start: Start,
+        start: StartOptions,
         keep: Option<std::time::Duration>,
     ) -> Result<Self, TrialError> {
         // Only what is not there yet is made: a directory with something wrong must say so.
@@ -152,7 +152,7 @@ impl Trial {
         server: ServerId,
         policy: Option<&str>,
     ) -> Result<Granted, TrialError> {
-        let token = Token::generate(Class::Grant).map_err(|error| TrialError::Change {
+        let token = Token::generate(TokenClass::Grant).map_err(|error| TrialError::Change {
             what: "grant",
             answer: error.to_string(),
         })?;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use crate::hidden::{is_secret_name, is_secret_path};
 
 /// An address, read as clients do, without changing a character of it.
-pub(crate) struct Address<'a> {
+pub(crate) struct EntryUrl<'a> {
     /// `https`, in the letters that it is written in.
     pub(crate) scheme: &'a str,
     /// Without its port.
@@ -25,7 +25,7 @@ pub(crate) struct InAddress<'a> {
     pub(crate) value: &'a str,
 }
 
-impl<'a> Address<'a> {
+impl<'a> EntryUrl<'a> {
     /// The first address in a text; none where there is no `://`.
     pub(crate) fn find(text: &'a str) -> Option<Self> {
         let (before, after) = text.split_once("://")?;

@@ -68,7 +68,7 @@ pub struct UnknownClient {
 
 /// How an entry says which token to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reference {
+pub(crate) enum TokenReference {
     /// By the name of a variable, between these two.
     Variable(&'static str, &'static str),
     /// By the name of a variable in a member of its own.
@@ -231,14 +231,14 @@ impl Client {
     }
 
     /// How it says which token to send.
-    pub(crate) fn reference(self) -> Reference {
+    pub(crate) fn reference(self) -> TokenReference {
         match self {
-            Self::ClaudeCode => Reference::Variable("${", "}"),
-            Self::Cline | Self::Cursor | Self::Windsurf => Reference::Variable("${env:", "}"),
-            Self::Gemini => Reference::Variable("$", ""),
-            Self::Codex => Reference::VariableByName,
-            Self::VsCode => Reference::Prompt,
-            Self::ClaudeDesktop | Self::Junie | Self::Zed => Reference::Connect,
+            Self::ClaudeCode => TokenReference::Variable("${", "}"),
+            Self::Cline | Self::Cursor | Self::Windsurf => TokenReference::Variable("${env:", "}"),
+            Self::Gemini => TokenReference::Variable("$", ""),
+            Self::Codex => TokenReference::VariableByName,
+            Self::VsCode => TokenReference::Prompt,
+            Self::ClaudeDesktop | Self::Junie | Self::Zed => TokenReference::Connect,
         }
     }
 

@@ -2,8 +2,8 @@
 
 use zeroize::Zeroizing;
 
-use crate::client::{Client, Reference};
-use crate::tree::{Member, Node};
+use crate::client::{Client, TokenReference};
+use crate::tree::{TreeMember, TreeNode};
 
 mod json;
 mod toml;
@@ -12,7 +12,7 @@ pub(crate) use self::json::{question, quoted};
 
 /// How a client comes to one server on the gate, and to the token that it shows there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Link {
+pub struct GateLink {
     /// The server's endpoint on the gate.
     pub endpoint: String,
     /// The variable that holds the grant's token, for clients that can read one. [`variable`] makes
@@ -26,13 +26,13 @@ pub struct Link {
 
 /// An entry to change, the server's name on the gate, and the way there.
 pub(crate) struct Moved<'t, 'a> {
-    pub(crate) entry: &'t Member<'a>,
+    pub(crate) entry: &'t TreeMember<'a>,
     pub(crate) name: &'t str,
-    pub(crate) link: Link,
+    pub(crate) link: GateLink,
 }
 
 /// A piece of the text that becomes another.
-pub(crate) struct Change {
+pub(crate) struct TextEdit {
     pub(crate) start: usize,
     pub(crate) end: usize,
     pub(crate) new: String,
@@ -59,17 +59,19 @@ pub(crate) fn prompt(server: &str) -> String {
 }
 
 /// What the client sends as `Authorization`.
-pub(crate) fn authorization(client: Client, server: &str, link: &Link) -> String {
+pub(crate) fn authorization(client: Client, server: &str, link: &GateLink) -> String {
     match client.reference() {
-        Reference::Variable(before, after) => format!("Bearer {before}{}{after}", link.variable),
-        Reference::Prompt => format!("Bearer ${{input:{}}}", prompt(server)),
+        TokenReference::Variable(before, after) => {
+            format!("Bearer {before}{}{after}", link.variable)
+        }
+        TokenReference::Prompt => format!("Bearer ${{input:{}}}", prompt(server)),
         // These have no such header: a member names the variable, or a program sends the token.
-        Reference::VariableByName | Reference::Connect => String::new(),
+        TokenReference::VariableByName | TokenReference::Connect => String::new(),
     }
 }
 
 /// The arguments that make `tollbook` the way to the gate.
-pub(crate) fn arguments(link: &Link) -> String {
+pub(crate) fn arguments(link: &GateLink) -> String {
     let arguments = ["connect", &link.endpoint, "--token-file", &link.token_file];
     format!("[{}]", arguments.map(quoted).join(", "))
 }
@@ -78,7 +80,7 @@ pub(crate) fn arguments(link: &Link) -> String {
 pub(crate) fn edit(
     client: Client,
     text: &str,
-    root: &Node<'_>,
+    root: &TreeNode<'_>,
     moved: &[Moved<'_, '_>],
 ) -> Zeroizing<String> {
     let mut changes = Vec::new();
@@ -97,7 +99,7 @@ pub(crate) fn edit(
 }
 
 /// The text with all changes made. They are sorted; where two remove the same, it goes once.
-fn spliced(text: &str, changes: &[Change]) -> Zeroizing<String> {
+fn spliced(text: &str, changes: &[TextEdit]) -> Zeroizing<String> {
     let more: usize = changes.iter().map(|change| change.new.len()).sum();
     // All the room at once: a text that grows would leave copies of itself in memory.
     let mut new = Zeroizing::new(String::with_capacity(text.len() + more));

@@ -6,7 +6,7 @@ use crate::secret::Secret;
 
 /// One server in a client's file.
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub struct ServerEntry {
     /// The names that lead to it, such as `mcpServers` and `github`.
     pub at: Vec<String>,
     /// The line that it begins in.
@@ -21,14 +21,14 @@ pub struct Entry {
 #[derive(Clone, Debug)]
 pub enum Does {
     /// It stays as it is, and people are told why.
-    List(Why),
+    List(SkipReason),
     /// Its server goes behind the gate, and the entry then leads there.
     Move(Move),
 }
 
 /// Why an entry is not moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum SkipReason {
     /// It leads to the gate already.
     BehindGate,
     /// The client does not use the entry as it is written.
@@ -60,7 +60,7 @@ pub struct OpenSecret {
 
 /// How a server answers over HTTP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Transport {
+pub enum EntryTransport {
     /// By a stream of events that the client opens first: the older way.
     Sse,
     /// In the reply to each request.
@@ -71,9 +71,9 @@ pub enum Transport {
 #[derive(Clone, Debug)]
 pub struct Move {
     name: String,
-    transport: Transport,
-    url: Template,
-    headers: Vec<(String, Template)>,
+    transport: EntryTransport,
+    url: EntryTemplate,
+    headers: Vec<(String, EntryTemplate)>,
     credentials: Vec<(String, Secret)>,
     /// How often each place has been asked for.
     places: HashMap<String, usize>,
@@ -81,18 +81,18 @@ pub struct Move {
 }
 
 /// A text in which secrets are named and do not stand.
-pub(crate) type Template = Vec<Piece>;
+pub(crate) type EntryTemplate = Vec<TemplatePiece>;
 
-/// A part of a [`Template`].
+/// A part of a [`EntryTemplate`].
 #[derive(Clone, Debug)]
-pub(crate) enum Piece {
+pub(crate) enum TemplatePiece {
     /// What everybody may read.
     Plain(String),
     /// A credential, by its name after the server's.
     Stored(String),
 }
 
-impl Why {
+impl SkipReason {
     /// The word that commands print: `no_credential`.
     pub fn word(self) -> &'static str {
         match self {
@@ -108,7 +108,7 @@ impl Why {
     }
 }
 
-impl Transport {
+impl EntryTransport {
     /// The word that the gate's commands take.
     pub fn word(self) -> &'static str {
         match self {
@@ -119,11 +119,11 @@ impl Transport {
 }
 
 impl Move {
-    pub(crate) fn new(name: String, transport: Transport) -> Self {
+    pub(crate) fn new(name: String, transport: EntryTransport) -> Self {
         Self {
             name,
             transport,
-            url: Template::new(),
+            url: EntryTemplate::new(),
             headers: Vec::new(),
             credentials: Vec::new(),
             places: HashMap::new(),
@@ -143,7 +143,7 @@ impl Move {
     }
 
     /// How the server answers.
-    pub fn transport(&self) -> Transport {
+    pub fn transport(&self) -> EntryTransport {
         self.transport
     }
 
@@ -155,8 +155,10 @@ impl Move {
     /// The headers that the gate adds, one a line: `X-Region: text:eu`, or with the credential's
     /// name, `Authorization: Bearer {stored:github.authorization}`.
     pub fn headers(&self) -> Vec<String> {
-        let line = |(name, value): &(String, Template)| {
-            let has_secret = value.iter().any(|piece| matches!(piece, Piece::Stored(_)));
+        let line = |(name, value): &(String, EntryTemplate)| {
+            let has_secret = value
+                .iter()
+                .any(|piece| matches!(piece, TemplatePiece::Stored(_)));
             let form = if has_secret { "" } else { "text:" };
             format!("{name}: {form}{}", self.said(value))
         };
@@ -169,17 +171,17 @@ impl Move {
         credentials.map(|(at, secret)| (format!("{}.{at}", self.name), secret))
     }
 
-    fn said(&self, template: &Template) -> String {
-        let piece = |piece: &Piece| match piece {
-            Piece::Plain(text) => text.clone(),
-            Piece::Stored(at) => format!("{{stored:{}.{at}}}", self.name),
+    fn said(&self, template: &EntryTemplate) -> String {
+        let piece = |piece: &TemplatePiece| match piece {
+            TemplatePiece::Plain(text) => text.clone(),
+            TemplatePiece::Stored(at) => format!("{{stored:{}.{at}}}", self.name),
         };
         template.iter().map(piece).collect()
     }
 
     /// Keeps a secret under its place in the entry, and names it there. An address may have two
     /// secrets in its path: the second gets a number.
-    pub(crate) fn store(&mut self, at: &str, value: &str) -> Piece {
+    pub(crate) fn store(&mut self, at: &str, value: &str) -> TemplatePiece {
         let count = self.places.entry(at.to_owned()).or_insert(1);
         let mut name = at.to_owned();
         while !self.taken.insert(name.clone()) {
@@ -187,14 +189,14 @@ impl Move {
             name = format!("{at}.{count}");
         }
         self.credentials.push((name.clone(), Secret::new(value)));
-        Piece::Stored(name)
+        TemplatePiece::Stored(name)
     }
 
-    pub(crate) fn set_url(&mut self, url: Template) {
+    pub(crate) fn set_url(&mut self, url: EntryTemplate) {
         self.url = url;
     }
 
-    pub(crate) fn add_header(&mut self, name: &str, value: Template) {
+    pub(crate) fn add_header(&mut self, name: &str, value: EntryTemplate) {
         self.headers.push((name.to_owned(), value));
     }
 }

@@ -12,12 +12,12 @@ pub struct ReadError {
     /// The line, counted from 1.
     pub line: usize,
     /// What is wrong there.
-    pub cause: Cause,
+    pub cause: FileFault,
 }
 
 /// What is wrong with a file.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum Cause {
+pub enum FileFault {
     /// Two members without a comma between them.
     #[error("a comma is missing before this")]
     Comma,
@@ -84,12 +84,12 @@ pub enum Cause {
 
 /// What is wrong, and at which byte. The line is counted once, by whoever tells it.
 #[derive(Debug)]
-pub(crate) struct Broken {
+pub(crate) struct SyntaxFault {
     pub(crate) at: usize,
-    pub(crate) cause: Cause,
+    pub(crate) cause: FileFault,
 }
 
-impl Broken {
+impl SyntaxFault {
     pub(crate) fn in_text(self, text: &str) -> ReadError {
         let before = text.as_bytes().get(..self.at).unwrap_or(text.as_bytes());
         let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;

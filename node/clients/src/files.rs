@@ -28,7 +28,7 @@ const DIGITS: usize = 16;
 const PRIVATE: u32 = 0o600;
 
 /// A client's file as it was read.
-pub struct Found {
+pub struct ClientFile {
     path: PathBuf,
     bytes: Zeroizing<Vec<u8>>,
     status: Metadata,
@@ -94,7 +94,7 @@ pub enum FileError {
 }
 
 /// Reads a client's file. Links are refused.
-pub fn open(path: &Path) -> Result<Found, FileError> {
+pub fn open(path: &Path) -> Result<ClientFile, FileError> {
     let owned = || path.to_owned();
     let failed = |source| io_error("read", path, source);
     // Before the file is opened: the system's own refusal of a link has another meaning elsewhere.
@@ -127,7 +127,7 @@ pub fn open(path: &Path) -> Result<Found, FileError> {
             most,
         });
     }
-    Ok(Found {
+    Ok(ClientFile {
         path: owned(),
         bytes,
         status,
@@ -191,7 +191,7 @@ pub fn kept(path: &Path) -> Result<Vec<PathBuf>, FileError> {
     Ok(kept)
 }
 
-impl Found {
+impl ClientFile {
     /// What the file says.
     pub fn text(&self) -> Result<&str, FileError> {
         std::str::from_utf8(&self.bytes).map_err(|_| FileError::NotText {
@@ -264,9 +264,9 @@ impl Found {
     }
 }
 
-impl std::fmt::Debug for Found {
+impl std::fmt::Debug for ClientFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut found = f.debug_struct("Found");
+        let mut found = f.debug_struct("ClientFile");
         found.field("path", &self.path).finish_non_exhaustive()
     }
 }

@@ -1,6 +1,6 @@
 //! What counts as a secret. In doubt a value does: to keep an id in the gate does no harm.
 
-use crate::client::{Client, Reference};
+use crate::client::{Client, TokenReference};
 
 /// A name with one of these words names a secret…
 const SECRET: [&str; 13] = [
@@ -88,7 +88,7 @@ pub(crate) fn is_reference(client: Client, value: &str) -> bool {
         return true;
     }
     let mut names = value.split('$').skip(1);
-    if client.reference() == Reference::Variable("$", "") {
+    if client.reference() == TokenReference::Variable("$", "") {
         return names.any(|name| name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'));
     }
     // Others leave it as it is. A password may well have a `$`, but it is hardly `$API_KEY`.

@@ -6,23 +6,23 @@ use std::fmt;
 use zeroize::Zeroizing;
 
 use crate::client::Client;
-use crate::edit::{self, Link, Moved};
-use crate::entry::{Does, Entry, Move};
-use crate::error::{Broken, Cause, ReadError};
+use crate::edit::{self, GateLink, Moved};
+use crate::entry::{Does, Move, ServerEntry};
+use crate::error::{FileFault, ReadError, SyntaxFault};
 use crate::hidden::in_comment;
 use crate::json;
 use crate::judge::judge;
 use crate::secret::Secret;
 use crate::toml;
-use crate::tree::{Member, Node, Value};
+use crate::tree::{TreeMember, TreeNode, TreeValue};
 
 /// A client's file, and what an import would do with each of its entries. Nothing has happened
 /// yet.
 pub struct Import<'a> {
     client: Client,
     text: &'a str,
-    root: Option<Node<'a>>,
-    entries: Vec<Entry>,
+    root: Option<TreeNode<'a>>,
+    entries: Vec<ServerEntry>,
     in_comments: Vec<CommentSecret>,
 }
 
@@ -44,7 +44,7 @@ pub fn read<'a>(client: Client, text: &'a str, gates: &[&str]) -> Result<Import<
     parse(client, text, gates).map_err(|broken| broken.in_text(text))
 }
 
-fn parse<'a>(client: Client, text: &'a str, gates: &[&str]) -> Result<Import<'a>, Broken> {
+fn parse<'a>(client: Client, text: &'a str, gates: &[&str]) -> Result<Import<'a>, SyntaxFault> {
     let mut import = Import {
         client,
         text,
@@ -60,15 +60,15 @@ fn parse<'a>(client: Client, text: &'a str, gates: &[&str]) -> Result<Import<'a>
     } else {
         let parsed = json::parse(text)?;
         if let Some(at) = parsed.comma_at_end.filter(|_| !client.takes_comma_at_end()) {
-            let cause = Cause::CommaAtEnd { client };
-            return Err(Broken { at, cause });
+            let cause = FileFault::CommaAtEnd { client };
+            return Err(SyntaxFault { at, cause });
         }
         (parsed.root, parsed.comments)
     };
     let lines = Lines::of(text);
     for (at, entry) in servers(client, &root)? {
         let (does, secrets) = judge(client, entry, gates)?;
-        import.entries.push(Entry {
+        import.entries.push(ServerEntry {
             at,
             line: lines.line(entry.start),
             does,
@@ -96,7 +96,7 @@ impl Import<'_> {
     }
 
     /// What becomes of each entry, in their order: those for all projects first.
-    pub fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[ServerEntry] {
         &self.entries
     }
 
@@ -129,7 +129,7 @@ impl Import<'_> {
     /// and the file must stay.
     pub fn edit(
         &self,
-        mut links: impl FnMut(&Move) -> Option<Link>,
+        mut links: impl FnMut(&Move) -> Option<GateLink>,
     ) -> Result<Zeroizing<String>, ReadError> {
         let Some(root) = &self.root else {
             return Ok(Zeroizing::new(self.text.to_owned()));
@@ -146,12 +146,12 @@ impl Import<'_> {
         }
         let edited = edit::edit(self.client, self.text, root, &moved);
         let again = read(self.client, &edited, &[])?;
-        let names = |entries: &[Entry]| -> Vec<_> {
+        let names = |entries: &[ServerEntry]| -> Vec<_> {
             entries.iter().map(|entry| entry.at.clone()).collect()
         };
         if names(&again.entries) != names(&self.entries) {
             let line = self.entries.first().map_or(1, |entry| entry.line);
-            let cause = Cause::Unsure;
+            let cause = FileFault::Unsure;
             return Err(ReadError { line, cause });
         }
         Ok(edited)
@@ -171,17 +171,17 @@ impl fmt::Debug for Import<'_> {
 /// Every server of a file, with the names that lead to it.
 fn servers<'t, 'a>(
     client: Client,
-    root: &'t Node<'a>,
-) -> Result<Vec<(Vec<String>, &'t Member<'a>)>, Broken> {
-    if !matches!(root.value, Value::Object(_)) {
+    root: &'t TreeNode<'a>,
+) -> Result<Vec<(Vec<String>, &'t TreeMember<'a>)>, SyntaxFault> {
+    if !matches!(root.value, TreeValue::Object(_)) {
         let at = root.place.start;
         let (name, wanted) = ("the file".to_owned(), "an object");
-        let cause = Cause::UnknownForm { name, wanted };
-        return Err(Broken { at, cause });
+        let cause = FileFault::UnknownForm { name, wanted };
+        return Err(SyntaxFault { at, cause });
     }
     let holder = client.servers();
     let mut found = Vec::new();
-    let mut add = |above: &[&str], node: &'t Node<'a>| {
+    let mut add = |above: &[&str], node: &'t TreeNode<'a>| {
         let Some(holder) = node.member(holder) else {
             return Ok(());
         };
@@ -203,7 +203,7 @@ fn servers<'t, 'a>(
 
 /// Gives servers of one name and different addresses different names: a person may have `github`
 /// in two projects.
-fn part_names(entries: &mut [Entry]) {
+fn part_names(entries: &mut [ServerEntry]) {
     let mut names = HashMap::new();
     let mut taken = HashSet::new();
     let mut numbers: HashMap<String, usize> = HashMap::new();

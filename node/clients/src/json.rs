@@ -5,22 +5,22 @@ use std::ops::Range;
 
 use zeroize::Zeroizing;
 
-use crate::error::{Broken, Cause};
+use crate::error::{FileFault, SyntaxFault};
 use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX};
-use crate::tree::{Member, Node, Text, Value};
+use crate::tree::{TreeMember, TreeNode, TreeText, TreeValue};
 
 /// What stands where two people changed the same lines.
 const CONFLICTS: [&str; 3] = ["<<<<<<<", "=======", ">>>>>>>"];
 
 /// What a file says, and where its comments stand.
 pub(crate) struct Parsed<'a> {
-    pub(crate) root: Node<'a>,
+    pub(crate) root: TreeNode<'a>,
     pub(crate) comments: Vec<Range<usize>>,
     /// The first comma after a last member.
     pub(crate) comma_at_end: Option<usize>,
 }
 
-struct Reader<'a> {
+struct ClientJsonReader<'a> {
     text: &'a str,
     at: usize,
     depth: usize,
@@ -30,12 +30,12 @@ struct Reader<'a> {
 
 /// Reads a whole file. Takes time in proportion to its size, but for the names of one object,
 /// which are sorted.
-pub(crate) fn parse(text: &str) -> Result<Parsed<'_>, Broken> {
+pub(crate) fn parse(text: &str) -> Result<Parsed<'_>, SyntaxFault> {
     if text.len() > JSON_BYTES_MAX {
         let most = JSON_BYTES_MAX;
-        return Err(broken(0, Cause::Large { most }));
+        return Err(broken(0, FileFault::Large { most }));
     }
-    let mut reader = Reader {
+    let mut reader = ClientJsonReader {
         text,
         at: if text.starts_with('\u{feff}') { 3 } else { 0 },
         depth: 0,
@@ -55,11 +55,11 @@ pub(crate) fn parse(text: &str) -> Result<Parsed<'_>, Broken> {
     })
 }
 
-fn broken(at: usize, cause: Cause) -> Broken {
-    Broken { at, cause }
+fn broken(at: usize, cause: FileFault) -> SyntaxFault {
+    SyntaxFault { at, cause }
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ClientJsonReader<'a> {
     fn peek(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
@@ -68,18 +68,18 @@ impl<'a> Reader<'a> {
         self.text.get(self.at..).unwrap_or_default()
     }
 
-    fn unexpected(&self) -> Broken {
+    fn unexpected(&self) -> SyntaxFault {
         let rest = self.rest();
         let cause = match rest.chars().next() {
-            None => Cause::End,
-            Some(_) if CONFLICTS.iter().any(|mark| rest.starts_with(mark)) => Cause::Merge,
-            Some(found) => Cause::Unexpected { found },
+            None => FileFault::End,
+            Some(_) if CONFLICTS.iter().any(|mark| rest.starts_with(mark)) => FileFault::Merge,
+            Some(found) => FileFault::Unexpected { found },
         };
         broken(self.at, cause)
     }
 
     /// Goes on to what is neither a blank nor a comment.
-    fn skip(&mut self) -> Result<(), Broken> {
+    fn skip(&mut self) -> Result<(), SyntaxFault> {
         loop {
             match self.peek() {
                 Some(b' ' | b'\t' | b'\r' | b'\n') => self.at += 1,
@@ -89,13 +89,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn comment(&mut self) -> Result<(), Broken> {
+    fn comment(&mut self) -> Result<(), SyntaxFault> {
         let rest = self.rest();
         let length = if rest.starts_with("//") {
             rest.find('\n').unwrap_or(rest.len())
         } else if let Some(inside) = rest.strip_prefix("/*") {
             let Some(length) = inside.find("*/") else {
-                return Err(broken(self.at, Cause::End));
+                return Err(broken(self.at, FileFault::End));
             };
             length + 4
         } else {
@@ -106,24 +106,24 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn value(&mut self) -> Result<Node<'a>, Broken> {
+    fn value(&mut self) -> Result<TreeNode<'a>, SyntaxFault> {
         let start = self.at;
         let value = match self.peek() {
-            Some(b'{') => self.inside(|reader| Ok(Value::Object(reader.object()?)))?,
-            Some(b'[') => self.inside(|reader| Ok(Value::List(reader.list()?)))?,
-            Some(b'"') => Value::Text(self.string()?),
+            Some(b'{') => self.inside(|reader| Ok(TreeValue::Object(reader.object()?)))?,
+            Some(b'[') => self.inside(|reader| Ok(TreeValue::List(reader.list()?)))?,
+            Some(b'"') => TreeValue::Text(self.string()?),
             Some(_) | None => self.word()?,
         };
         let place = start..self.at;
-        Ok(Node { place, value })
+        Ok(TreeNode { place, value })
     }
 
     fn inside(
         &mut self,
-        read: impl FnOnce(&mut Self) -> Result<Value<'a>, Broken>,
-    ) -> Result<Value<'a>, Broken> {
+        read: impl FnOnce(&mut Self) -> Result<TreeValue<'a>, SyntaxFault>,
+    ) -> Result<TreeValue<'a>, SyntaxFault> {
         if self.depth == DEPTH_MAX {
-            return Err(broken(self.at, Cause::Deep { most: DEPTH_MAX }));
+            return Err(broken(self.at, FileFault::Deep { most: DEPTH_MAX }));
         }
         self.depth += 1;
         self.at += 1;
@@ -132,7 +132,7 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    fn object(&mut self) -> Result<Vec<Member<'a>>, Broken> {
+    fn object(&mut self) -> Result<Vec<TreeMember<'a>>, SyntaxFault> {
         let mut members = Vec::new();
         self.skip()?;
         while self.peek() != Some(b'}') {
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
             self.at += 1;
             self.skip()?;
             let node = self.value()?;
-            members.push(Member { name, start, node });
+            members.push(TreeMember { name, start, node });
             self.comma(b'}')?;
         }
         self.at += 1;
@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
         Ok(members)
     }
 
-    fn list(&mut self) -> Result<Vec<Node<'a>>, Broken> {
+    fn list(&mut self) -> Result<Vec<TreeNode<'a>>, SyntaxFault> {
         let mut elements = Vec::new();
         self.skip()?;
         while self.peek() != Some(b']') {
@@ -168,7 +168,7 @@ impl<'a> Reader<'a> {
     }
 
     /// What parts one member from the next, or from the closing bracket.
-    fn comma(&mut self, close: u8) -> Result<(), Broken> {
+    fn comma(&mut self, close: u8) -> Result<(), SyntaxFault> {
         self.skip()?;
         if self.peek() == Some(b',') {
             let at = self.at;
@@ -181,12 +181,12 @@ impl<'a> Reader<'a> {
         }
         match self.peek() {
             Some(found) if found == close => Ok(()),
-            Some(b'"' | b'{' | b'[') => Err(broken(self.at, Cause::Comma)),
+            Some(b'"' | b'{' | b'[') => Err(broken(self.at, FileFault::Comma)),
             Some(_) | None => Err(self.unexpected()),
         }
     }
 
-    fn string(&mut self) -> Result<Text<'a>, Broken> {
+    fn string(&mut self) -> Result<TreeText<'a>, SyntaxFault> {
         let (open, mut is_escaped) = (self.at, false);
         self.at += 1;
         loop {
@@ -196,22 +196,22 @@ impl<'a> Reader<'a> {
                     is_escaped = true;
                     self.at += 2;
                 }
-                Some(0..b' ') | None => return Err(broken(open, Cause::Text)),
+                Some(0..b' ') | None => return Err(broken(open, FileFault::Text)),
                 Some(_) => self.at += 1,
             }
         }
         let inside = self.text.get(open + 1..self.at);
         self.at += 1;
-        let inside = inside.ok_or_else(|| broken(open, Cause::Text))?;
+        let inside = inside.ok_or_else(|| broken(open, FileFault::Text))?;
         if !is_escaped {
-            return Ok(Text::AsWritten(inside));
+            return Ok(TreeText::AsWritten(inside));
         }
-        let meant = unescape(inside).ok_or_else(|| broken(open, Cause::Text))?;
-        Ok(Text::Unescaped(meant))
+        let meant = unescape(inside).ok_or_else(|| broken(open, FileFault::Text))?;
+        Ok(TreeText::Unescaped(meant))
     }
 
     /// A number, `true`, `false` or `null`.
-    fn word(&mut self) -> Result<Value<'a>, Broken> {
+    fn word(&mut self) -> Result<TreeValue<'a>, SyntaxFault> {
         let rest = self.rest();
         let is_of_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.');
         let length = rest.find(|c| !is_of_word(c)).unwrap_or(rest.len());
@@ -221,15 +221,15 @@ impl<'a> Reader<'a> {
         }
         self.at += length;
         Ok(if word == "null" {
-            Value::Null
+            TreeValue::Null
         } else {
-            Value::Plain(word)
+            TreeValue::Plain(word)
         })
     }
 }
 
 /// Refuses an object in which two members have one name.
-fn unique(members: &[Member<'_>]) -> Result<(), Broken> {
+fn unique(members: &[TreeMember<'_>]) -> Result<(), SyntaxFault> {
     let mut sorted: Vec<_> = members.iter().map(|one| (&*one.name, one.start)).collect();
     sorted.sort_unstable();
     let twice = sorted.windows(2).filter_map(|pair| match pair {
@@ -239,7 +239,7 @@ fn unique(members: &[Member<'_>]) -> Result<(), Broken> {
     match twice.min() {
         Some((at, name)) => {
             let name = name.to_owned();
-            Err(broken(at, Cause::Duplicate { name }))
+            Err(broken(at, FileFault::Duplicate { name }))
         }
         None => Ok(()),
     }

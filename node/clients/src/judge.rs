@@ -1,51 +1,51 @@
 //! Decides what an import does with one entry, and finds the secrets in it. It knows no format.
 
-use crate::address::Address;
+use crate::address::EntryUrl;
 use crate::client::Client;
-use crate::entry::{Does, Move, OpenSecret, Piece, Transport, Why};
-use crate::error::Broken;
+use crate::entry::{Does, EntryTransport, Move, OpenSecret, SkipReason, TemplatePiece};
+use crate::error::SyntaxFault;
 use crate::hidden::{bare, is_placeholder, is_reference, is_secret, open_part, parted};
 use crate::limits::NAME_CHARS_MAX;
-use crate::search::Search;
+use crate::search::EntrySearch;
 use crate::secret::Secret;
-use crate::tree::{Member, Node, Value};
+use crate::tree::{TreeMember, TreeNode, TreeValue};
 
 /// The members that may hold a server's address, the one that counts first.
 pub(crate) const ADDRESSES: [&str; 3] = ["httpUrl", "serverUrl", "url"];
 
 /// An entry that leads to a server over HTTP.
-struct Http<'t> {
+struct HttpEntry<'t> {
     client: Client,
     url: &'t str,
-    address: Option<Address<'t>>,
+    address: Option<EntryUrl<'t>>,
     headers: Vec<(&'t str, &'t str)>,
     /// Secrets in members that the client does not use.
     unused: Vec<OpenSecret>,
     /// Secrets in a second address, which goes when the entry moves.
     passed_over: Vec<OpenSecret>,
     names_variables: bool,
-    transport: Transport,
+    transport: EntryTransport,
 }
 
 /// What becomes of the entry, and what lies open in it. `gates`: the hosts of the gate.
 pub(crate) fn judge(
     client: Client,
-    entry: &Member<'_>,
+    entry: &TreeMember<'_>,
     gates: &[&str],
-) -> Result<(Does, Vec<OpenSecret>), Broken> {
+) -> Result<(Does, Vec<OpenSecret>), SyntaxFault> {
     entry.object()?;
-    let mut search = Search::new(client, gates);
+    let mut search = EntrySearch::new(client, gates);
     let Some(address) = address_of(&entry.node)? else {
         search.program(&entry.node)?;
         let why = if search.meets_gate {
-            Why::BehindGate
+            SkipReason::BehindGate
         } else {
-            Why::Program
+            SkipReason::Program
         };
         return Ok((Does::List(why), search.found));
     };
     search.settings(&entry.node)?;
-    let http = Http::read(client, &entry.node, address)?;
+    let http = HttpEntry::read(client, &entry.node, address)?;
     let is_gate = http
         .address
         .as_ref()
@@ -54,16 +54,18 @@ pub(crate) fn judge(
     let mut secrets = http.open(is_gate, why.is_none());
     secrets.extend(search.found);
     let does = match why {
-        _ if secrets.is_empty() => Does::List(why.unwrap_or(Why::NoCredential)),
+        _ if secrets.is_empty() => Does::List(why.unwrap_or(SkipReason::NoCredential)),
         Some(why) => Does::List(why),
-        None if !secrets.iter().any(|secret| secret.moves) => Does::List(Why::NoCredential),
+        None if !secrets.iter().any(|secret| secret.moves) => Does::List(SkipReason::NoCredential),
         None => Does::Move(http.moved(&entry.name)),
     };
     Ok((does, secrets))
 }
 
 /// The member with the server's address; none where the entry starts a program.
-pub(crate) fn address_of<'t, 'a>(entry: &'t Node<'a>) -> Result<Option<&'t Member<'a>>, Broken> {
+pub(crate) fn address_of<'t, 'a>(
+    entry: &'t TreeNode<'a>,
+) -> Result<Option<&'t TreeMember<'a>>, SyntaxFault> {
     for name in ADDRESSES {
         if let Some(member) = entry.member(name)
             && !member.text()?.trim().is_empty()
@@ -74,12 +76,16 @@ pub(crate) fn address_of<'t, 'a>(entry: &'t Node<'a>) -> Result<Option<&'t Membe
     Ok(None)
 }
 
-impl<'t> Http<'t> {
-    fn read(client: Client, entry: &'t Node<'_>, address: &'t Member<'_>) -> Result<Self, Broken> {
+impl<'t> HttpEntry<'t> {
+    fn read(
+        client: Client,
+        entry: &'t TreeNode<'_>,
+        address: &'t TreeMember<'_>,
+    ) -> Result<Self, SyntaxFault> {
         let url = address.text()?.trim();
         let mut headers = Vec::new();
         if let Some(table) = entry.member(client.headers()) {
-            let is_set = |header: &&Member<'_>| !matches!(header.node.value, Value::Null);
+            let is_set = |header: &&TreeMember<'_>| !matches!(header.node.value, TreeValue::Null);
             for header in table.object()?.iter().filter(is_set) {
                 let value = header
                     .node
@@ -96,13 +102,13 @@ impl<'t> Http<'t> {
             (Client::Gemini, None) => &*address.name == "url",
             _ => false,
         };
-        let mut passed_over = Search::new(client, &[]);
+        let mut passed_over = EntrySearch::new(client, &[]);
         for other in ADDRESSES.into_iter().filter_map(|name| entry.member(name)) {
             if other.start != address.start {
                 passed_over.address(&other.name, other.text()?);
             }
         }
-        let (mut unused, mut names_variables) = (Search::new(client, &[]), false);
+        let (mut unused, mut names_variables) = (EntrySearch::new(client, &[]), false);
         if client == Client::Codex {
             for member in ["headers", "bearer_token"].map(|name| entry.member(name)) {
                 member.into_iter().for_each(|one| unused.member("", one));
@@ -115,21 +121,21 @@ impl<'t> Http<'t> {
         Ok(Self {
             client,
             url,
-            address: Address::find(url),
+            address: EntryUrl::find(url),
             headers,
             unused: unused.found,
             passed_over: passed_over.found,
             names_variables,
             transport: if is_sse {
-                Transport::Sse
+                EntryTransport::Sse
             } else {
-                Transport::Streamable
+                EntryTransport::Streamable
             },
         })
     }
 
     /// Why the entry stays; none where it moves if it has a secret.
-    fn why(&self, is_gate: bool) -> Option<Why> {
+    fn why(&self, is_gate: bool) -> Option<SkipReason> {
         let values = || {
             let secrets = self.address.iter().flat_map(|address| &address.secrets);
             let headers = self
@@ -149,22 +155,22 @@ impl<'t> Http<'t> {
             || self.url.contains("${")
             || refers(self.url)
             || self.headers.iter().any(|(_, value)| refers(value));
-        let is_user = |address: &Address<'_>| address.secrets.iter().any(|one| one.at == "user");
+        let is_user = |address: &EntryUrl<'_>| address.secrets.iter().any(|one| one.at == "user");
         let address = self.address.as_ref();
         if is_gate {
-            Some(Why::BehindGate)
+            Some(SkipReason::BehindGate)
         } else if self.client == Client::ClaudeDesktop || !self.unused.is_empty() {
-            Some(Why::Ignored)
+            Some(SkipReason::Ignored)
         } else if address.is_some_and(is_user) {
-            Some(Why::UserInAddress)
-        } else if address.is_some_and(Address::is_this_machine) {
-            Some(Why::ThisMachine)
+            Some(SkipReason::UserInAddress)
+        } else if address.is_some_and(EntryUrl::is_this_machine) {
+            Some(SkipReason::ThisMachine)
         } else if has_variable {
-            Some(Why::Variable)
+            Some(SkipReason::Variable)
         } else if !is_web {
-            Some(Why::Ignored)
+            Some(SkipReason::Ignored)
         } else if values().any(|value| value.is_empty() || is_placeholder(value)) {
-            Some(Why::Placeholder)
+            Some(SkipReason::Placeholder)
         } else {
             None
         }
@@ -197,21 +203,21 @@ impl<'t> Http<'t> {
         let (mut url, mut rest_at) = (Vec::new(), 0);
         for secret in self.address.iter().flat_map(|address| &address.secrets) {
             let before = self.url.get(rest_at..secret.place.start);
-            url.push(Piece::Plain(before.unwrap_or_default().to_owned()));
+            url.push(TemplatePiece::Plain(before.unwrap_or_default().to_owned()));
             url.push(server.store(&secret.at, secret.value));
             rest_at = secret.place.end;
         }
         let rest = self.url.get(rest_at..).unwrap_or_default();
-        url.push(Piece::Plain(rest.to_owned()));
+        url.push(TemplatePiece::Plain(rest.to_owned()));
         server.set_url(url);
         for (name, value) in &self.headers {
             let mut said = Vec::new();
             if is_secret(name, value) {
                 let (scheme, secret) = parted(value);
-                said.extend(scheme.map(|scheme| Piece::Plain(format!("{scheme} "))));
+                said.extend(scheme.map(|scheme| TemplatePiece::Plain(format!("{scheme} "))));
                 said.push(server.store(&name.to_ascii_lowercase(), secret));
             } else {
-                said.push(Piece::Plain(value.trim().to_owned()));
+                said.push(TemplatePiece::Plain(value.trim().to_owned()));
             }
             server.add_header(name, said);
         }

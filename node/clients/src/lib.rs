@@ -46,9 +46,9 @@ mod toml;
 mod tree;
 
 pub use self::client::{Client, Folders, System, UnknownClient};
-pub use self::edit::{Link, variable};
-pub use self::entry::{Does, Entry, Move, OpenSecret, Transport, Why};
-pub use self::error::{Cause, ReadError};
+pub use self::edit::{GateLink, variable};
+pub use self::entry::{Does, EntryTransport, Move, OpenSecret, ServerEntry, SkipReason};
+pub use self::error::{FileFault, ReadError};
 pub use self::import::{CommentSecret, Import, read};
 pub use self::secret::Secret;
 pub use self::snippet::{Snippet, snippet};

@@ -1,18 +1,18 @@
 //! Finds what lies open in the arguments, variables and settings of an entry.
 
-use crate::address::Address;
+use crate::address::EntryUrl;
 use crate::client::Client;
 use crate::entry::OpenSecret;
-use crate::error::Broken;
+use crate::error::SyntaxFault;
 use crate::hidden::{is_secret, is_secret_name, open_part};
 use crate::secret::Secret;
-use crate::tree::{Member, Node, Value};
+use crate::tree::{TreeMember, TreeNode, TreeValue};
 
 /// Members that may hold secrets besides headers and address, whatever else the entry has.
 const SETTINGS: [&str; 4] = ["env", "settings", "auth", "oauth"];
 
 /// A search through one entry.
-pub(crate) struct Search<'t> {
+pub(crate) struct EntrySearch<'t> {
     client: Client,
     /// The hosts of the gate. An address there has the id of a grant, which is no secret.
     gates: &'t [&'t str],
@@ -22,7 +22,7 @@ pub(crate) struct Search<'t> {
     pub(crate) meets_gate: bool,
 }
 
-impl<'t> Search<'t> {
+impl<'t> EntrySearch<'t> {
     pub(crate) fn new(client: Client, gates: &'t [&'t str]) -> Self {
         Self {
             client,
@@ -33,10 +33,10 @@ impl<'t> Search<'t> {
     }
 
     /// Searches an entry that starts a program.
-    pub(crate) fn program(&mut self, entry: &Node<'_>) -> Result<(), Broken> {
+    pub(crate) fn program(&mut self, entry: &TreeNode<'_>) -> Result<(), SyntaxFault> {
         // Zed once had program, arguments and variables in one member.
         let command = entry.member("command").map(|member| &member.node);
-        let command = command.filter(|node| matches!(node.value, Value::Object(_)));
+        let command = command.filter(|node| matches!(node.value, TreeValue::Object(_)));
         if let Some(command) = command {
             self.settings(command)?;
         }
@@ -48,7 +48,7 @@ impl<'t> Search<'t> {
     }
 
     /// Searches the variables and settings of any entry.
-    pub(crate) fn settings(&mut self, entry: &Node<'_>) -> Result<(), Broken> {
+    pub(crate) fn settings(&mut self, entry: &TreeNode<'_>) -> Result<(), SyntaxFault> {
         for name in SETTINGS {
             let Some(member) = entry.member(name) else {
                 continue;
@@ -65,7 +65,7 @@ impl<'t> Search<'t> {
     }
 
     /// Searches a member, and those inside it. `above`: the names that lead to it.
-    pub(crate) fn member(&mut self, above: &str, member: &Member<'_>) {
+    pub(crate) fn member(&mut self, above: &str, member: &TreeMember<'_>) {
         let at = match above {
             "" => (*member.name).to_owned(),
             _ => format!("{above}.{}", &*member.name),
@@ -85,7 +85,7 @@ impl<'t> Search<'t> {
 
     /// Searches an address, if the text has one.
     pub(crate) fn address(&mut self, at: &str, text: &str) {
-        let Some(address) = Address::find(text) else {
+        let Some(address) = EntryUrl::find(text) else {
             return;
         };
         if address.is_one_of(self.gates) {
@@ -97,7 +97,7 @@ impl<'t> Search<'t> {
         }
     }
 
-    fn arguments(&mut self, arguments: &[Node<'_>]) {
+    fn arguments(&mut self, arguments: &[TreeNode<'_>]) {
         let mut before = "";
         for (index, argument) in arguments.iter().enumerate() {
             let argument = argument.scalar().unwrap_or_default();

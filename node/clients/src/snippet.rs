@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::client::{Client, Folders, Reference, System};
-use crate::edit::{Link, arguments, authorization, question, quoted};
+use crate::client::{Client, Folders, System, TokenReference};
+use crate::edit::{GateLink, arguments, authorization, question, quoted};
 
 /// What a person needs to let a client use one server. None of it holds a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Snippet {
 /// The entry for a server that is called `server` in the client, with a variable or a question in
 /// place of the token where the client has them. `system` decides where files are and how
 /// variables are set there; [`System::HERE`] is this one.
-pub fn snippet(client: Client, server: &str, link: &Link, system: System) -> Snippet {
+pub fn snippet(client: Client, server: &str, link: &GateLink, system: System) -> Snippet {
     let text = if client == Client::Codex {
         let is_bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
         let name = if !server.is_empty() && server.chars().all(is_bare) {
@@ -40,9 +40,9 @@ pub fn snippet(client: Client, server: &str, link: &Link, system: System) -> Sni
     Snippet { text, place, token }
 }
 
-fn json(client: Client, server: &str, link: &Link) -> String {
+fn json(client: Client, server: &str, link: &GateLink) -> String {
     let mut members = Vec::new();
-    if client.reference() == Reference::Connect {
+    if client.reference() == TokenReference::Connect {
         members.push(("command", quoted(&link.program)));
         members.push(("args", arguments(link)));
     } else {
@@ -109,20 +109,20 @@ fn place(client: Client, system: System) -> String {
     )
 }
 
-fn token(client: Client, link: &Link, system: System) -> String {
+fn token(client: Client, link: &GateLink, system: System) -> String {
     let (title, variable) = (client.title(), &link.variable);
     match client.reference() {
-        Reference::Connect => format!(
+        TokenReference::Connect => format!(
             "Put the grant's token into `{}`, which nobody else may read; {title} starts \
              `tollbook connect`, which reads it there.",
             link.token_file
         ),
-        Reference::Prompt => {
+        TokenReference::Prompt => {
             format!(
                 "{title} asks for the grant's token when it first starts the server, and keeps it."
             )
         }
-        Reference::Variable(..) | Reference::VariableByName => {
+        TokenReference::Variable(..) | TokenReference::VariableByName => {
             let is_of_shell = matches!(client, Client::ClaudeCode | Client::Codex | Client::Gemini);
             let how = match system {
                 System::Windows => format!("run `setx {variable} TOKEN`"),

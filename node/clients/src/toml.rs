@@ -5,54 +5,54 @@ use std::ops::Range;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::error::{Broken, Cause};
+use crate::error::{FileFault, SyntaxFault};
 use crate::limits::TOML_BYTES_MAX;
-use crate::tree::{Member, Node, Text, Value};
+use crate::tree::{TreeMember, TreeNode, TreeText, TreeValue};
 
 /// Reads a whole file. The library refuses what is defined twice, and bounds the depth.
-pub(crate) fn parse(text: &str) -> Result<Node<'_>, Broken> {
+pub(crate) fn parse(text: &str) -> Result<TreeNode<'_>, SyntaxFault> {
     if text.len() > TOML_BYTES_MAX {
         let most = TOML_BYTES_MAX;
-        let cause = Cause::Large { most };
-        return Err(Broken { at: 0, cause });
+        let cause = FileFault::Large { most };
+        return Err(SyntaxFault { at: 0, cause });
     }
     let root = DeTable::parse(text).map_err(|error| {
         let at = error.span().map_or(0, |span| span.start);
         // The error's own text would show the line, and with it a secret.
         let said = error.message().to_owned();
-        let cause = Cause::Toml { said };
-        Broken { at, cause }
+        let cause = FileFault::Toml { said };
+        SyntaxFault { at, cause }
     })?;
-    Ok(Node {
+    Ok(TreeNode {
         place: 0..text.len(),
         value: table(text, root.into_inner()),
     })
 }
 
-fn table<'a>(text: &'a str, table: DeTable<'a>) -> Value<'a> {
-    let members = table.into_iter().map(|(name, value)| Member {
+fn table<'a>(text: &'a str, table: DeTable<'a>) -> TreeValue<'a> {
+    let members = table.into_iter().map(|(name, value)| TreeMember {
         start: name.span().start,
-        name: Text::from(name.into_inner()),
+        name: TreeText::from(name.into_inner()),
         node: node(text, value),
     });
     let mut members: Vec<_> = members.collect();
     members.sort_by_key(|member| member.start);
-    Value::Object(members)
+    TreeValue::Object(members)
 }
 
-fn node<'a>(text: &'a str, value: Spanned<DeValue<'a>>) -> Node<'a> {
+fn node<'a>(text: &'a str, value: Spanned<DeValue<'a>>) -> TreeNode<'a> {
     let place = value.span();
     let value = match value.into_inner() {
-        DeValue::String(said) => Value::Text(Text::from(said)),
+        DeValue::String(said) => TreeValue::Text(TreeText::from(said)),
         DeValue::Integer(_) | DeValue::Float(_) | DeValue::Boolean(_) | DeValue::Datetime(_) => {
-            Value::Plain(text.get(place.clone()).unwrap_or_default())
+            TreeValue::Plain(text.get(place.clone()).unwrap_or_default())
         }
         DeValue::Array(list) => {
-            Value::List(list.into_iter().map(|value| node(text, value)).collect())
+            TreeValue::List(list.into_iter().map(|value| node(text, value)).collect())
         }
         DeValue::Table(inside) => table(text, inside),
     };
-    Node { place, value }
+    TreeNode { place, value }
 }
 
 /// Where the comments of a valid file stand.

@@ -5,39 +5,39 @@ use std::ops::{Deref, Range};
 
 use zeroize::Zeroizing;
 
-use crate::error::{Broken, Cause};
+use crate::error::{FileFault, SyntaxFault};
 
 /// A text as it is meant. Where it is not as it stands in the file, the copy is wiped when it is
 /// dropped, since it may be a secret.
-pub(crate) enum Text<'a> {
+pub(crate) enum TreeText<'a> {
     AsWritten(&'a str),
     Unescaped(Zeroizing<String>),
 }
 
-pub(crate) enum Value<'a> {
-    List(Vec<Node<'a>>),
+pub(crate) enum TreeValue<'a> {
+    List(Vec<TreeNode<'a>>),
     Null,
-    Object(Vec<Member<'a>>),
+    Object(Vec<TreeMember<'a>>),
     /// A number, a truth value or a date, as it is written.
     Plain(&'a str),
-    Text(Text<'a>),
+    Text(TreeText<'a>),
 }
 
-pub(crate) struct Node<'a> {
+pub(crate) struct TreeNode<'a> {
     /// Where the value stands. For a table of TOML: its header, or else the first key that
     /// names it.
     pub(crate) place: Range<usize>,
-    pub(crate) value: Value<'a>,
+    pub(crate) value: TreeValue<'a>,
 }
 
-pub(crate) struct Member<'a> {
-    pub(crate) name: Text<'a>,
+pub(crate) struct TreeMember<'a> {
+    pub(crate) name: TreeText<'a>,
     /// Where its name begins.
     pub(crate) start: usize,
-    pub(crate) node: Node<'a>,
+    pub(crate) node: TreeNode<'a>,
 }
 
-impl Deref for Text<'_> {
+impl Deref for TreeText<'_> {
     type Target = str;
 
     fn deref(&self) -> &str {
@@ -48,7 +48,7 @@ impl Deref for Text<'_> {
     }
 }
 
-impl<'a> From<Cow<'a, str>> for Text<'a> {
+impl<'a> From<Cow<'a, str>> for TreeText<'a> {
     fn from(text: Cow<'a, str>) -> Self {
         match text {
             Cow::Borrowed(text) => Self::AsWritten(text),
@@ -57,76 +57,80 @@ impl<'a> From<Cow<'a, str>> for Text<'a> {
     }
 }
 
-impl<'a> Node<'a> {
+impl<'a> TreeNode<'a> {
     /// The members of an object; none of anything else.
-    pub(crate) fn members(&self) -> &[Member<'a>] {
+    pub(crate) fn members(&self) -> &[TreeMember<'a>] {
         match &self.value {
-            Value::Object(members) => members,
-            Value::List(_) | Value::Null | Value::Plain(_) | Value::Text(_) => &[],
+            TreeValue::Object(members) => members,
+            TreeValue::List(_) | TreeValue::Null | TreeValue::Plain(_) | TreeValue::Text(_) => &[],
         }
     }
 
     /// The member of this name, unless it is null: clients take that for none.
-    pub(crate) fn member(&self, name: &str) -> Option<&Member<'a>> {
+    pub(crate) fn member(&self, name: &str) -> Option<&TreeMember<'a>> {
         let mut members = self.members().iter();
         let member = members.find(|member| &*member.name == name)?;
-        (!matches!(member.node.value, Value::Null)).then_some(member)
+        (!matches!(member.node.value, TreeValue::Null)).then_some(member)
     }
 
     /// The elements of a list; none of anything else.
     pub(crate) fn elements(&self) -> &[Self] {
         match &self.value {
-            Value::List(elements) => elements,
-            Value::Null | Value::Object(_) | Value::Plain(_) | Value::Text(_) => &[],
+            TreeValue::List(elements) => elements,
+            TreeValue::Null | TreeValue::Object(_) | TreeValue::Plain(_) | TreeValue::Text(_) => {
+                &[]
+            }
         }
     }
 
     /// A text, number or truth value: what a variable or an argument can be set to.
     pub(crate) fn scalar(&self) -> Option<&str> {
         match &self.value {
-            Value::Plain(text) => Some(text),
-            Value::Text(text) => Some(text),
-            Value::List(_) | Value::Null | Value::Object(_) => None,
+            TreeValue::Plain(text) => Some(text),
+            TreeValue::Text(text) => Some(text),
+            TreeValue::List(_) | TreeValue::Null | TreeValue::Object(_) => None,
         }
     }
 }
 
-impl<'a> Member<'a> {
+impl<'a> TreeMember<'a> {
     /// The members of what must be an object.
-    pub(crate) fn object(&self) -> Result<&[Self], Broken> {
+    pub(crate) fn object(&self) -> Result<&[Self], SyntaxFault> {
         match &self.node.value {
-            Value::Object(members) => Ok(members),
-            Value::Null => Ok(&[]),
-            Value::List(_) | Value::Plain(_) | Value::Text(_) => Err(self.unlike("an object")),
+            TreeValue::Object(members) => Ok(members),
+            TreeValue::Null => Ok(&[]),
+            TreeValue::List(_) | TreeValue::Plain(_) | TreeValue::Text(_) => {
+                Err(self.unlike("an object"))
+            }
         }
     }
 
     /// The elements of what must be a list.
-    pub(crate) fn list(&self) -> Result<&[Node<'a>], Broken> {
+    pub(crate) fn list(&self) -> Result<&[TreeNode<'a>], SyntaxFault> {
         match &self.node.value {
-            Value::List(elements) => Ok(elements),
-            Value::Null | Value::Object(_) | Value::Plain(_) | Value::Text(_) => {
+            TreeValue::List(elements) => Ok(elements),
+            TreeValue::Null | TreeValue::Object(_) | TreeValue::Plain(_) | TreeValue::Text(_) => {
                 Err(self.unlike("a list"))
             }
         }
     }
 
     /// What must be a text.
-    pub(crate) fn text(&self) -> Result<&str, Broken> {
+    pub(crate) fn text(&self) -> Result<&str, SyntaxFault> {
         match &self.node.value {
-            Value::Text(text) => Ok(text),
-            Value::List(_) | Value::Null | Value::Object(_) | Value::Plain(_) => {
+            TreeValue::Text(text) => Ok(text),
+            TreeValue::List(_) | TreeValue::Null | TreeValue::Object(_) | TreeValue::Plain(_) => {
                 Err(self.unlike("a text"))
             }
         }
     }
 
     /// The refusal of a member that is not what it should be.
-    pub(crate) fn unlike(&self, wanted: &'static str) -> Broken {
+    pub(crate) fn unlike(&self, wanted: &'static str) -> SyntaxFault {
         let name = (*self.name).to_owned();
-        Broken {
+        SyntaxFault {
             at: self.start,
-            cause: Cause::UnknownForm { name, wanted },
+            cause: FileFault::UnknownForm { name, wanted },
         }
     }
 }

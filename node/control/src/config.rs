@@ -16,15 +16,19 @@ use tollbook_upstream::saved::plain;
 
 use crate::near::nearest;
 
+mod address;
 mod keys;
 mod people;
 mod rehearsal;
+mod words;
 
-pub use keys::{KEYS, Key, is_log_origin, is_name};
+pub use address::Address;
+pub use keys::{KEYS, Setting};
 pub use people::People;
 pub use rehearsal::RehearsalSettings;
 pub use tollbook_gate::units::{read_duration, read_size, write_duration, write_size};
 pub use tollbook_upstream::program::{ProgramMode, Programs};
+pub use words::{is_log_origin, is_name};
 
 /// What a node is told: by its file, the environment, and defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,9 +40,9 @@ pub struct Config {
     /// `[cluster]`.
     pub cluster: ClusterNames,
     /// `[http]`.
-    pub http: Http,
+    pub http: HttpConfig,
     /// `[log]`.
-    pub log: Log,
+    pub log: LogConfig,
     /// `[limits]`.
     pub limits: Limits,
     /// `[deadlines]`.
@@ -48,9 +52,9 @@ pub struct Config {
     /// `[tls]`.
     pub tls: TlsFiles,
     /// `[upstream]`.
-    pub upstream: Upstream,
+    pub upstream: UpstreamConfig,
     /// `[seal]`.
-    pub seal: Seal,
+    pub seal: SealConfig,
     /// `[people]`.
     pub people: People,
     /// `[rehearsal]`.
@@ -59,7 +63,7 @@ pub struct Config {
 
 /// What wraps the keys of credentials, where that is not `keys/seal.key`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seal {
+pub struct SealConfig {
     /// Where the sealing key is: `file:PATH`, `cred:NAME` or `env:VARIABLE`.
     pub key: Option<String>,
     /// A program that wraps and unwraps.
@@ -97,7 +101,7 @@ pub struct ClusterNames {
 
 /// What the HTTP listeners accept beside their own names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Http {
+pub struct HttpConfig {
     /// Values of `Host` (with or without port) that are taken, beside loopback names and the
     /// listeners' own addresses.
     pub allowed_hosts: Vec<String>,
@@ -113,7 +117,7 @@ pub struct Http {
 
 /// The way to servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Upstream {
+pub struct UpstreamConfig {
     /// An HTTP proxy, through which all that leaves this machine goes.
     pub proxy: Option<Address>,
 }
@@ -131,7 +135,7 @@ pub struct TlsFiles {
 
 /// What the program says about itself on stderr.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Log {
+pub struct LogConfig {
     /// A level or filter, as `info` or `warn,tollbook_gate=debug`.
     pub level: String,
     /// One line a message for people, or one JSON object.
@@ -147,14 +151,6 @@ pub enum LogFormat {
     Text,
 }
 
-/// `HOST:PORT`; the host a name, an IPv4 address or an IPv6 address in brackets. Port 0 is any
-/// free one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Address {
-    host: String,
-    port: u16,
-}
-
 /// Why a configuration is refused.
 #[derive(Debug, Error)]
 pub enum ConfigError {
@@ -162,7 +158,7 @@ pub enum ConfigError {
     #[error("{place}: `{key}` is the same address as `{other}`; give each listener its own port")]
     AddressTwice {
         /// File, or where both came from.
-        place: Place,
+        place: ValueOrigin,
         /// The later key.
         key: &'static str,
         /// The earlier key.
@@ -172,7 +168,7 @@ pub enum ConfigError {
     #[error("{place}: `{key}` is missing; docs/configuration.md says what it is")]
     Missing {
         /// The file.
-        place: Place,
+        place: ValueOrigin,
         /// The key with its section.
         key: &'static str,
     },
@@ -188,7 +184,7 @@ pub enum ConfigError {
     #[error("{place}: not valid TOML: {message}; correct that line")]
     Syntax {
         /// File and line.
-        place: Place,
+        place: ValueOrigin,
         /// The parser's words.
         message: String,
     },
@@ -196,7 +192,7 @@ pub enum ConfigError {
     #[error("{place}: unknown {what} `{found}`; {advice}")]
     Unknown {
         /// File and line.
-        place: Place,
+        place: ValueOrigin,
         /// `section` or `key`.
         what: &'static str,
         /// As it is written.
@@ -208,7 +204,7 @@ pub enum ConfigError {
     #[error("{place}: `{key}` cannot be `{found}`; give {wanted}")]
     Value {
         /// File and line, or the variable.
-        place: Place,
+        place: ValueOrigin,
         /// The key with its section.
         key: String,
         /// As it is written.
@@ -220,7 +216,7 @@ pub enum ConfigError {
 
 /// Where a value was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum ValueOrigin {
     /// A file, and the line within it where one is to blame.
     File {
         /// As the user named it.
@@ -233,7 +229,7 @@ pub enum Place {
 }
 
 /// What a key's value is, wherever it was written.
-enum Given<'a> {
+enum GivenValue<'a> {
     Text(&'a str),
     Whole(&'a str),
     List(Vec<&'a str>),
@@ -267,7 +263,7 @@ impl Config {
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ConfigError> {
         let mut config = Self::default();
-        let place = |at: usize| Place::File {
+        let place = |at: usize| ValueOrigin::File {
             path: name.to_owned(),
             line: Some(line(text, at)),
         };
@@ -294,7 +290,7 @@ impl Config {
         &mut self,
         section: &str,
         body: &DeTable<'_>,
-        place: &dyn Fn(usize) -> Place,
+        place: &dyn Fn(usize) -> ValueOrigin,
     ) -> Result<(), ConfigError> {
         for (name, value) in body {
             let Some(key) = keys::find(section, name.get_ref()) else {
@@ -323,31 +319,33 @@ impl Config {
             };
             let text = value.to_string_lossy();
             let given = match key.value {
-                keys::Value::Count(_) | keys::Value::Count32(_) => Given::Whole(&text),
-                keys::Value::List(..) => Given::List(
+                keys::SettingValue::Count(_) | keys::SettingValue::Count32(_) => {
+                    GivenValue::Whole(&text)
+                }
+                keys::SettingValue::List(..) => GivenValue::List(
                     text.split(',')
                         .map(str::trim)
                         .filter(|s| !s.is_empty())
                         .collect(),
                 ),
-                keys::Value::Switch(_) => match &*text {
-                    "true" => Given::Truth(true),
-                    "false" => Given::Truth(false),
-                    _ => Given::Odd,
+                keys::SettingValue::Switch(_) => match &*text {
+                    "true" => GivenValue::Truth(true),
+                    "false" => GivenValue::Truth(false),
+                    _ => GivenValue::Odd,
                 },
-                keys::Value::Address(_)
-                | keys::Value::Format(_)
-                | keys::Value::Mode(_)
-                | keys::Value::OptionAddress(_)
-                | keys::Value::OptionBytes(_)
-                | keys::Value::OptionText(..)
-                | keys::Value::Retention(_)
-                | keys::Value::Size(_)
-                | keys::Value::Text(..)
-                | keys::Value::Time(_) => Given::Text(&text),
+                keys::SettingValue::Address(_)
+                | keys::SettingValue::Format(_)
+                | keys::SettingValue::Mode(_)
+                | keys::SettingValue::OptionAddress(_)
+                | keys::SettingValue::OptionBytes(_)
+                | keys::SettingValue::OptionText(..)
+                | keys::SettingValue::Retention(_)
+                | keys::SettingValue::Size(_)
+                | keys::SettingValue::Text(..)
+                | keys::SettingValue::Time(_) => GivenValue::Text(&text),
             };
             self.set(key, &given).map_err(|wanted| ConfigError::Value {
-                place: Place::Variable(name),
+                place: ValueOrigin::Variable(name),
                 key: key.to_string(),
                 found: text.clone().into_owned(),
                 wanted,
@@ -358,7 +356,7 @@ impl Config {
 
     /// What no single key can be blamed for.
     fn sensible(self, name: &str) -> Result<Self, ConfigError> {
-        let place = || Place::File {
+        let place = || ValueOrigin::File {
             path: name.to_owned(),
             line: None,
         };
@@ -374,7 +372,7 @@ impl Config {
                 key: "cluster.origin",
             });
         }
-        if self.listen.data == self.listen.admin && self.listen.data.port != 0 {
+        if self.listen.data == self.listen.admin && self.listen.data.port() != 0 {
             let (key, other) = ("listen.admin", "listen.data");
             return Err(ConfigError::AddressTwice {
                 place: place(),
@@ -456,9 +454,9 @@ impl Default for Config {
             cluster: ClusterNames {
                 origin: String::new(),
             },
-            http: Http::default(),
+            http: HttpConfig::default(),
             // Below a warning, openraft tells of its own inner life.
-            log: Log {
+            log: LogConfig {
                 level: "info,openraft=warn".to_owned(),
                 format: LogFormat::Text,
             },
@@ -466,60 +464,11 @@ impl Default for Config {
             deadlines: Deadlines::default(),
             programs: Programs::default(),
             tls: TlsFiles::default(),
-            upstream: Upstream::default(),
-            seal: Seal::default(),
+            upstream: UpstreamConfig::default(),
+            seal: SealConfig::default(),
             people: People::default(),
             rehearsal: RehearsalSettings::default(),
         }
-    }
-}
-
-impl Address {
-    /// Reads `HOST:PORT`.
-    pub fn parse(text: &str) -> Option<Self> {
-        let (host, port) = text.rsplit_once(':')?;
-        // `u16::from_str` takes a sign.
-        if !port.bytes().all(|byte| byte.is_ascii_digit()) {
-            return None;
-        }
-        let port = port.parse().ok()?;
-        let bare = host
-            .strip_prefix('[')
-            .and_then(|rest| rest.strip_suffix(']'));
-        let good = match bare {
-            Some(inner) => inner.parse::<std::net::Ipv6Addr>().is_ok(),
-            None => {
-                let letter = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-                !host.is_empty() && host.len() <= 253 && host.chars().all(letter)
-            }
-        };
-        good.then(|| Self {
-            host: host.to_owned(),
-            port,
-        })
-    }
-
-    /// The host as it was written; an IPv6 address in its brackets.
-    pub fn host(&self) -> &str {
-        &self.host
-    }
-
-    /// The port; 0 asks for any free one.
-    pub fn port(&self) -> u16 {
-        self.port
-    }
-
-    /// Whether only this machine can reach it.
-    pub fn is_loopback(&self) -> bool {
-        let bare = self.host.trim_start_matches('[').trim_end_matches(']');
-        let ip = bare.parse::<std::net::IpAddr>();
-        bare.eq_ignore_ascii_case("localhost") || ip.is_ok_and(|ip| ip.is_loopback())
-    }
-}
-
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.host, self.port)
     }
 }
 
@@ -537,7 +486,7 @@ impl ConfigError {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ValueOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File {
@@ -555,7 +504,7 @@ fn line(text: &str, at: usize) -> usize {
     text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1
 }
 
-fn unknown(place: Place, what: &'static str, found: &str, known: &[&str]) -> ConfigError {
+fn unknown(place: ValueOrigin, what: &'static str, found: &str, known: &[&str]) -> ConfigError {
     let advice = match nearest(found, known.iter().copied()) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!("known here: {}", known.join(", ")),
@@ -568,18 +517,18 @@ fn unknown(place: Place, what: &'static str, found: &str, known: &[&str]) -> Con
     }
 }
 
-fn given<'a>(value: &'a DeValue<'_>) -> Given<'a> {
+fn given<'a>(value: &'a DeValue<'_>) -> GivenValue<'a> {
     match value {
         DeValue::Array(items) => {
             let texts: Option<Vec<&str>> =
                 items.iter().map(|item| item.get_ref().as_str()).collect();
-            texts.map_or(Given::Odd, Given::List)
+            texts.map_or(GivenValue::Odd, GivenValue::List)
         }
-        DeValue::Integer(whole) if whole.radix() == 10 => Given::Whole(whole.as_str()),
-        DeValue::String(text) => Given::Text(text),
-        DeValue::Boolean(truth) => Given::Truth(*truth),
+        DeValue::Integer(whole) if whole.radix() == 10 => GivenValue::Whole(whole.as_str()),
+        DeValue::String(text) => GivenValue::Text(text),
+        DeValue::Boolean(truth) => GivenValue::Truth(*truth),
         DeValue::Datetime(_) | DeValue::Float(_) | DeValue::Integer(_) | DeValue::Table(_) => {
-            Given::Odd
+            GivenValue::Odd
         }
     }
 }

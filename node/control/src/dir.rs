@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use tollbook_audit::note::{Checkpoint, LogKey, Note};
 use tollbook_audit::{hex, layout, trust};
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::TokenHash;
 use tollbook_upstream::clock::Clock;
 use tollbook_upstream::saved;
@@ -78,7 +78,7 @@ pub struct Lock {
 /// Where a serving node can be reached: its real addresses, also where port 0 was asked for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Run {
+pub struct ServingAddresses {
     /// URL of the data plane.
     pub data: String,
     /// URL of the admin plane.
@@ -254,14 +254,14 @@ impl Dir {
     }
 
     /// Says where the node serves. Written once it does.
-    pub fn write_run(&self, run: &Run) -> Result<(), DirError> {
+    pub fn write_run(&self, run: &ServingAddresses) -> Result<(), DirError> {
         let text = serde_json::to_string(run)
             .map_err(|source| io_error("write", &self.path(RUN), source.into()))?;
         write_whole(&self.path(RUN), text.as_bytes(), 0o600)
     }
 
     /// Where the node serves, or served when it was killed; none where it stopped in order.
-    pub fn run(&self) -> Result<Option<Run>, DirError> {
+    pub fn run(&self) -> Result<Option<ServingAddresses>, DirError> {
         let path = self.path(RUN);
         match read_secret(&path) {
             Ok(text) => serde_json::from_str(&text)
@@ -341,7 +341,7 @@ impl ClusterKeys {
         })?;
         let mut session = Zeroizing::new([0u8; 32]);
         getrandom::fill(&mut *session).map_err(DirError::Random)?;
-        let seal = Token::generate(Class::Seal).map_err(DirError::Random)?;
+        let seal = Token::generate(TokenClass::Seal).map_err(DirError::Random)?;
         Ok(Self {
             log,
             session,
@@ -395,7 +395,7 @@ impl Making {
         if let Some(seal) = &keys.seal {
             dir.keep_seal_keys(std::slice::from_ref(seal))?;
         }
-        let admin = Token::generate(Class::Admin).map_err(DirError::Random)?;
+        let admin = Token::generate(TokenClass::Admin).map_err(DirError::Random)?;
         let hashes = AdminHashes(vec![(admin.id(), admin.hash())]);
         write_whole(&dir.path(ADMIN_HASHES), hashes.write().as_bytes(), 0o600)?;
         let text = Zeroizing::new(format!("{}\n", admin.expose()));
@@ -425,7 +425,7 @@ impl Drop for Making {
     }
 }
 
-impl Run {
+impl ServingAddresses {
     /// Whether its process still is one, though perhaps another of the same number.
     pub fn is_alive(&self) -> bool {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
@@ -443,7 +443,7 @@ impl AdminHashes {
         for (known_id, known_hash) in &self.0 {
             known |= known_id.ct_eq(&id) & known_hash.0.ct_eq(&hash.0);
         }
-        token.class() == Class::Admin && bool::from(known)
+        token.class() == TokenClass::Admin && bool::from(known)
     }
 
     fn write(&self) -> String {
@@ -464,7 +464,7 @@ impl AdminHashes {
 
 /// Reads a file that holds one token of class `class`, however an editor saved it; as a header's
 /// value, with `Bearer` before it, it is the same token.
-pub fn read_token(path: &Path, class: Class) -> Result<Token, DirError> {
+pub fn read_token(path: &Path, class: TokenClass) -> Result<Token, DirError> {
     let text = read_value(path)?;
     let token = text.strip_prefix("Bearer ").unwrap_or(&text);
     Token::parse_as(class, token).map_err(|source| DirError::Token {

@@ -17,9 +17,9 @@ use tollbook_gate::elsewhere;
 use tollbook_gate::gate::Gate;
 use tollbook_gate::listen::{self, Lane};
 use tollbook_gate::sessions::session::SessionKey;
-use tollbook_gate::token::Class;
+use tollbook_gate::token::TokenClass;
 use tollbook_gate::upkeep;
-use tollbook_raft::{Cluster, FrameHook, Transport};
+use tollbook_raft::{Cluster, FrameHook, PeerTransport};
 use tollbook_state::command::Command;
 use tollbook_upstream::clock::{Clock, Stamps};
 
@@ -35,7 +35,7 @@ use crate::cluster::membership;
 use crate::cluster::status::{self, Probe};
 use crate::config::Config;
 use crate::counts::{self, Counts};
-use crate::dir::{Dir, DirError, Lock, Run, read_token};
+use crate::dir::{Dir, DirError, Lock, ServingAddresses, read_token};
 use crate::identity::{Identity, SOFTWARE};
 use crate::oauth::broker::TokenBroker;
 use crate::rehearsal::kept::{self, KeptArguments};
@@ -75,7 +75,7 @@ pub struct Node {
 
 /// How a node is started, beside its directory.
 #[derive(Clone, Default)]
-pub struct Start {
+pub struct StartOptions {
     /// Its time.
     pub clock: Clock,
     /// Told of the frames of each entry at apply.
@@ -100,9 +100,9 @@ pub struct Running {
     _lock: Lock,
 }
 
-impl std::fmt::Debug for Start {
+impl std::fmt::Debug for StartOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Start")
+        f.debug_struct("StartOptions")
             .field("accept_clock", &self.accept_clock)
             .finish_non_exhaustive()
     }
@@ -116,12 +116,16 @@ impl Running {
     pub fn start(
         dir: Dir,
         config: Config,
-        start: Start,
+        start: StartOptions,
     ) -> BoxFuture<'static, Result<Self, NodeError>> {
         Box::pin(Self::start_in_order(dir, config, start))
     }
 
-    async fn start_in_order(dir: Dir, config: Config, start: Start) -> Result<Self, NodeError> {
+    async fn start_in_order(
+        dir: Dir,
+        config: Config,
+        start: StartOptions,
+    ) -> Result<Self, NodeError> {
         let lock = dir.lock()?;
         // Before anything is replayed or written: a port that is taken should cost nothing.
         let data = bind(&config.listen.data.to_string()).await?;
@@ -141,7 +145,7 @@ impl Running {
         options.peer = membership::peer(&dir, &config, peer_at)?;
         options.on_ask = asks.hook();
         options.on_connect = asks.connect_hook();
-        options.transport = Arc::clone(&quic) as Arc<dyn Transport>;
+        options.transport = Arc::clone(&quic) as Arc<dyn PeerTransport>;
         let base_url = base_url(&config, data_at, tls.is_some());
         let door = Door::new(names(&config, data_at), base_url, tls, start.clock);
         let session_key = SessionKey::new(&*dir.session_key()?);
@@ -269,7 +273,7 @@ impl Node {
     /// Puts the start on record and begins to sign. A node that cannot is ended.
     async fn begin(
         &self,
-        start: &Start,
+        start: &StartOptions,
         started: u64,
         background: &TaskTracker,
     ) -> Result<(), NodeError> {
@@ -360,7 +364,7 @@ impl Node {
 
     /// Writes down where this process is reached.
     fn tell_where(&self, admin: SocketAddr) -> Result<(), DirError> {
-        self.identity.dir.write_run(&Run {
+        self.identity.dir.write_run(&ServingAddresses {
             data: self.base_url().to_owned(),
             admin: self.admin_url(admin),
             peer: Some(self.identity.peer.to_string()),
@@ -377,7 +381,7 @@ impl Node {
 
     /// The path of a link that opens the console once, as the directory's token does.
     pub fn console_link(&self) -> Result<String, DirError> {
-        let token = read_token(&self.dir().admin_token_file(), Class::Admin)?;
+        let token = read_token(&self.dir().admin_token_file(), TokenClass::Admin)?;
         Ok(self
             .sessions
             .link(Bearer::Directory(token.id_text().to_owned())))

@@ -32,7 +32,7 @@ use crate::spare_time;
 
 const CALLS_MAX: u64 = 1_000_000;
 /// Less than a command waits for its answer.
-const WITHIN: Duration = Duration::from_secs(45);
+const REHEARSAL_DONE_WITHIN: Duration = Duration::from_secs(45);
 const PEER_WITHIN: Duration = Duration::from_secs(3);
 /// Records whose arguments are asked for at once.
 const TURN_RECORDS: usize = 1024;
@@ -54,7 +54,7 @@ impl RehearsalJob {
         let (mut rehearser, mut keys) = (Rehearser::new(draft, replica.clone()), DayKeys::new());
         let (size, end) = (
             replica.read(|state| state.head().map_or(0, Head::size)),
-            identity.clock.moment().after(WITHIN),
+            identity.clock.moment().after(REHEARSAL_DONE_WITHIN),
         );
         let mut report = Rehearsal {
             since: since.0,

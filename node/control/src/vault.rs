@@ -14,12 +14,12 @@ use tollbook_gate::gate::Gate;
 use tollbook_gate::token::Token;
 use tollbook_raft::Replica;
 use tollbook_state::command::{CredentialId, CredentialPut, CredentialVersion, GrantId};
-use tollbook_state::{Credential, State, Vault as Row, sealed_by};
-use tollbook_upstream::secret::{Kept, Reference, SecretError, given};
-use tollbook_upstream::vault::{DataKey, Place, VaultError};
+use tollbook_state::{Credential, State, VaultRow, sealed_by};
+use tollbook_upstream::secret::{Reference, SecretError, StoredCredential, given};
+use tollbook_upstream::vault::{DataKey, SealContext, VaultError};
 
 use self::keys::SealKeys;
-use crate::config::Seal;
+use crate::config::SealConfig;
 use crate::dir::Dir;
 
 mod keys;
@@ -33,9 +33,9 @@ pub(crate) use self::proof::{ASK, hook};
 pub(crate) use self::rotate::{RotateError, keep_sealed, key_put, new_id, rotate};
 
 /// Between two looks at what else there is to open.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const VAULT_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Between two looks for a key that opens them.
-const LOOK_AGAIN: Duration = Duration::from_secs(10);
+const KEY_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// Data keys that are remembered: those in use, and a few that somebody may yet put to use.
 const REMEMBERED: usize = 8;
@@ -57,7 +57,7 @@ impl std::fmt::Debug for Vault {
 }
 
 /// How it stands with what seals credentials.
-pub(crate) enum Standing {
+pub(crate) enum SealStanding {
     /// This node lacks the sealing key.
     Closed,
     /// There is no data key yet.
@@ -68,7 +68,7 @@ pub(crate) enum Standing {
 
 impl Vault {
     /// With the keys that the configuration names, or those of the directory.
-    pub(crate) fn new(replica: Replica, dir: Dir, seal: &Seal) -> Self {
+    pub(crate) fn new(replica: Replica, dir: Dir, seal: &SealConfig) -> Self {
         Self {
             replica,
             keys: SealKeys::new(dir, seal),
@@ -78,20 +78,21 @@ impl Vault {
     }
 
     /// Whether this node can open what there is.
-    pub(crate) fn standing(&self) -> Standing {
+    pub(crate) fn standing(&self) -> SealStanding {
         let Some(row) = self.replica.read(|state| state.vault().cloned()) else {
-            return Standing::Empty;
+            return SealStanding::Empty;
         };
-        let opens = |key: &tollbook_state::command::DataKey| self.unwrapped(&row, key.number);
+        let opens =
+            |key: &tollbook_state::command::WrappedDataKey| self.unwrapped(&row, key.number);
         if row.keys.iter().all(|key| opens(key).is_ok()) {
-            Standing::Open
+            SealStanding::Open
         } else {
-            Standing::Closed
+            SealStanding::Closed
         }
     }
 
     /// The data key of this number. Asks no program: a call may wait for it.
-    fn unwrapped(&self, row: &Row, number: u32) -> Result<DataKey, VaultError> {
+    fn unwrapped(&self, row: &VaultRow, number: u32) -> Result<DataKey, VaultError> {
         let wrapped = row.keys.iter().find(|key| key.number == number);
         let wrapped = &wrapped.ok_or(VaultError::Closed)?.wrapped;
         if let Some(key) = self.remembered(wrapped) {
@@ -153,7 +154,7 @@ impl Vault {
             state.vault().cloned()
         });
         if let Some(row) = row.filter(|row| row.keys.len() == 1) {
-            let opens = |token: &Token, key: &tollbook_state::command::DataKey| {
+            let opens = |token: &Token, key: &tollbook_state::command::WrappedDataKey| {
                 by(token).unwrap(&row.id, &key.wrapped).is_ok()
             };
             let opens_all = |token: &Token| row.keys.iter().all(|key| opens(token, key));
@@ -162,7 +163,7 @@ impl Vault {
     }
 
     /// The key that seals, and the vault that it is of.
-    pub(crate) fn sealing(&self) -> Result<(Row, DataKey), VaultError> {
+    pub(crate) fn sealing(&self) -> Result<(VaultRow, DataKey), VaultError> {
         let row = self.replica.read(|state| state.vault().cloned());
         let row = row.ok_or(VaultError::Closed)?;
         let newest = row.newest().ok_or(VaultError::Closed)?;
@@ -174,7 +175,7 @@ impl Vault {
         &self,
         reference: &Reference,
         (id, version, sealed): (CredentialId, u64, Vec<u8>),
-    ) -> Result<Kept, SecretError> {
+    ) -> Result<StoredCredential, SecretError> {
         let closed = |source| SecretError::Sealed {
             reference: reference.clone(),
             source,
@@ -182,7 +183,7 @@ impl Vault {
         let row = self.replica.read(|state| state.vault().cloned());
         let row = row.ok_or_else(|| closed(VaultError::Closed))?;
         let number = sealed_by(&sealed).unwrap_or_default();
-        let place = Place {
+        let place = SealContext {
             vault: row.id,
             credential: id,
             version,
@@ -191,7 +192,7 @@ impl Vault {
         let bytes = key.open(&place, &sealed).map_err(closed)?;
         let value = given(&bytes, reference)?;
         self.values.lock().insert(id, (version, value.clone()));
-        Ok(Kept { value, version })
+        Ok(StoredCredential { value, version })
     }
 
     /// What a grant's calls are sent with; none: there is no such credential.
@@ -199,7 +200,7 @@ impl Vault {
         &self,
         grant: &GrantId,
         reference: &Reference,
-    ) -> Result<Option<Kept>, SecretError> {
+    ) -> Result<Option<StoredCredential>, SecretError> {
         let found = self.open(reference, |state| find(state, grant, reference))?;
         Ok(found.map(|(_, kept)| kept))
     }
@@ -209,7 +210,7 @@ impl Vault {
         &self,
         reference: &Reference,
         find: impl FnOnce(&State) -> Option<&Credential>,
-    ) -> Result<Option<(CredentialId, Kept)>, SecretError> {
+    ) -> Result<Option<(CredentialId, StoredCredential)>, SecretError> {
         let found = self.replica.read(|state| {
             let of = find(state)?;
             let values = self.values.lock();
@@ -222,7 +223,7 @@ impl Vault {
             Some((of.id, of.version, value))
         });
         Ok(match found {
-            Some((id, version, Ok(value))) => Some((id, Kept { value, version })),
+            Some((id, version, Ok(value))) => Some((id, StoredCredential { value, version })),
             Some((id, version, Err(sealed))) => {
                 Some((id, self.opened(reference, (id, version, sealed))?))
             }
@@ -254,7 +255,7 @@ impl Vault {
             None => (CredentialId(new_id()?.0), 0),
         };
         let (row, key) = self.sealing()?;
-        let place = Place {
+        let place = SealContext {
             vault: row.id,
             credential,
             version: expected.saturating_add(1),
@@ -292,12 +293,12 @@ pub(crate) async fn watch(vault: Arc<Vault>, gate: Arc<Gate>) {
     let mut was_closed = false;
     loop {
         vault.forget();
-        let mut is_closed = matches!(vault.standing(), Standing::Closed);
+        let mut is_closed = matches!(vault.standing(), SealStanding::Closed);
         if is_closed {
             gate.health.set_sealed(true);
             vault.keys.look();
             vault.open_outside().await;
-            is_closed = matches!(vault.standing(), Standing::Closed);
+            is_closed = matches!(vault.standing(), SealStanding::Closed);
         }
         gate.health.set_sealed(is_closed);
         if is_closed && !was_closed {
@@ -305,14 +306,18 @@ pub(crate) async fn watch(vault: Arc<Vault>, gate: Arc<Gate>) {
         }
         was_closed = is_closed;
         // The right key may be put there at any time.
-        let again = tokio::time::sleep(if is_closed { LOOK_AGAIN } else { Duration::MAX });
+        let again = tokio::time::sleep(if is_closed {
+            KEY_RETRY_PAUSE
+        } else {
+            Duration::MAX
+        });
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
             () = again => {}
             () = gate.health.stopping.cancelled() => return,
         }
         // Many changes come together.
-        if gate.health.stops_within(LOOK_EVERY).await {
+        if gate.health.stops_within(VAULT_CHECK_EVERY).await {
             return;
         }
     }

@@ -14,7 +14,7 @@ use crate::cluster::status::Probe;
 use crate::identity::Identity;
 
 /// How often each of them looks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const WATCHER_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// One GiB: the disk reserve is never more, unless configured.
 const RESERVE_MAX: u64 = 1 << 30;
 
@@ -23,7 +23,7 @@ pub(crate) async fn watch_leader(probe: Arc<Probe>) {
     loop {
         let applied = probe.ask_leader().await;
         probe.gate.health.set_leader_applied(applied.unwrap_or(0));
-        if probe.gate.health.stops_within(LOOK_EVERY).await {
+        if probe.gate.health.stops_within(WATCHER_CHECK_EVERY).await {
             return;
         }
     }
@@ -33,7 +33,7 @@ pub(crate) async fn watch_leader(probe: Arc<Probe>) {
 /// where this node's clock is the book's.
 pub(crate) async fn follow_clock(gate: Arc<Gate>, stamps: Arc<Stamps>) {
     loop {
-        if gate.health.stops_within(LOOK_EVERY).await {
+        if gate.health.stops_within(WATCHER_CHECK_EVERY).await {
             return;
         }
         if !stamps.follow() {
@@ -58,7 +58,7 @@ pub(crate) async fn settle(gate: Arc<Gate>) {
     let deadline = deadline.saturating_add(gate.deadlines.settle);
     let deadline_us = u64::try_from(deadline.as_micros()).unwrap_or(u64::MAX);
     loop {
-        if gate.health.stops_within(LOOK_EVERY).await {
+        if gate.health.stops_within(WATCHER_CHECK_EVERY).await {
             return;
         }
         // One clock decides what is overdue: that of the node which stamps the log.
@@ -79,7 +79,7 @@ pub(crate) async fn settle(gate: Arc<Gate>) {
 pub(crate) async fn keep_version(gate: Arc<Gate>) {
     loop {
         raise_version(&gate).await;
-        if gate.health.stops_within(LOOK_EVERY).await {
+        if gate.health.stops_within(WATCHER_CHECK_EVERY).await {
             return;
         }
     }
@@ -103,7 +103,10 @@ pub(crate) async fn raise_version(gate: &Gate) {
 fn spoken_by_all(gate: &Gate) -> Option<u16> {
     let status = gate.members.status();
     let is_here = |(id, member): (&NodeId, &Member)| {
-        *id == status.node || member.heard.is_some_and(|heard| heard.ago < LOOK_EVERY)
+        *id == status.node
+            || member
+                .heard
+                .is_some_and(|heard| heard.ago < WATCHER_CHECK_EVERY)
     };
     if !status.leads || !status.members.iter().all(is_here) {
         return None;
@@ -134,7 +137,7 @@ pub(crate) async fn watch_disk(identity: Arc<Identity>, gate: Arc<Gate>) {
             Ok(Err(error)) => tracing::warn!(%error, "cannot ask how full the disk is"),
             Err(error) => tracing::warn!(%error, "cannot ask how full the disk is"),
         }
-        if gate.health.stops_within(LOOK_EVERY).await {
+        if gate.health.stops_within(WATCHER_CHECK_EVERY).await {
             return;
         }
     }

@@ -24,7 +24,7 @@ use tollbook_audit::note::NoteError;
 use tollbook_audit::proof::{PROOF_BYTES_MAX, ProofError};
 
 /// A connection holds its place no longer.
-const CONNECTION: Duration = Duration::from_secs(30);
+const CONNECTION_CLOSED_AFTER: Duration = Duration::from_secs(30);
 /// Connections at once.
 const CONNECTIONS: usize = 64;
 /// What a witness answers who does not know its size.
@@ -61,7 +61,7 @@ pub async fn serve(listener: TcpListener, witness: Witness) {
         let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
         tasks.spawn(async move {
             // Whoever breaks off asks again.
-            drop(tokio::time::timeout(CONNECTION, connection).await);
+            drop(tokio::time::timeout(CONNECTION_CLOSED_AFTER, connection).await);
             drop(place);
         });
     }

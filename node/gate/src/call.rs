@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use tollbook_mcp::methods::LISTEN;
-use tollbook_mcp::{Era, Head, Message, ToolCall, Wire, is_traceparent};
+use tollbook_mcp::{Era, Message, MessageHead, ToolCall, Wire, is_traceparent};
 use tollbook_state::command::{CallId, Decision, Element, Handle};
 use tollbook_upstream::clock::Moment;
 
@@ -22,7 +22,7 @@ use crate::sessions::session::Session;
 
 /// What happens to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum CallKind {
     /// A notification that nobody knows: not forwarded.
     Dropped,
     /// Decided by policy, recorded, forwarded, its outcome recorded.
@@ -40,8 +40,8 @@ pub(crate) enum Kind {
 #[derive(Debug)]
 pub(crate) struct Call {
     id: CallId,
-    content: Content,
-    kind: Kind,
+    content: CallContent,
+    kind: CallKind,
     wire: Wire,
     sender: Sender,
     /// It came in a batch, be it alone.
@@ -62,7 +62,7 @@ pub(crate) struct Sender {
 
 /// What it consists of.
 #[derive(Debug)]
-pub(crate) enum Content {
+pub(crate) enum CallContent {
     /// A POST's message.
     Message(Box<Message>),
     /// A DELETE, which ends a session and has no body.
@@ -73,7 +73,7 @@ pub(crate) enum Content {
 
 impl Call {
     /// A message that was read and checked.
-    pub(crate) fn new(content: Content, kind: Kind, wire: Wire, sender: Sender) -> Self {
+    pub(crate) fn new(content: CallContent, kind: CallKind, wire: Wire, sender: Sender) -> Self {
         Self {
             id: new_id(),
             content,
@@ -90,7 +90,7 @@ impl Call {
     }
 
     /// What happens to it.
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> CallKind {
         self.kind
     }
 
@@ -110,8 +110,8 @@ impl Call {
     /// The message; none for a DELETE.
     pub(crate) fn message(&self) -> Option<&Message> {
         match &self.content {
-            Content::Message(message) => Some(message),
-            Content::EndSession | Content::Listen { .. } => None,
+            CallContent::Message(message) => Some(message),
+            CallContent::EndSession | CallContent::Listen { .. } => None,
         }
     }
 
@@ -119,22 +119,22 @@ impl Call {
     /// in the modern era.
     pub(crate) fn method(&self) -> &str {
         match &self.content {
-            Content::Message(message) => message.method().unwrap_or_default(),
-            Content::EndSession => "",
-            Content::Listen { .. } => LISTEN,
+            CallContent::Message(message) => message.method().unwrap_or_default(),
+            CallContent::EndSession => "",
+            CallContent::Listen { .. } => LISTEN,
         }
     }
 
     /// Whether it is a GET.
     pub(crate) fn is_get(&self) -> bool {
-        matches!(self.content, Content::Listen { .. })
+        matches!(self.content, CallContent::Listen { .. })
     }
 
     /// The call whose stream it asks for the rest of.
     pub(crate) fn rest_of(&self) -> Option<Arc<Debt>> {
         match &self.content {
-            Content::Listen { rest_of } => rest_of.clone(),
-            Content::EndSession | Content::Message(_) => None,
+            CallContent::Listen { rest_of } => rest_of.clone(),
+            CallContent::EndSession | CallContent::Message(_) => None,
         }
     }
 
@@ -243,9 +243,9 @@ impl Call {
     /// HTTP method and body as they go upstream: the bytes that were judged, unchanged.
     pub(crate) fn into_body(self, readers: &Readers) -> (Method, Vec<u8>) {
         match self.content {
-            Content::Message(message) => (Method::POST, readers.recycle(*message)),
-            Content::EndSession => (Method::DELETE, Vec::new()),
-            Content::Listen { .. } => (Method::GET, Vec::new()),
+            CallContent::Message(message) => (Method::POST, readers.recycle(*message)),
+            CallContent::EndSession => (Method::DELETE, Vec::new()),
+            CallContent::Listen { .. } => (Method::GET, Vec::new()),
         }
     }
 }
@@ -264,8 +264,8 @@ pub(crate) fn handle(text: &str) -> Handle {
 /// Whom an answer to a message is for. A response has an id too, but of the server's own.
 pub(crate) fn asker(message: &Message, era: Era) -> Asker {
     let id = match message.head() {
-        Head::Request { id, .. } => Some(id.clone()),
-        Head::Notification { .. } | Head::Response { .. } => None,
+        MessageHead::Request { id, .. } => Some(id.clone()),
+        MessageHead::Notification { .. } | MessageHead::Response { .. } => None,
     };
     let waits = id.is_some();
     Asker { id, era, waits }

@@ -7,15 +7,15 @@ mod tls;
 use tollbook_upstream::clock::Clock;
 
 use self::notice::Notices;
-pub(crate) use self::tls::LOOK;
+pub(crate) use self::tls::CERTIFICATE_RELOAD_EVERY;
 pub use self::tls::{Tls, TlsError};
-use crate::inbound::Names;
+use crate::inbound::OwnNames;
 
 /// See the module.
 #[derive(Debug)]
 pub struct Door {
     /// Hosts and origins that are ours.
-    pub names: Names,
+    pub names: OwnNames,
     /// URL of the data plane, as clients reach it.
     pub base_url: String,
     /// What clients are shown; none: they speak plain HTTP.
@@ -26,7 +26,7 @@ pub struct Door {
 
 impl Door {
     /// Nobody was refused yet.
-    pub fn new(names: Names, base_url: String, tls: Option<Tls>, clock: Clock) -> Self {
+    pub fn new(names: OwnNames, base_url: String, tls: Option<Tls>, clock: Clock) -> Self {
         Self {
             names,
             base_url,

@@ -25,7 +25,7 @@ use tokio_util::io::StreamReader;
 use tokio_util::sync::PollSender;
 use uuid::Uuid;
 
-use tollbook_mcp::inspect::{Seen, inspect};
+use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::{Era, Version};
 use tollbook_raft::{AskHook, Channel, NodeId};
 use tollbook_state::command::GrantId;
@@ -36,24 +36,24 @@ use crate::answer::reply::{Answer, Reply};
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::inbound::{Inbound, PASSED_FROM, SESSION_ID};
-use crate::sessions::asked::Key;
+use crate::sessions::asked::RequestKey;
 use crate::sessions::debts::last_event;
 
 /// For the other node to take a stream. It has a connection, or is dialled.
-const CONNECT: Duration = Duration::from_secs(2);
+const OWNER_CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 /// First byte of the questions below among all that nodes' programs ask each other.
 pub const ASK: u8 = 4;
 const VERSION: u32 = 1;
 /// For the others' word.
-const WORD: Duration = Duration::from_secs(1);
+const OWNER_FOUND_WITHIN: Duration = Duration::from_secs(1);
 /// What a node says that knows; the others say nothing.
 const KNOWN: &[u8] = b"true";
 
 /// Asked of all others at once.
 #[derive(Debug, Serialize, Deserialize)]
-struct Message {
+struct OwnerQuery {
     v: u32,
-    ask: Question,
+    ask: OwnerQuestion,
     grant: [u8; 12],
     session: [u8; 16],
     id: Vec<u8>,
@@ -61,7 +61,7 @@ struct Message {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Question {
+enum OwnerQuestion {
     /// Whether it let a server's question of this id through. It waits for no answer any more.
     Asked,
     /// Whether it knows the call on whose stream this event was.
@@ -77,7 +77,7 @@ enum Sought {
     /// The node that the session lives on.
     Owner(u32),
     /// Whoever followed the call on whose stream this event was: its client has come back.
-    Follower(Key),
+    Follower(RequestKey),
 }
 
 /// The other node that a request is for, if it is not for this one.
@@ -112,20 +112,22 @@ async fn find(gate: &Gate, sought: Sought) -> Option<u32> {
     match sought {
         Sought::Owner(owner) => Some(owner),
         Sought::Follower(last) => {
-            let known = who_knows(gate, Question::Owed, &last).await;
+            let known = who_knows(gate, OwnerQuestion::Owed, &last).await;
             known.and_then(|known| u32::try_from(known).ok())
         }
     }
 }
 
 /// Whether another node let the server's question through that this answers. True once.
-pub(crate) async fn was_asked(gate: &Gate, question: &Key) -> bool {
-    who_knows(gate, Question::Asked, question).await.is_some()
+pub(crate) async fn was_asked(gate: &Gate, question: &RequestKey) -> bool {
+    who_knows(gate, OwnerQuestion::Asked, question)
+        .await
+        .is_some()
 }
 
 /// The first of the others that says it knows.
-async fn who_knows(gate: &Gate, ask: Question, key: &Key) -> Option<NodeId> {
-    let message = Message {
+async fn who_knows(gate: &Gate, ask: OwnerQuestion, key: &RequestKey) -> Option<NodeId> {
+    let message = OwnerQuery {
         v: VERSION,
         ask,
         grant: key.grant.0,
@@ -134,7 +136,7 @@ async fn who_knows(gate: &Gate, ask: Question, key: &Key) -> Option<NodeId> {
     };
     let message = Bytes::from([&[ASK], &serde_json::to_vec(&message).ok()?[..]].concat());
     let asked = gate.members.others().into_iter().map(|other| {
-        let asked = gate.members.ask(other, message.clone(), WORD);
+        let asked = gate.members.ask(other, message.clone(), OWNER_FOUND_WITHIN);
         async move { (asked.await.ok()? == KNOWN).then_some(other) }
     });
     let known = asked.collect::<FuturesUnordered<_>>();
@@ -151,7 +153,7 @@ pub fn answers(gate: Arc<Gate>) -> AskHook {
 }
 
 fn knows(gate: &Gate, message: &[u8]) -> bool {
-    let Ok(Message {
+    let Ok(OwnerQuery {
         v: VERSION,
         ask,
         grant,
@@ -162,10 +164,10 @@ fn knows(gate: &Gate, message: &[u8]) -> bool {
         return false;
     };
     let grant = GrantId(grant);
-    let key = Key { grant, session, id };
+    let key = RequestKey { grant, session, id };
     match ask {
-        Question::Asked => gate.sessions.asked.take(&key).is_some(),
-        Question::Owed => gate.sessions.owed.after(&key).is_some(),
+        OwnerQuestion::Asked => gate.sessions.asked.take(&key).is_some(),
+        OwnerQuestion::Owed => gate.sessions.owed.after(&key).is_some(),
     }
 }
 
@@ -184,7 +186,9 @@ pub(crate) async fn pass_on(gate: &Arc<Gate>, owner: u32, inbound: Inbound, mut 
         passed = passed => passed,
         () = gate.health.cut.cancelled() => Err(Refusal::Unsettled),
         // Nothing is lost: the client asks for it again, elsewhere.
-        () = gate.health.stopping.cancelled(), if is_stream => Ok(Reply::empty(http::StatusCode::OK)),
+        () = gate.health.stopping.cancelled(), if is_stream => {
+            Ok(Reply::empty(http::StatusCode::OK))
+        }
     };
     let reply = passed.unwrap_or_else(|refusal| {
         gate.metrics.refused(&refusal);
@@ -208,9 +212,9 @@ async fn whole(
         }
     };
     match inspect(&body) {
-        Seen::Request { id, .. } => asker.id = Some(id),
-        Seen::Notification { .. } | Seen::Response(_) => asker.waits = false,
-        Seen::Rubbish(_) => {}
+        ServerMessage::Request { id, .. } => asker.id = Some(id),
+        ServerMessage::Notification { .. } | ServerMessage::Response(_) => asker.waits = false,
+        ServerMessage::Rubbish(_) => {}
     }
     let server = inbound.server.ok_or(Refusal::ServerUnknown)?;
     let from = inbound.from().map(|from| from.to_string());
@@ -235,7 +239,10 @@ async fn ask(
     owner: u32,
     request: Request<Full<Bytes>>,
 ) -> Result<Response<Incoming>, Refusal> {
-    let channel = gate.members.connect(owner.into(), CONNECT).await;
+    let channel = gate
+        .members
+        .connect(owner.into(), OWNER_CONNECTED_WITHIN)
+        .await;
     // Its process ends with the node, and so do its sessions: the client begins anew.
     let channel = channel.map_err(|error| {
         tracing::info!(%error, "a session's node does not answer");

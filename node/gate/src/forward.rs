@@ -24,8 +24,8 @@ use tollbook_upstream::ReplyBody;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::Forms;
 
-use self::exchange::{Came, Exchange, Head};
-use self::judge::{Judged, as_event, form, judge_ending, judge_whole};
+use self::exchange::{Came, Exchange, ReplyHead};
+use self::judge::{JudgedReply, as_event, form, judge_ending, judge_whole};
 pub(crate) use self::listen::open;
 pub(crate) use self::listing::list;
 pub(crate) use self::send::get_credentials;
@@ -107,7 +107,7 @@ pub(crate) async fn forward(
             let is_resumable = matches!(ending, Ending::Resumable);
             // The client asks for the rest on another stream, as the protocol has it.
             let judged = if is_resumable && exchange.follows.is_some() {
-                Judged::new(Status::Detached, Ok(Reply::empty(StatusCode::OK)))
+                JudgedReply::new(Status::Detached, Ok(Reply::empty(StatusCode::OK)))
             } else {
                 judge_ending(shaped(answer, ending))
             };
@@ -138,7 +138,7 @@ pub(crate) async fn forward(
 /// stream ended, and its bytes.
 async fn follow(
     exchange: &Exchange<'_>,
-    head: Head,
+    head: ReplyHead,
     body: ReplyBody,
     answer: &mut Answer,
 ) -> (Ending, usize) {
@@ -285,7 +285,7 @@ fn unrecorded(refusal: Refusal) -> Refusal {
 }
 
 /// The server's session id never reaches the client: it goes sealed, with what it is for.
-fn seal(exchange: &Exchange<'_>, head: Head, answer: &[u8]) -> Result<Reply, Refusal> {
+fn seal(exchange: &Exchange<'_>, head: ReplyHead, answer: &[u8]) -> Result<Reply, Refusal> {
     let Some(upstream_id) = head.session else {
         return Ok(head.reply);
     };

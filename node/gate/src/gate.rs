@@ -74,14 +74,14 @@ pub struct Gate {
     pub clock: Clock,
     /// Calls and connections; the stop waits for them.
     pub tasks: TaskTracker,
-    pub(crate) places: Places,
+    pub(crate) places: CallSlots,
     /// The steps before a call is forwarded, for what is judged while another call is answered.
     pub(crate) admit: Admit,
 }
 
 /// What a gate is made of.
 #[derive(Debug)]
-pub struct Parts {
+pub struct GateParts {
     /// The state and the log.
     pub replica: Replica,
     /// The other nodes.
@@ -119,7 +119,7 @@ pub(crate) type Admit = for<'a> fn(
 
 /// Room for what goes on at once.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct CallSlots {
     /// Threads for calls that would hold up others.
     pub(crate) elsewhere: Handle,
     /// Calls on their way.
@@ -134,7 +134,7 @@ pub(crate) struct Places {
     pub(crate) lists: Semaphore,
 }
 
-impl Places {
+impl CallSlots {
     /// For so many calls.
     pub(crate) fn new(calls: usize) -> Self {
         Self {
@@ -161,8 +161,8 @@ impl Places {
 
 impl Gate {
     /// `admit`: see the field.
-    pub(crate) fn new(parts: Parts, admit: Admit) -> Self {
-        let Parts {
+    pub(crate) fn new(parts: GateParts, admit: Admit) -> Self {
+        let GateParts {
             replica,
             members,
             health,
@@ -185,7 +185,7 @@ impl Gate {
 
             readers: Readers::new(&limits),
             metrics: Metrics::new(),
-            places: Places::new(limits.calls),
+            places: CallSlots::new(limits.calls),
             replica,
             members,
             health,

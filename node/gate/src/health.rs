@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use tollbook_raft::{Members, Replica};
-use tollbook_state::Role;
+use tollbook_state::MemberRole;
 use tollbook_upstream::clock::Stamps;
 
 use crate::answer::refusal::Refusal;
@@ -19,7 +19,7 @@ const LAG: u64 = 1_000;
 
 /// What a node is to its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum PartInCluster {
     /// Gets entries and has no vote, or is not heard of yet.
     Learner,
     /// Was a member and is none.
@@ -80,7 +80,7 @@ impl Health {
 
     /// Refuses where this node has no vote: it may lack what was decided.
     pub(crate) fn check_vote(&self) -> Result<(), Refusal> {
-        if self.part() == Part::Voter {
+        if self.part() == PartInCluster::Voter {
             Ok(())
         } else {
             Err(Refusal::NoQuorum)
@@ -129,14 +129,14 @@ impl Health {
     }
 
     /// What this node is to its cluster, as far as it has applied.
-    fn part(&self) -> Part {
+    fn part(&self) -> PartInCluster {
         let me = self.node;
         self.replica.read(|state| {
             let member = state.members().nodes.iter().find(|m| m.node == me);
             match member.map(|member| member.role) {
-                Some(Role::Voter) => Part::Voter,
-                None if state.is_removed(me) => Part::Removed,
-                Some(Role::Learner) | None => Part::Learner,
+                Some(MemberRole::Voter) => PartInCluster::Voter,
+                None if state.is_removed(me) => PartInCluster::Removed,
+                Some(MemberRole::Learner) | None => PartInCluster::Learner,
             }
         })
     }
@@ -199,9 +199,9 @@ impl Health {
             reasons.push("no_quorum");
         }
         match self.part() {
-            Part::Learner => reasons.push("learner"),
-            Part::Removed => reasons.push("removed"),
-            Part::Voter => {}
+            PartInCluster::Learner => reasons.push("learner"),
+            PartInCluster::Removed => reasons.push("removed"),
+            PartInCluster::Voter => {}
         }
         let applied = self.replica.applied().borrow().index;
         if applied.saturating_add(LAG) < self.leader_applied.load(Ordering::Relaxed) {

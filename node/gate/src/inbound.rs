@@ -19,7 +19,7 @@ use tollbook_state::command::ServerId;
 
 mod body;
 
-use self::body::Body;
+use self::body::RequestBody;
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::Reply;
 use crate::limits::{Deadlines, Limits};
@@ -43,7 +43,7 @@ const ONCE: [(&HeaderName, &str); 3] = [
 
 /// What the path names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Path {
+pub(crate) enum RequestPath {
     /// `/mcp/<uuid>` or `/mcp/<uuid>/`.
     Server(ServerId),
     /// `/mcp/…` that names no server.
@@ -71,7 +71,7 @@ pub(crate) struct Inbound {
     pub(crate) received: Moment,
     /// Whether it came to the people's listener.
     pub(crate) of_people: bool,
-    body: Body,
+    body: RequestBody,
 }
 
 /// A request that was refused before anyone was known.
@@ -81,7 +81,7 @@ pub(crate) struct Unaccepted {
     pub(crate) refusal: Refusal,
     /// Request line and headers.
     pub(crate) head: Parts,
-    body: Body,
+    body: RequestBody,
 }
 
 /// Marks a request whose length is said in two ways, of which the HTTP library took one.
@@ -94,14 +94,14 @@ pub(crate) struct OfPeople;
 
 /// Which hosts and origins are ours.
 #[derive(Clone, Debug)]
-pub struct Names {
+pub struct OwnNames {
     /// Host names, without port, in lower case.
     pub hosts: Vec<String>,
     /// Whole origins, as browsers write them.
     pub origins: Vec<String>,
 }
 
-impl Path {
+impl RequestPath {
     /// Reads a request's path.
     pub(crate) fn parse(path: &str) -> Self {
         if path.starts_with("/.well-known/oauth-") {
@@ -125,7 +125,7 @@ impl Path {
     }
 }
 
-impl Names {
+impl OwnNames {
     /// Whether `host` (a `Host` header) is one of ours, whatever the port.
     pub(crate) fn knows_host(&self, host: &str) -> bool {
         let name = without_port(host);
@@ -159,10 +159,10 @@ impl Inbound {
         request: Request<Incoming>,
         source: Option<IpAddr>,
         received: Moment,
-        names: &Names,
+        names: &OwnNames,
     ) -> Result<Self, Box<Unaccepted>> {
         let (head, incoming) = request.into_parts();
-        let body = Body::new(&head.headers, incoming);
+        let body = RequestBody::new(&head.headers, incoming);
         match check(&head, source.is_some().then_some(names)) {
             Ok(server) => Ok(Self {
                 method: head.method,
@@ -231,15 +231,17 @@ impl Unaccepted {
 }
 
 /// The server that the path names, if the request may come in. From a peer the host was checked.
-fn check(head: &Parts, names: Option<&Names>) -> Result<Option<ServerId>, Refusal> {
+fn check(head: &Parts, names: Option<&OwnNames>) -> Result<Option<ServerId>, Refusal> {
     check_head(head)?;
     if let Some(names) = names {
         check_names(head, names)?;
     }
-    let server = match Path::parse(head.uri.path()) {
-        Path::Server(server) => Some(server),
-        Path::NoServer => None,
-        Path::OAuth | Path::Ready | Path::Unknown => return Err(Refusal::PathUnknown),
+    let server = match RequestPath::parse(head.uri.path()) {
+        RequestPath::Server(server) => Some(server),
+        RequestPath::NoServer => None,
+        RequestPath::OAuth | RequestPath::Ready | RequestPath::Unknown => {
+            return Err(Refusal::PathUnknown);
+        }
     };
     let takes = match head.method {
         Method::POST | Method::DELETE => true,
@@ -312,7 +314,7 @@ pub(crate) fn check_head(parts: &Parts) -> Result<(), Refusal> {
     Ok(())
 }
 
-pub(crate) fn check_host(parts: &Parts, names: &Names) -> Result<(), Refusal> {
+pub(crate) fn check_host(parts: &Parts, names: &OwnNames) -> Result<(), Refusal> {
     // A rebinding web page reaches us under its own name.
     let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
     if !host.is_some_and(|host| names.knows_host(host)) {
@@ -325,7 +327,7 @@ pub(crate) fn check_host(parts: &Parts, names: &Names) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_names(parts: &Parts, names: &Names) -> Result<(), Refusal> {
+fn check_names(parts: &Parts, names: &OwnNames) -> Result<(), Refusal> {
     check_host(parts, names)?;
     let origin = parts
         .headers
@@ -344,9 +346,9 @@ mod tests {
     #[test]
     fn a_server_has_one_path_with_or_without_the_last_slash() {
         let uuid = "0192f0c1-2b3a-7cde-8f01-23456789abcd";
-        let server = Path::Server(ServerId(Uuid::try_parse(uuid).unwrap().into_bytes()));
-        assert_eq!(Path::parse(&format!("/mcp/{uuid}")), server);
-        assert_eq!(Path::parse(&format!("/mcp/{uuid}/")), server);
+        let server = RequestPath::Server(ServerId(Uuid::try_parse(uuid).unwrap().into_bytes()));
+        assert_eq!(RequestPath::parse(&format!("/mcp/{uuid}")), server);
+        assert_eq!(RequestPath::parse(&format!("/mcp/{uuid}/")), server);
         for other in [
             format!("/mcp/{}", uuid.to_uppercase()),
             format!("/mcp/{}", uuid.replace('-', "")),
@@ -354,19 +356,19 @@ mod tests {
             format!("/mcp/{uuid}/x"),
             "/mcp/".to_owned(),
         ] {
-            assert_eq!(Path::parse(&other), Path::NoServer, "{other}");
+            assert_eq!(RequestPath::parse(&other), RequestPath::NoServer, "{other}");
         }
         assert_eq!(
-            Path::parse("/.well-known/oauth-protected-resource/mcp"),
-            Path::OAuth
+            RequestPath::parse("/.well-known/oauth-protected-resource/mcp"),
+            RequestPath::OAuth
         );
-        assert_eq!(Path::parse("/mcp"), Path::Unknown);
-        assert_eq!(Path::parse("/"), Path::Unknown);
+        assert_eq!(RequestPath::parse("/mcp"), RequestPath::Unknown);
+        assert_eq!(RequestPath::parse("/"), RequestPath::Unknown);
     }
 
     #[test]
     fn only_our_hosts_are_known_whatever_the_port() {
-        let names = Names {
+        let names = OwnNames {
             hosts: vec![
                 "localhost".to_owned(),
                 "127.0.0.1".to_owned(),

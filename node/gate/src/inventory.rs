@@ -17,12 +17,12 @@ use crate::gate::Gate;
 
 /// Which part of a list a page is.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Extent {
+pub(crate) struct PageExtent {
     pub(crate) is_first: bool,
     pub(crate) is_last: bool,
 }
 
-impl Extent {
+impl PageExtent {
     pub(crate) const WHOLE: Self = Self {
         is_first: true,
         is_last: true,
@@ -62,7 +62,7 @@ impl<'t> Difference<'t> {
         state: &State,
         server: ServerId,
         page: &'t [ListedTool],
-        extent: Extent,
+        extent: PageExtent,
     ) -> Option<Self> {
         let names: HashSet<&str> = page.iter().map(|tool| &*tool.name).collect();
         let unaccepted = state
@@ -123,7 +123,7 @@ pub(crate) async fn compare(
     gate: &Gate,
     server: ServerId,
     definitions: Vec<String>,
-    extent: Extent,
+    extent: PageExtent,
 ) -> Result<HashMap<String, ListEntry>, Refusal> {
     let (turn, replica) = (gate.places.lists.acquire().await, gate.replica.clone());
     let examined = tokio::task::spawn_blocking(move || {

@@ -29,15 +29,15 @@ mod people;
 
 use self::carry::carry;
 use self::farewell::Farewell;
-use self::heard::{Findings, Heard};
+use self::heard::{ConnectionFacts, WatchedStream};
 pub use self::lane::Lane;
 pub use self::people::{PeopleDoor, Routes};
 use crate::answer::refusal::{self, Asker, Refusal};
-use crate::answer::reply::{Answer, Reply, ReplyBody};
+use crate::answer::reply::{Answer, AnswerBody, Reply};
 use crate::door::Tls;
 use crate::elsewhere;
 use crate::gate::Gate;
-use crate::inbound::{Inbound, Names, Path, Twofold};
+use crate::inbound::{Inbound, OwnNames, RequestPath, Twofold};
 use crate::request;
 
 /// First byte of a TLS handshake.
@@ -96,7 +96,7 @@ pub async fn run(
     };
     let free = Arc::new(Semaphore::new(gate.limits.connections));
     let stay = Arc::new(Semaphore::new(spread.stay));
-    let places = Places {
+    let places = ConnectionSlots {
         free,
         stay,
         elsewhere: spread.elsewhere,
@@ -129,7 +129,7 @@ pub async fn run(
 }
 
 /// Room for connections.
-struct Places {
+struct ConnectionSlots {
     /// On any thread.
     free: Arc<Semaphore>,
     /// On this one.
@@ -138,7 +138,7 @@ struct Places {
     people: Option<Arc<PeopleDoor>>,
 }
 
-impl Places {
+impl ConnectionSlots {
     /// Serves a connection as a task of the node.
     fn take(&self, gate: &Arc<Gate>, stream: TcpStream, source: IpAddr) {
         // Over the limit the connection is closed at once: a queue here would only hide that the
@@ -200,7 +200,7 @@ async fn shake_hands(
     }
     let why = "it speaks plain HTTP to a port with TLS; its address must begin with `https://`";
     gate.door.unread("tls_missing", why);
-    let mut stream = Heard::new(stream, Arc::default());
+    let mut stream = WatchedStream::new(stream, Arc::default());
     let text = "This port speaks TLS; the address must begin with `https://`.";
     stream.refuse("400 Bad Request", text).await?;
     Ok(None)
@@ -216,7 +216,7 @@ pub(crate) async fn speak<S>(
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let told = Arc::new(AtomicBool::new(false));
-    let findings = Arc::<Findings>::default();
+    let findings = Arc::<ConnectionFacts>::default();
     let service = {
         let (gate, told) = (Arc::clone(&gate), Arc::clone(&told));
         let findings = Arc::clone(&findings);
@@ -240,7 +240,7 @@ pub(crate) async fn speak<S>(
             }
         })
     };
-    let heard = Heard::new(stream, Arc::clone(&findings));
+    let heard = WatchedStream::new(stream, Arc::clone(&findings));
     let socket = Farewell::new(heard, gate.health.stopping.clone(), told);
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -278,11 +278,11 @@ async fn answer(
     gate: &Arc<Gate>,
     request: Request<Incoming>,
     source: Option<IpAddr>,
-    names: &Names,
-) -> Response<ReplyBody> {
-    let path = Path::parse(request.uri().path());
+    names: &OwnNames,
+) -> Response<AnswerBody> {
+    let path = RequestPath::parse(request.uri().path());
     // Whoever spreads clients over nodes has no token, and often no name for this one either.
-    if path == Path::Ready && source.is_some() {
+    if path == RequestPath::Ready && source.is_some() {
         return ready(gate, request.method()).into();
     }
     let page = pages::origin(request.headers(), names);
@@ -297,7 +297,7 @@ async fn answer(
             );
             if is_of_path && page.is_some() && pages::is_question(head) {
                 pages::answer(&head.headers).into()
-            } else if *refusal == Refusal::PathUnknown && path == Path::OAuth {
+            } else if *refusal == Refusal::PathUnknown && path == RequestPath::OAuth {
                 refusal::no_oauth().into()
             } else {
                 gate.metrics.refused(refusal);
@@ -328,7 +328,7 @@ fn ready(gate: &Gate, method: &Method) -> Reply {
 }
 
 /// Takes a request through the steps of a call.
-async fn begin(gate: Arc<Gate>, mut inbound: Inbound) -> Response<ReplyBody> {
+async fn begin(gate: Arc<Gate>, mut inbound: Inbound) -> Response<AnswerBody> {
     let place = match gate.take_place() {
         Ok(place) => place,
         Err(refusal) => {

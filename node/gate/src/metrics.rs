@@ -27,7 +27,7 @@ struct Reason {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Ended {
+struct StatusLabel {
     status: &'static str,
 }
 
@@ -36,7 +36,7 @@ struct Ended {
 pub(crate) struct Metrics {
     registry: Registry,
     refusals: Family<Reason, Counter>,
-    outcomes: Family<Ended, Counter>,
+    outcomes: Family<StatusLabel, Counter>,
     admit_seconds: Histogram,
     call_seconds: Histogram,
     tools: ToolMetrics,
@@ -193,7 +193,7 @@ impl Metrics {
     /// Counts an outcome.
     pub(crate) fn ended(&self, status: Status, micros: u64) {
         self.outcomes
-            .get_or_create(&Ended {
+            .get_or_create(&StatusLabel {
                 status: word(status),
             })
             .inc();

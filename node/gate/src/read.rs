@@ -7,19 +7,19 @@ use http::{HeaderMap, HeaderName, Method};
 
 use tollbook_mcp::methods::{LISTEN, TASKS_GET, TOOLS_LIST};
 use tollbook_mcp::{
-    Era, Head, HeaderFault, Headers, Id, Message, Reader, Version, Wire, check_method,
+    Era, HeaderFault, Headers, Id, Message, MessageHead, Reader, Version, Wire, check_method,
 };
 use tollbook_policy::{MethodVerdict, method_without_policy};
 use tollbook_upstream::headers::{self, LAST_EVENT_ID, PROTOCOL_VERSION};
 
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::Reply;
-use crate::call::{Call, Content, Kind, Sender, asker};
+use crate::call::{Call, CallContent, CallKind, Sender, asker};
 use crate::decide::grants::Grant;
 use crate::elsewhere;
 use crate::gate::Gate;
 use crate::inbound::{Inbound, SESSION_ID};
-use crate::sessions::asked::Key;
+use crate::sessions::asked::RequestKey;
 use crate::sessions::debts::last_event;
 use crate::sessions::session::Session;
 
@@ -122,11 +122,11 @@ pub(crate) async fn read(
 
 /// A response answers a request that a node has let through, or it is a way out unrecorded.
 async fn check_asked(gate: &Gate, grant: &Grant, call: &Call) -> Result<(), Unread> {
-    let Some(Head::Response { id }) = call.message().map(Message::head) else {
+    let Some(MessageHead::Response { id }) = call.message().map(Message::head) else {
         return Ok(());
     };
     if let Some(session) = call.session() {
-        let key = Key::new(grant.id, session, id.meaning());
+        let key = RequestKey::new(grant.id, session, id.meaning());
         if gate.sessions.asked.take(&key).is_some() || elsewhere::was_asked(gate, &key).await {
             return Ok(());
         }
@@ -158,8 +158,8 @@ pub(crate) fn for_task(gate: &Gate, to: &Listener<'_>, task: &str) -> Option<Cal
         from: to.from,
         received: gate.clock.moment(),
     };
-    let content = Content::Message(Box::new(message));
-    Some(Call::new(content, Kind::Judged, wire, sender))
+    let content = CallContent::Message(Box::new(message));
+    Some(Call::new(content, CallKind::Judged, wire, sender))
 }
 
 fn of_message(
@@ -184,7 +184,7 @@ fn of_message(
     let session = session_of(gate, grant, inbound, wire).map_err(refuse)?;
     let kind = kind_of(&message);
     let headers = forwardable(inbound, grant, wire).map_err(refuse)?;
-    let content = Content::Message(Box::new(message));
+    let content = CallContent::Message(Box::new(message));
     let sender = sender(inbound, headers, session);
     Ok(Call::new(content, kind, wire, sender))
 }
@@ -202,14 +202,16 @@ fn without_body(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Result<Call, U
     let session = session_of(gate, grant, inbound, wire)?;
     let (content, kind) = match &session {
         None if inbound.method == Method::DELETE => return Err(Refusal::SessionUnknown.into()),
-        Some(_) if inbound.method == Method::DELETE => (Content::EndSession, Kind::Passing),
+        Some(_) if inbound.method == Method::DELETE => (CallContent::EndSession, CallKind::Passing),
         Some(_) | None => {
             let last = inbound.headers.get(LAST_EVENT_ID);
             let last = session.as_ref().and_then(|s| last_event(grant.id, s, last));
             let rest_of = last.and_then(|last| gate.sessions.owed.after(&last));
             // What the server still owes for an admitted call: nothing new is asked.
-            let kind = rest_of.as_ref().map_or(Kind::Listen, |_| Kind::Passing);
-            (Content::Listen { rest_of }, kind)
+            let kind = rest_of
+                .as_ref()
+                .map_or(CallKind::Listen, |_| CallKind::Passing);
+            (CallContent::Listen { rest_of }, kind)
         }
     };
     let headers = forwardable(inbound, grant, wire)?;
@@ -230,7 +232,7 @@ fn sender(inbound: &Inbound, headers: HeaderMap, session: Option<Session>) -> Se
     }
 }
 
-fn malformed(refused: tollbook_mcp::Refused, era: Era) -> Unread {
+fn malformed(refused: tollbook_mcp::RefusedBody, era: Era) -> Unread {
     Unread {
         refusal: Refusal::Malformed(refused.malformed),
         asker: Some(Asker {
@@ -254,20 +256,20 @@ fn may_batch(gate: &Gate, grant: &Grant, inbound: &Inbound, body: &[u8]) -> bool
         })
 }
 
-fn kind_of(message: &Message) -> Kind {
+fn kind_of(message: &Message) -> CallKind {
     let (method, is_request) = match message.head() {
-        Head::Response { .. } => return Kind::Passing,
-        Head::Notification { method } => (method, false),
-        Head::Request { method, .. } => (method, true),
+        MessageHead::Response { .. } => return CallKind::Passing,
+        MessageHead::Notification { method } => (method, false),
+        MessageHead::Request { method, .. } => (method, true),
     };
     match (method_without_policy(method), is_request) {
-        (MethodVerdict::Pass, true) if method == TOOLS_LIST => Kind::List,
-        (_, true) if method == LISTEN => Kind::Listen,
-        (MethodVerdict::Pass, true) if !method.starts_with(NOTIFICATIONS) => Kind::Passing,
-        (MethodVerdict::Pass, false) if method.starts_with(NOTIFICATIONS) => Kind::Passing,
+        (MethodVerdict::Pass, true) if method == TOOLS_LIST => CallKind::List,
+        (_, true) if method == LISTEN => CallKind::Listen,
+        (MethodVerdict::Pass, true) if !method.starts_with(NOTIFICATIONS) => CallKind::Passing,
+        (MethodVerdict::Pass, false) if method.starts_with(NOTIFICATIONS) => CallKind::Passing,
         // An unknown notification would be an unrecorded way out.
-        (_, false) => Kind::Dropped,
-        (_, true) => Kind::Judged,
+        (_, false) => CallKind::Dropped,
+        (_, true) => CallKind::Judged,
     }
 }
 

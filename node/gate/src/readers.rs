@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 
-use tollbook_mcp::{Limits as MessageLimits, Message, Parser, Reader};
+use tollbook_mcp::{Message, MessageLimits, Parser, Reader};
 
 use crate::limits::Limits;
 

@@ -13,7 +13,7 @@ pub use self::enter::gate;
 
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, Reply};
-use crate::call::{Call, Kind};
+use crate::call::{Call, CallKind};
 use crate::decide::grants::{self, Grant};
 use crate::gate::Gate;
 use crate::inbound::Inbound;
@@ -46,24 +46,24 @@ async fn carry_out(
     answer: &mut Answer,
 ) -> Result<Reply, Refusal> {
     match call.kind() {
-        Kind::Judged | Kind::Listen => {
+        CallKind::Judged | CallKind::Listen => {
             let (grant, admitted) = admit(gate, grant, &[&call]).await?;
             run(gate, &grant, enter::only(admitted)?, call, answer).await
         }
-        Kind::List => {
+        CallKind::List => {
             gate.health.check_writable()?;
             let grant = grants::refresh(&gate.replica, grant)?;
             let (listed, reply) = Box::pin(forward::list(gate, &grant, call)).await?;
             gate.ledger.record_list(&grant, &listed).await?;
             Ok(reply)
         }
-        Kind::Passing => {
+        CallKind::Passing => {
             // Reading the body took its time: who asks, and where it goes, as of now.
             let grant = grants::refresh(&gate.replica, grant)?;
             gate.health.check_quorum()?;
             Box::pin(forward::pass(gate, &grant, call, answer)).await
         }
-        Kind::Dropped => Ok(Reply::empty(StatusCode::ACCEPTED)),
+        CallKind::Dropped => Ok(Reply::empty(StatusCode::ACCEPTED)),
     }
 }
 
@@ -104,7 +104,7 @@ async fn run(
     call: Call,
     answer: &mut Answer,
 ) -> Result<Reply, Refusal> {
-    if call.kind() == Kind::Listen {
+    if call.kind() == CallKind::Listen {
         let opened = forward::open(gate, grant, admitted.send_by(), call, answer);
         let opened = Box::pin(opened).await;
         // That it opened is its outcome: it may last for days.

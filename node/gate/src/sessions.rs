@@ -6,7 +6,7 @@ pub mod session;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::sessions::asked::{Newest, QUESTIONS_MAX};
+use crate::sessions::asked::{QUESTIONS_MAX, RecentRequests};
 use crate::sessions::debts::Owed;
 use crate::sessions::session::SessionKey;
 
@@ -18,9 +18,9 @@ pub struct Sessions {
     /// Seals session ids.
     pub(crate) key: SessionKey,
     /// Requests of servers that clients may answer.
-    pub(crate) asked: Newest<()>,
+    pub(crate) asked: RecentRequests<()>,
     /// Ends calls that their clients cancel.
-    pub(crate) called_off: Newest<CancellationToken>,
+    pub(crate) called_off: RecentRequests<CancellationToken>,
     /// Calls whose answer a server may still deliver on another stream.
     pub(crate) owed: Owed,
 }
@@ -31,8 +31,8 @@ impl Sessions {
         Self {
             node,
             key,
-            asked: Newest::up_to(QUESTIONS_MAX),
-            called_off: Newest::up_to(QUESTIONS_MAX),
+            asked: RecentRequests::up_to(QUESTIONS_MAX),
+            called_off: RecentRequests::up_to(QUESTIONS_MAX),
             owed: Owed::default(),
         }
     }

@@ -10,20 +10,20 @@ use sha2::{Digest, Sha256};
 use tollbook_policy::json::{ProfileLimits, Value, parse};
 use tollbook_policy::{Delivery, Inspection, Policy, call_digest};
 use tollbook_state::command::{
-    Batch, CallId, Command, Element, ExactCall, Genesis, GrantId, GrantPut, Inspected, Intent,
-    Micros, OnChange, Outcome, Place, SPEAKS, ServerId, ServerPut, Staff, StaffRole, Status,
+    Batch, BatchId, CallId, Command, Element, ExactCall, Genesis, GrantId, GrantPut, Inspected,
+    Intent, Micros, OnChange, Outcome, SPEAKS, ServerId, ServerPut, Staff, StaffRole, Status,
     TokenHash, ToolCommand, Upstream,
 };
 use tollbook_state::{
-    CommandResult, Denial, ElementResult, EntryMeta, Member, Members, NotDecided, Payload, Role,
-    State, codec,
+    CommandResult, Denial, ElementResult, EntryMeta, Member, MemberRole, Membership, NotDecided,
+    Payload, State, codec,
 };
 
 use crate::decide::approvals::shown_parts;
 use crate::decide::policies::policy_put;
 use crate::decide::ruling::Ruled;
 use crate::decide::tools::{CompiledTool, PinnedTool};
-use crate::inventory::{Difference, Extent, ListedTool};
+use crate::inventory::{Difference, ListedTool, PageExtent};
 
 /// 2026-01-01, 00:00 UTC.
 const START: Micros = Micros(1_767_225_600_000_000);
@@ -77,13 +77,13 @@ impl Default for Stage {
         };
         let nodes = vec![Member {
             node: 1,
-            role: Role::Voter,
+            role: MemberRole::Voter,
             name: ACTOR.into(),
             key: ACTOR.into(),
         }];
         stage
             .state
-            .apply(stage.meta(), Payload::Membership(&Members { nodes }));
+            .apply(stage.meta(), Payload::Membership(&Membership { nodes }));
         stage.commit(Command::Genesis(Genesis {
             origin: ACTOR.into(),
             log_key: ACTOR.into(),
@@ -113,7 +113,7 @@ impl Stage {
 
     fn commit(&mut self, command: Command) -> Option<CommandResult> {
         self.entries += 1;
-        let place = Place {
+        let place = BatchId {
             node: 1,
             boot: 1,
             sequence: self.entries,
@@ -206,7 +206,12 @@ impl Stage {
             .elements()
             .filter_map(|tool| ListedTool::read(tool.raw().into()))
             .collect();
-        let difference = Difference::of(&self.state, ServerId(id_of(server)), &page, Extent::WHOLE);
+        let difference = Difference::of(
+            &self.state,
+            ServerId(id_of(server)),
+            &page,
+            PageExtent::WHOLE,
+        );
         difference.map_or(Effect::Done, |difference| {
             self.change(difference.into_command())
         })

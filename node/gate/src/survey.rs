@@ -22,12 +22,12 @@ use tollbook_upstream::headers::PROTOCOL_VERSION;
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, JSON, Reply};
 use crate::answer::trouble::Trouble;
-use crate::call::{Call, Content, Kind, Sender};
+use crate::call::{Call, CallContent, CallKind, Sender};
 use crate::decide::grants::{self, Grant};
 use crate::forward;
 use crate::gate::Gate;
 use crate::inbound::SESSION_ID;
-use crate::inventory::{self, Extent};
+use crate::inventory::{self, PageExtent};
 use crate::sessions::session::Session;
 
 /// For all pages of a list. A program may have to be started for it.
@@ -72,7 +72,10 @@ pub async fn survey(gate: &Arc<Gate>, server: ServerId) -> Result<(), &'static s
         .ok_or("draining")?;
     if surveyor.session.is_some() {
         // A server that keeps the session has its own limit for it.
-        drop(tokio::time::timeout(gate.deadlines.admit, surveyor.send(Content::EndSession)).await);
+        drop(
+            tokio::time::timeout(gate.deadlines.admit, surveyor.send(CallContent::EndSession))
+                .await,
+        );
     }
     let (definitions, extent) = listed
         .map_err(|_late| "timeout")?
@@ -151,7 +154,7 @@ fn particulars(answer: &Bytes) -> Particulars {
 }
 
 impl Surveyor<'_> {
-    async fn list(&mut self) -> Result<(Vec<String>, Extent), Refusal> {
+    async fn list(&mut self) -> Result<(Vec<String>, PageExtent), Refusal> {
         let mut params = self.begin().await?;
         let (mut definitions, mut bytes) = (Vec::new(), 0);
         for _ in 0..PAGES_MAX {
@@ -167,7 +170,7 @@ impl Surveyor<'_> {
                 .next_cursor
                 .filter(|cursor| cursor != "")
             else {
-                return Ok((definitions, Extent::WHOLE));
+                return Ok((definitions, PageExtent::WHOLE));
             };
             params.insert("cursor".to_owned(), cursor);
             bytes += reply.body.len();
@@ -177,9 +180,9 @@ impl Surveyor<'_> {
         }
         Ok((
             definitions,
-            Extent {
+            PageExtent {
                 is_last: false,
-                ..Extent::WHOLE
+                ..PageExtent::WHOLE
             },
         ))
     }
@@ -219,7 +222,7 @@ impl Surveyor<'_> {
         self.version = HeaderValue::try_from(version).ok();
         let begins =
             self.message(&json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }))?;
-        self.send(Content::Message(begins)).await?;
+        self.send(CallContent::Message(begins)).await?;
         Ok(serde_json::Map::new())
     }
 
@@ -229,7 +232,7 @@ impl Surveyor<'_> {
             json!({ "jsonrpc": "2.0", "id": self.sent, "method": method, "params": params });
         let request = self.message(&request)?;
         let id = request.id().cloned().ok_or(Refusal::ListUnreadable)?;
-        Ok((id, self.send(Content::Message(request)).await?))
+        Ok((id, self.send(CallContent::Message(request)).await?))
     }
 
     fn message(&self, message: &Value) -> Result<Box<Message>, Refusal> {
@@ -241,7 +244,7 @@ impl Surveyor<'_> {
             .map_err(|_odd_cursor| Refusal::ListUnreadable)
     }
 
-    async fn send(&self, content: Content) -> Result<Reply, Refusal> {
+    async fn send(&self, content: CallContent) -> Result<Reply, Refusal> {
         let mut headers = HeaderMap::from_iter([
             (ACCEPT, JSON),
             (USER_AGENT, HeaderValue::from_static("tollbook-inventory")),
@@ -262,7 +265,7 @@ impl Surveyor<'_> {
         };
         let call = Call::new(
             content,
-            Kind::Passing,
+            CallKind::Passing,
             Wire {
                 era: self.era,
                 version: None,

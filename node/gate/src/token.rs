@@ -26,7 +26,7 @@ const HASH_DOMAIN: &[u8] = b"tollbook token v1\n";
 
 /// What a token opens. A token of one class is refused elsewhere before anything is looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Class {
+pub enum TokenClass {
     /// `tbo_`: the people's listener.
     Access,
     /// `tba_`: the admin plane.
@@ -46,7 +46,7 @@ pub enum Class {
 /// A well-formed token. Its text is wiped when it is dropped and never printed by `Debug`.
 #[derive(Clone)]
 pub struct Token {
-    class: Class,
+    class: TokenClass,
     id: [u8; ID_CHARS],
     text: Zeroizing<String>,
 }
@@ -59,9 +59,9 @@ pub enum TokenError {
     #[error("this is {}, and {} is needed here", .found.article(), .wanted.article())]
     Class {
         /// What the text is.
-        found: Class,
+        found: TokenClass,
         /// What was asked for.
-        wanted: Class,
+        wanted: TokenClass,
     },
     /// Mistyped or cut: the last six characters do not belong to the rest.
     #[error("the token's check characters are wrong; copy the whole token again")]
@@ -71,7 +71,7 @@ pub enum TokenError {
     Shape,
 }
 
-impl Class {
+impl TokenClass {
     /// The first four characters of its tokens.
     pub fn prefix(self) -> &'static str {
         match self {
@@ -114,17 +114,17 @@ impl Class {
 
 impl Token {
     /// Makes a new token from the system's random source; an error if that has nothing to give.
-    pub fn generate(class: Class) -> Result<Self, getrandom::Error> {
+    pub fn generate(class: TokenClass) -> Result<Self, getrandom::Error> {
         Self::generate_for(class, *random_digits::<ID_CHARS>()?)
     }
 
     /// Makes another token of a public handle that there is: its secret alone is new.
-    pub fn generate_for(class: Class, id: [u8; ID_CHARS]) -> Result<Self, getrandom::Error> {
+    pub fn generate_for(class: TokenClass, id: [u8; ID_CHARS]) -> Result<Self, getrandom::Error> {
         Ok(Self::of_digits(class, id, &*random_digits()?))
     }
 
     /// A token with a secret that was derived. Each number gives one character of it.
-    pub fn derived(class: Class, id: [u8; ID_CHARS], secret: [u32; SECRET_CHARS]) -> Self {
+    pub fn derived(class: TokenClass, id: [u8; ID_CHARS], secret: [u32; SECRET_CHARS]) -> Self {
         Self::of_digits(class, id, &secret.map(digit))
     }
 
@@ -138,7 +138,7 @@ impl Token {
         })
     }
 
-    fn of_digits(class: Class, id: [u8; ID_CHARS], secret: &[u8; SECRET_CHARS]) -> Self {
+    fn of_digits(class: TokenClass, id: [u8; ID_CHARS], secret: &[u8; SECRET_CHARS]) -> Self {
         let mut text = Zeroizing::new(String::with_capacity(TOKEN_CHARS));
         text.push_str(class.prefix());
         push_digits(&mut text, &id);
@@ -151,7 +151,7 @@ impl Token {
 
     /// Reads a token of any class.
     pub fn parse(text: &str) -> Result<Self, TokenError> {
-        let class = Class::of(text).ok_or(TokenError::Shape)?;
+        let class = TokenClass::of(text).ok_or(TokenError::Shape)?;
         let bytes = text.as_bytes();
         if bytes.len() != TOKEN_CHARS {
             return Err(TokenError::Shape);
@@ -182,7 +182,7 @@ impl Token {
 
     /// Reads a token of class `wanted`; another class is told apart before its secret is looked
     /// at.
-    pub fn parse_as(wanted: Class, text: &str) -> Result<Self, TokenError> {
+    pub fn parse_as(wanted: TokenClass, text: &str) -> Result<Self, TokenError> {
         let token = Self::parse(text)?;
         if token.class != wanted {
             return Err(TokenError::Class {
@@ -194,7 +194,7 @@ impl Token {
     }
 
     /// The class that its prefix names.
-    pub fn class(&self) -> Class {
+    pub fn class(&self) -> TokenClass {
         self.class
     }
 
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_made_token_reads_back_as_itself() {
-        for class in [Class::Admin, Class::Grant, Class::Join] {
+        for class in [TokenClass::Admin, TokenClass::Grant, TokenClass::Join] {
             let token = Token::generate(class).unwrap();
             let again = Token::parse_as(class, token.expose()).unwrap();
             assert_eq!(again.expose(), token.expose());
@@ -300,8 +300,8 @@ mod tests {
 
     #[test]
     fn another_token_of_a_handle_shares_the_handle_alone() {
-        let one = Token::generate(Class::Grant).unwrap();
-        let two = Token::generate_for(Class::Grant, one.id()).unwrap();
+        let one = Token::generate(TokenClass::Grant).unwrap();
+        let two = Token::generate_for(TokenClass::Grant, one.id()).unwrap();
         assert_eq!(one.id(), two.id());
         assert_ne!(one.expose().get(17..49), two.expose().get(17..49));
         assert!(!one.matches(&two.hash()));
@@ -310,8 +310,8 @@ mod tests {
 
     #[test]
     fn no_two_tokens_share_id_secret_or_hash() {
-        let one = Token::generate(Class::Grant).unwrap();
-        let two = Token::generate(Class::Grant).unwrap();
+        let one = Token::generate(TokenClass::Grant).unwrap();
+        let two = Token::generate(TokenClass::Grant).unwrap();
         assert_ne!(one.id(), two.id());
         assert_ne!(one.expose().get(17..49), two.expose().get(17..49));
         assert!(!one.matches(&two.hash()));
@@ -319,7 +319,7 @@ mod tests {
 
     #[test]
     fn every_changed_or_missing_character_is_refused() {
-        let token = Token::generate(Class::Grant).unwrap();
+        let token = Token::generate(TokenClass::Grant).unwrap();
         let text = token.expose();
         for at in 0..text.len() {
             let mut cut = text.to_owned();
@@ -355,12 +355,12 @@ mod tests {
 
     #[test]
     fn a_class_is_never_taken_for_another() {
-        let grant = Token::generate(Class::Grant).unwrap();
+        let grant = Token::generate(TokenClass::Grant).unwrap();
         assert_eq!(
-            Token::parse_as(Class::Admin, grant.expose()).unwrap_err(),
+            Token::parse_as(TokenClass::Admin, grant.expose()).unwrap_err(),
             TokenError::Class {
-                found: Class::Grant,
-                wanted: Class::Admin
+                found: TokenClass::Grant,
+                wanted: TokenClass::Admin
             }
         );
         // Renaming the prefix does not make it one: the checksum covers the prefix.
@@ -370,7 +370,7 @@ mod tests {
 
     #[test]
     fn debug_shows_the_public_id_and_no_secret() {
-        let token = Token::generate(Class::Grant).unwrap();
+        let token = Token::generate(TokenClass::Grant).unwrap();
         let shown = format!("{token:?}");
         assert!(shown.contains(token.id_text()));
         let secret = token.expose().get(17..).unwrap();

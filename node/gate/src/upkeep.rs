@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 
 use tollbook_state::command::Micros;
-use tollbook_upstream::program::{self, Holder};
+use tollbook_upstream::program::{self, ProcessOwner};
 
 use crate::decide::grants;
 use crate::gate::Gate;
@@ -38,7 +38,11 @@ async fn compile_policies(gate: Arc<Gate>) {
 /// Commits counted refusals once a second.
 async fn count_refusals(gate: Arc<Gate>) {
     loop {
-        if gate.health.stops_within(refusals::EVERY).await {
+        if gate
+            .health
+            .stops_within(refusals::REFUSALS_COMMITTED_EVERY)
+            .await
+        {
             return;
         }
         gate.ledger.flush_refusals().await;
@@ -48,11 +52,11 @@ async fn count_refusals(gate: Arc<Gate>) {
 /// Ends programs that nobody uses, or whose grant is over.
 async fn end_programs(gate: Arc<Gate>) {
     loop {
-        if gate.health.stops_within(program::LOOK).await {
+        if gate.health.stops_within(program::IDLE_CHECK_EVERY).await {
             return;
         }
         let now = gate.replica.now();
-        let live = |holder: &Holder| {
+        let live = |holder: &ProcessOwner| {
             gate.replica.read(|state| {
                 let grant = state.grant(&holder.grant);
                 let server = state.server(&holder.server);
@@ -71,7 +75,7 @@ async fn end_programs(gate: Arc<Gate>) {
 async fn renew_tls(gate: Arc<Gate>) {
     while let Some(tls) = &gate.door.tls {
         tokio::select! {
-            () = tokio::time::sleep(door::LOOK) => tls.renew(),
+            () = tokio::time::sleep(door::CERTIFICATE_RELOAD_EVERY) => tls.renew(),
             () = gate.health.stopping.cancelled() => return,
         }
     }

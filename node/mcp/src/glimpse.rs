@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use crate::fold::mistaken_for;
 use crate::id::Id;
-use crate::limits::Limits;
+use crate::limits::MessageLimits;
 
 /// Bytes of a key that are looked at. Keys of the envelope are shorter.
 const KEY_BYTES: usize = 64;
@@ -95,7 +95,7 @@ impl Glimpse {
     /// The request's id, once all was read, if there is one reading of it. A response has an id
     /// too, but of the server's own.
     pub fn id(&self) -> Option<Id> {
-        let is_short = self.id.len() <= Limits::DEFAULT.id_bytes;
+        let is_short = self.id.len() <= MessageLimits::DEFAULT.id_bytes;
         if self.at != At::After || !self.has_method || self.is_answer || !is_short {
             return None;
         }
@@ -227,7 +227,7 @@ impl Glimpse {
 
     /// Keeps the id, or so much of it as tells that it is too long, and the method's beginning.
     fn keep(&mut self, byte: u8) {
-        if self.key == b"id" && self.id.len() <= Limits::DEFAULT.id_bytes {
+        if self.key == b"id" && self.id.len() <= MessageLimits::DEFAULT.id_bytes {
             self.id.push(byte);
         }
         if self.key == b"method" && self.method.len() < NOTIFICATION.len() {

@@ -16,7 +16,7 @@ use tollbook_policy::json::Kind;
 
 use crate::fold::{META_CLIENT_CAPABILITIES, META_PROTOCOL_VERSION};
 use crate::malformed::INVALID_REQUEST;
-use crate::message::{Head, Message};
+use crate::message::{Message, MessageHead};
 use crate::methods::{is_known_request, mirrored_param};
 use crate::versions::{Era, Version, names_modern_era};
 
@@ -287,9 +287,9 @@ impl<'h> Headers<'h> {
         version: Option<&str>,
     ) -> Result<Version, HeaderFault> {
         let is_request = match message.head() {
-            Head::Response { .. } => return Err(HeaderFault::Response),
-            Head::Notification { .. } => false,
-            Head::Request { .. } => true,
+            MessageHead::Response { .. } => return Err(HeaderFault::Response),
+            MessageHead::Notification { .. } => false,
+            MessageHead::Request { .. } => true,
         };
         let meta_member = |field| message.meta().and_then(|meta| meta.get(field));
         let in_meta = meta_member(META_PROTOCOL_VERSION);
@@ -353,12 +353,16 @@ impl<'h> Headers<'h> {
 /// Refuses a request that the modern era does not have. The legacy era leaves that to the policy.
 pub fn check_method(wire: Wire, message: &Message) -> Result<(), HeaderFault> {
     match (wire.era, message.head()) {
-        (Era::Modern, Head::Request { method, .. }) if !is_known_request(method, Era::Modern) => {
+        (Era::Modern, MessageHead::Request { method, .. })
+            if !is_known_request(method, Era::Modern) =>
+        {
             Err(HeaderFault::MethodUnknown)
         }
         (
             Era::Modern | Era::Legacy,
-            Head::Request { .. } | Head::Notification { .. } | Head::Response { .. },
+            MessageHead::Request { .. }
+            | MessageHead::Notification { .. }
+            | MessageHead::Response { .. },
         ) => Ok(()),
     }
 }

@@ -17,7 +17,7 @@ pub struct Id {
 
 /// Memory of ids that are done with.
 #[derive(Debug, Default)]
-pub(crate) struct Spare {
+pub(crate) struct SpareIds {
     token: String,
     text: String,
 }
@@ -47,11 +47,11 @@ impl Id {
 
     /// Reads an id of the strict parser's.
     pub(crate) fn of_value(value: Value<'_>) -> Option<Self> {
-        Self::of_value_in(value, &mut Spare::default())
+        Self::of_value_in(value, &mut SpareIds::default())
     }
 
     /// The same, in memory that is there already.
-    pub(crate) fn of_value_in(value: Value<'_>, spare: &mut Spare) -> Option<Self> {
+    pub(crate) fn of_value_in(value: Value<'_>, spare: &mut SpareIds) -> Option<Self> {
         let raw = value.raw();
         let text = match value.kind() {
             Kind::String => Some(value.as_str()?),
@@ -64,7 +64,7 @@ impl Id {
     }
 
     /// Leaves its memory for the next one.
-    pub(crate) fn recycle(self, spare: &mut Spare) {
+    pub(crate) fn recycle(self, spare: &mut SpareIds) {
         spare.token = self.token;
         if let Some(text) = self.text {
             spare.text = text;

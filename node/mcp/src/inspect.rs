@@ -5,8 +5,8 @@
 //! mistaken for a protocol key: otherwise an upstream could show us a notification and the client
 //! a result, or a request for input that is denied. What is deeper in a result decides nothing
 //! here: duplicate keys, numbers out of range and lone surrogates in it are the client's to read,
-//! and the bytes pass as they are. A message that is refused here is [`Seen::Rubbish`] and must
-//! not be passed on.
+//! and the bytes pass as they are. A message that is refused here is [`ServerMessage::Rubbish`] and
+//! must not be passed on.
 //!
 //! Some clients take the id `"1"` or `1.0` for `1`. So on the stream that answers a call, a
 //! response that does not have exactly the call's id must not be passed on either.
@@ -24,7 +24,7 @@ use crate::reply::quoted;
 
 /// What an upstream's message is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub enum ServerMessage {
     /// Wants no answer.
     Notification {
         /// Which.
@@ -50,7 +50,7 @@ pub struct RpcResponse {
     /// upstream could not read.
     pub id: Option<Id>,
     /// How it went.
-    pub class: Class,
+    pub class: ResponseClass,
     /// What the client is to hand back: a task's id, the state of a request that wants input.
     pub handed: Vec<String>,
     /// What it asks of the client, by method: in requests for input (modern), or by the error that
@@ -69,7 +69,7 @@ pub struct TaskNews {
 
 /// How a request went, by its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Class {
+pub enum ResponseClass {
     /// A result that wants something of the client first (modern).
     InputRequired,
     /// A result.
@@ -103,14 +103,14 @@ impl RpcResponse {
 }
 
 /// Looks at one message of an upstream's: a JSON body, or the data of an event.
-pub fn inspect(message: &[u8]) -> Seen {
-    read(message).unwrap_or_else(Seen::Rubbish)
+pub fn inspect(message: &[u8]) -> ServerMessage {
+    read(message).unwrap_or_else(ServerMessage::Rubbish)
 }
 
 /// Looks at a notification that holds a task ([`crate::methods::is_task_news`]).
 pub fn task_news(message: &[u8]) -> Result<TaskNews, Rubbish> {
     let text = std::str::from_utf8(message).map_err(|_| Rubbish::NotAnObject)?;
-    let params = Members::read(text, ENVELOPE)?.get("params");
+    let params = RawMembers::read(text, ENVELOPE)?.get("params");
     let told = classify(params.ok_or(Rubbish::NotAMessage)?)?;
     Ok(TaskNews {
         task: told.task.ok_or(Rubbish::NotAMessage)?,
@@ -123,9 +123,9 @@ pub fn task_news(message: &[u8]) -> Result<TaskNews, Rubbish> {
     })
 }
 
-fn read(message: &[u8]) -> Result<Seen, Rubbish> {
+fn read(message: &[u8]) -> Result<ServerMessage, Rubbish> {
     let text = std::str::from_utf8(message).map_err(|_| Rubbish::NotAnObject)?;
-    let envelope = Members::read(text, ENVELOPE)?;
+    let envelope = RawMembers::read(text, ENVELOPE)?;
     if envelope
         .get("jsonrpc")
         .is_some_and(|version| version.get() != r#""2.0""#)
@@ -137,8 +137,8 @@ fn read(message: &[u8]) -> Result<Seen, Rubbish> {
     if let Some(method) = envelope.get("method") {
         let method = string(method).ok_or(Rubbish::NotAMessage)?;
         return match (id.map(Id::of_raw), result.or(error)) {
-            (None, None) => Ok(Seen::Notification { method }),
-            (Some(Some(id)), None) => Ok(Seen::Request { id, method }),
+            (None, None) => Ok(ServerMessage::Notification { method }),
+            (Some(Some(id)), None) => Ok(ServerMessage::Request { id, method }),
             (_, Some(_)) | (Some(None), None) => Err(Rubbish::NotAMessage),
         };
     }
@@ -154,16 +154,16 @@ fn read(message: &[u8]) -> Result<Seen, Rubbish> {
         (None, Some(error)) if is_null(&error) => return Err(Rubbish::NotAMessage),
         (None, Some(error)) => Classified {
             asks: asked_by_error(error)?,
-            ..Classified::of(Class::RpcError)
+            ..Classified::of(ResponseClass::RpcError)
         },
         (Some(_), Some(_)) | (None, None) => return Err(Rubbish::NotAMessage),
     };
     let id = match id.filter(|id| !is_null(id)) {
         Some(id) => Some(Id::of_raw(id).ok_or(Rubbish::NotAMessage)?),
-        None if told.class == Class::RpcError => None,
+        None if told.class == ResponseClass::RpcError => None,
         None => return Err(Rubbish::NotAMessage),
     };
-    Ok(Seen::Response(RpcResponse {
+    Ok(ServerMessage::Response(RpcResponse {
         id,
         class: told.class,
         handed: told.handed,
@@ -173,14 +173,14 @@ fn read(message: &[u8]) -> Result<Seen, Rubbish> {
 
 /// What a result or an error tells a gate.
 struct Classified {
-    class: Class,
+    class: ResponseClass,
     task: Option<String>,
     handed: Vec<String>,
     asks: Vec<String>,
 }
 
 impl Classified {
-    fn of(class: Class) -> Self {
+    fn of(class: ResponseClass) -> Self {
         Self {
             class,
             task: None,
@@ -192,13 +192,13 @@ impl Classified {
 
 fn classify(result: &RawValue) -> Result<Classified, Rubbish> {
     if !result.get().starts_with('{') {
-        return Ok(Classified::of(Class::Ok));
+        return Ok(Classified::of(ResponseClass::Ok));
     }
-    let members = Members::read(result.get(), RESULT)?;
+    let members = RawMembers::read(result.get(), RESULT)?;
     // 2025-11-25 has the id inside of a task, 2026-07-28 beside its state.
     let task = members
         .get("task")
-        .map(|task| Members::read(task.get(), &[]));
+        .map(|task| RawMembers::read(task.get(), &[]));
     let task = task.and_then(Result::ok);
     let task = task.as_ref().and_then(|task| task.get("taskId"));
     let task = members.get("taskId").or(task).and_then(handle);
@@ -209,7 +209,7 @@ fn classify(result: &RawValue) -> Result<Classified, Rubbish> {
         .get("result")
         .filter(|inner| inner.get().starts_with('{'))
     {
-        asks.extend(asked_by(&Members::read(inner.get(), RESULT)?)?);
+        asks.extend(asked_by(&RawMembers::read(inner.get(), RESULT)?)?);
     }
     Ok(Classified {
         class: class_of(&members),
@@ -219,27 +219,27 @@ fn classify(result: &RawValue) -> Result<Classified, Rubbish> {
     })
 }
 
-fn class_of(members: &Members<'_>) -> Class {
+fn class_of(members: &RawMembers<'_>) -> ResponseClass {
     let kind = members.get("resultType").and_then(string);
     let wants_input = kind.is_some_and(|kind| kind == "input_required");
     let is_error = members.get("isError");
     if wants_input || input_requests(members).is_some() {
-        Class::InputRequired
+        ResponseClass::InputRequired
     } else if is_error.is_some_and(|value| value.get() == "true") {
-        Class::ToolError
+        ResponseClass::ToolError
     } else {
-        Class::Ok
+        ResponseClass::Ok
     }
 }
 
 /// Some servers write `null` where they have none.
-fn input_requests<'m>(result: &Members<'m>) -> Option<&'m RawValue> {
+fn input_requests<'m>(result: &RawMembers<'m>) -> Option<&'m RawValue> {
     let requests = result.get("inputRequests")?;
     (requests.get() != "null").then_some(requests)
 }
 
 /// The requests of a result, or of the error that a task ended with.
-fn asked_by(result: &Members<'_>) -> Result<Vec<String>, Rubbish> {
+fn asked_by(result: &RawMembers<'_>) -> Result<Vec<String>, Rubbish> {
     let requests = input_requests(result).map(input_methods).transpose()?;
     let error = result.get("error").map(asked_by_error).transpose()?;
     Ok(requests.into_iter().chain(error).flatten().collect())
@@ -252,7 +252,7 @@ fn asked_by_error(error: &RawValue) -> Result<Vec<String>, Rubbish> {
     if !error.get().starts_with('{') {
         return Ok(Vec::new());
     }
-    let members: Members<'_> =
+    let members: RawMembers<'_> =
         serde_json::from_str(error.get()).map_err(|_| Rubbish::NotAnObject)?;
     if members.0.len() > REPLY_MEMBERS_MAX {
         return Err(Rubbish::Crowded);
@@ -267,7 +267,7 @@ fn asked_by_error(error: &RawValue) -> Result<Vec<String>, Rubbish> {
 }
 
 fn input_methods(requests: &RawValue) -> Result<Vec<String>, Rubbish> {
-    let requests = Members::read(requests.get(), &[])?;
+    let requests = RawMembers::read(requests.get(), &[])?;
     if requests.0.len() > INPUT_REQUESTS_MAX {
         return Err(Rubbish::Crowded);
     }
@@ -275,7 +275,7 @@ fn input_methods(requests: &RawValue) -> Result<Vec<String>, Rubbish> {
         .0
         .iter()
         .map(|(_, request)| {
-            let request = Members::read(request.get(), ENVELOPE)?;
+            let request = RawMembers::read(request.get(), ENVELOPE)?;
             request
                 .get("method")
                 .and_then(string)
@@ -297,9 +297,9 @@ fn handle(value: &RawValue) -> Option<String> {
 
 /// The members of one object, each value as it is written.
 #[derive(Default)]
-pub(crate) struct Members<'m>(Vec<(String, &'m RawValue)>);
+pub(crate) struct RawMembers<'m>(Vec<(String, &'m RawValue)>);
 
-impl<'m> Members<'m> {
+impl<'m> RawMembers<'m> {
     /// Reads an object with no key twice, and none that could be mistaken for one of `protocol`.
     pub(crate) fn read(text: &'m str, protocol: &[&'static str]) -> Result<Self, Rubbish> {
         let members: Self = serde_json::from_str(text).map_err(|_| Rubbish::NotAnObject)?;
@@ -357,7 +357,7 @@ impl<'m> Members<'m> {
     }
 }
 
-impl<'de: 'm, 'm> Deserialize<'de> for Members<'m> {
+impl<'de: 'm, 'm> Deserialize<'de> for RawMembers<'m> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Object;
         impl<'de> Visitor<'de> for Object {
@@ -378,6 +378,6 @@ impl<'de: 'm, 'm> Deserialize<'de> for Members<'m> {
                 Ok(members)
             }
         }
-        deserializer.deserialize_map(Object).map(Members)
+        deserializer.deserialize_map(Object).map(RawMembers)
     }
 }

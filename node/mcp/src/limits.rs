@@ -4,7 +4,7 @@ use tollbook_policy::json::ProfileLimits;
 
 /// Limits of one client message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct MessageLimits {
     /// Size, depth, nodes, keys and numbers of the document.
     pub json: ProfileLimits,
     /// Bytes of a JSON-RPC id as it is written.
@@ -15,7 +15,7 @@ pub struct Limits {
     pub name_bytes: usize,
 }
 
-impl Limits {
+impl MessageLimits {
     /// What holds unless the node's configuration says otherwise.
     pub const DEFAULT: Self = Self {
         json: ProfileLimits::CALL,
@@ -25,7 +25,7 @@ impl Limits {
     };
 }
 
-impl Default for Limits {
+impl Default for MessageLimits {
     fn default() -> Self {
         Self::DEFAULT
     }

@@ -15,7 +15,7 @@ pub const INVALID_REQUEST: i32 = -32_600;
 /// A refused body, with the id that the refusal is to be addressed to, where there is one.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{malformed}")]
-pub struct Refused {
+pub struct RefusedBody {
     /// What is wrong.
     pub malformed: Malformed,
     /// The request's own id, if that much could be read.
@@ -24,7 +24,7 @@ pub struct Refused {
     pub waits: bool,
 }
 
-impl Refused {
+impl RefusedBody {
     /// A refusal of this body.
     pub(crate) fn of(body: &[u8], malformed: Malformed) -> Self {
         let glimpse = Glimpse::of(body);
@@ -36,7 +36,7 @@ impl Refused {
     }
 }
 
-impl From<Malformed> for Refused {
+impl From<Malformed> for RefusedBody {
     fn from(malformed: Malformed) -> Self {
         Self {
             malformed,

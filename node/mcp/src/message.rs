@@ -9,9 +9,9 @@ use crate::fold::{
 };
 use crate::id::{self, Id, refilled};
 use crate::limits::{
-    ARGUMENT_KEY_BYTES, ARGUMENT_KEYS_MAX, BATCH_MESSAGES_MAX, CLIENT_LABEL_BYTES, Limits,
+    ARGUMENT_KEY_BYTES, ARGUMENT_KEYS_MAX, BATCH_MESSAGES_MAX, CLIENT_LABEL_BYTES, MessageLimits,
 };
-use crate::malformed::{Malformed, MalformedKind, Refused};
+use crate::malformed::{Malformed, MalformedKind, RefusedBody};
 use crate::methods::{LISTEN, NOTIFICATIONS_PREFIX, TOOLS_CALL, is_request_name};
 use crate::parse::Parser;
 
@@ -19,35 +19,35 @@ use crate::parse::Parser;
 #[derive(Debug)]
 pub struct Reader {
     parser: Parser,
-    limits: Limits,
-    spare: Spare,
+    limits: MessageLimits,
+    spare: SpareMessages,
 }
 
 /// Memory of messages that are done with.
 #[derive(Debug, Default)]
-struct Spare {
-    id: id::Spare,
+struct SpareMessages {
+    id: id::SpareIds,
     method: String,
 }
 
 impl Reader {
     /// A reader that refuses what exceeds `limits`.
-    pub fn new(limits: Limits) -> Self {
+    pub fn new(limits: MessageLimits) -> Self {
         Self {
             parser: Parser::new(limits.json),
             limits,
-            spare: Spare::default(),
+            spare: SpareMessages::default(),
         }
     }
 
     /// Reads the one message that `body` is.
-    pub fn read(&mut self, body: Vec<u8>) -> Result<Message, Refused> {
+    pub fn read(&mut self, body: Vec<u8>) -> Result<Message, RefusedBody> {
         let json = self.parser.parse_request(body)?;
         Message::of_json(json, &self.limits, &mut self.spare)
     }
 
     /// The messages of a batch, each as it stands there. Whether they are messages is not known.
-    pub fn split(&mut self, body: Vec<u8>) -> Result<Vec<Vec<u8>>, Refused> {
+    pub fn split(&mut self, body: Vec<u8>) -> Result<Vec<Vec<u8>>, RefusedBody> {
         let json = self.parser.parse(body)?;
         let root = json.root();
         let messages = root.elements().map(|message| message.raw().into());
@@ -64,9 +64,9 @@ impl Reader {
     pub fn recycle(&mut self, message: Message) -> Vec<u8> {
         let Message { json, head } = message;
         let (id, method) = match head {
-            Head::Notification { method } => (None, Some(method)),
-            Head::Request { id, method } => (Some(id), Some(method)),
-            Head::Response { id } => (Some(id), None),
+            MessageHead::Notification { method } => (None, Some(method)),
+            MessageHead::Request { id, method } => (Some(id), Some(method)),
+            MessageHead::Response { id } => (Some(id), None),
         };
         if let Some(id) = id {
             id.recycle(&mut self.spare.id);
@@ -80,7 +80,7 @@ impl Reader {
 
 /// What a message is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Head {
+pub enum MessageHead {
     /// Wants no answer.
     Notification {
         /// Which.
@@ -111,7 +111,7 @@ pub enum Head {
 #[derive(Debug)]
 pub struct Message {
     json: Json,
-    head: Head,
+    head: MessageHead,
 }
 
 /// The parts of a `tools/call` that are judged.
@@ -133,7 +133,11 @@ pub struct ArgumentKeys {
 }
 
 impl Message {
-    fn of_json(json: Json, limits: &Limits, spare: &mut Spare) -> Result<Self, Refused> {
+    fn of_json(
+        json: Json,
+        limits: &MessageLimits,
+        spare: &mut SpareMessages,
+    ) -> Result<Self, RefusedBody> {
         let root = json.root();
         match root.kind() {
             Kind::Object => {}
@@ -147,37 +151,39 @@ impl Message {
             .map(|id| read_id(id, limits, &mut spare.id))
             .transpose()?;
         let head = match (read_shape(root, id.is_some(), limits, spare), id) {
-            (Ok(Shape::Response), Some(id)) => Head::Response { id },
-            (Ok(Shape::Named(method)), Some(id)) => Head::Request { id, method },
-            (Ok(Shape::Named(method)), None) => Head::Notification { method },
-            (Ok(Shape::Response), None) => {
+            (Ok(MessageShape::Response), Some(id)) => MessageHead::Response { id },
+            (Ok(MessageShape::Named(method)), Some(id)) => MessageHead::Request { id, method },
+            (Ok(MessageShape::Named(method)), None) => MessageHead::Notification { method },
+            (Ok(MessageShape::Response), None) => {
                 return Err(MalformedKind::MixedMessage.at(root.offset()).into());
             }
             (Err(malformed), _) => {
-                return Err(Refused::of(json.text().as_bytes(), malformed));
+                return Err(RefusedBody::of(json.text().as_bytes(), malformed));
             }
         };
         Ok(Self { json, head })
     }
 
     /// What it is.
-    pub fn head(&self) -> &Head {
+    pub fn head(&self) -> &MessageHead {
         &self.head
     }
 
     /// The method of a request or notification.
     pub fn method(&self) -> Option<&str> {
         match &self.head {
-            Head::Notification { method } | Head::Request { method, .. } => Some(method),
-            Head::Response { .. } => None,
+            MessageHead::Notification { method } | MessageHead::Request { method, .. } => {
+                Some(method)
+            }
+            MessageHead::Response { .. } => None,
         }
     }
 
     /// The id of a request or response.
     pub fn id(&self) -> Option<&Id> {
         match &self.head {
-            Head::Request { id, .. } | Head::Response { id } => Some(id),
-            Head::Notification { .. } => None,
+            MessageHead::Request { id, .. } | MessageHead::Response { id } => Some(id),
+            MessageHead::Notification { .. } => None,
         }
     }
 
@@ -208,7 +214,7 @@ impl Message {
 
     /// Tool and arguments, if this is a `tools/call`.
     pub fn tool_call(&self) -> Option<ToolCall<'_>> {
-        if !matches!(&self.head, Head::Request { method, .. } if method == TOOLS_CALL) {
+        if !matches!(&self.head, MessageHead::Request { method, .. } if method == TOOLS_CALL) {
             return None;
         }
         let params = self.params()?;
@@ -333,7 +339,11 @@ fn is_there(value: &Value<'_>) -> bool {
 }
 
 /// `null` is no id, and not the absence of one either.
-fn read_id(value: Value<'_>, limits: &Limits, spare: &mut id::Spare) -> Result<Id, Malformed> {
+fn read_id(
+    value: Value<'_>,
+    limits: &MessageLimits,
+    spare: &mut id::SpareIds,
+) -> Result<Id, Malformed> {
     let limit = limits.id_bytes;
     if value.raw().len() > limit {
         return Err(MalformedKind::IdTooLong { limit }.at(value.offset()));
@@ -341,7 +351,7 @@ fn read_id(value: Value<'_>, limits: &Limits, spare: &mut id::Spare) -> Result<I
     Id::of_value_in(value, spare).ok_or_else(|| MalformedKind::IdKind.at(value.offset()))
 }
 
-enum Shape {
+enum MessageShape {
     /// A request or notification of this method.
     Named(String),
     Response,
@@ -350,9 +360,9 @@ enum Shape {
 fn read_shape(
     root: Value<'_>,
     has_id: bool,
-    limits: &Limits,
-    spare: &mut Spare,
-) -> Result<Shape, Malformed> {
+    limits: &MessageLimits,
+    spare: &mut SpareMessages,
+) -> Result<MessageShape, Malformed> {
     let wanted = ["jsonrpc", "method", "params", "result", "error"];
     let [version, method, params, result, error] = members(root, ENVELOPE, wanted)?;
     if !version.is_some_and(|version| version.is_str("2.0")) {
@@ -362,8 +372,8 @@ fn read_shape(
     let mixed = MalformedKind::MixedMessage.at(root.offset());
     let Some(method) = method else {
         return match (result, error) {
-            (Some(_), None) => Ok(Shape::Response),
-            (None, Some(error)) if error.kind() == Kind::Object => Ok(Shape::Response),
+            (Some(_), None) => Ok(MessageShape::Response),
+            (None, Some(error)) if error.kind() == Kind::Object => Ok(MessageShape::Response),
             (None, Some(error)) => Err(MalformedKind::ResponseShape.at(error.offset())),
             (Some(_), Some(_)) | (None, None) => Err(mixed),
         };
@@ -383,14 +393,14 @@ fn read_shape(
         let params = params.ok_or_else(|| MalformedKind::ToolName.at(root.offset()))?;
         check_call(&params, limits)?;
     }
-    Ok(Shape::Named(name))
+    Ok(MessageShape::Named(name))
 }
 
 fn read_method(
     method: Value<'_>,
     has_id: bool,
-    limits: &Limits,
-    spare: &mut Spare,
+    limits: &MessageLimits,
+    spare: &mut SpareMessages,
 ) -> Result<String, Malformed> {
     let refuse = |kind: MalformedKind| Err(kind.at(method.offset()));
     let Some(name) = method.as_str().filter(|name| !name.is_empty()) else {
@@ -411,13 +421,13 @@ fn read_method(
 }
 
 /// What a tool call needs of `params`.
-struct Params<'m> {
+struct ToolParams<'m> {
     offset: usize,
     name: Option<Value<'m>>,
     arguments: Option<Value<'m>>,
 }
 
-fn read_params(params: Value<'_>) -> Result<Params<'_>, Malformed> {
+fn read_params(params: Value<'_>) -> Result<ToolParams<'_>, Malformed> {
     if params.kind() != Kind::Object {
         return Err(MalformedKind::ParamsKind(params.kind()).at(params.offset()));
     }
@@ -428,14 +438,14 @@ fn read_params(params: Value<'_>) -> Result<Params<'_>, Malformed> {
         }
         let [] = members(meta, META, [])?;
     }
-    Ok(Params {
+    Ok(ToolParams {
         offset: params.offset(),
         name,
         arguments: arguments.filter(is_there),
     })
 }
 
-fn check_call(params: &Params<'_>, limits: &Limits) -> Result<(), Malformed> {
+fn check_call(params: &ToolParams<'_>, limits: &MessageLimits) -> Result<(), Malformed> {
     let Some(name) = params.name else {
         return Err(MalformedKind::ToolName.at(params.offset));
     };

@@ -1,17 +1,17 @@
 //! What the gate itself says in a server's result.
 
 use crate::fold::{ENVELOPE, RESULT};
-use crate::inspect::Members;
+use crate::inspect::RawMembers;
 
 /// The response with `value`, which is JSON, as `key` of its result's `_meta`, in the place of what
 /// a server had there; a `_meta` that cannot be read in one way goes as a whole. All other values
 /// keep their exact bytes. None: it has no result that is an object.
 pub fn with_meta(response: &[u8], key: &str, value: &str) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
-    let envelope = Members::read(text, ENVELOPE).ok()?;
-    let result = Members::read(envelope.get("result")?.get(), RESULT).ok()?;
+    let envelope = RawMembers::read(text, ENVELOPE).ok()?;
+    let result = RawMembers::read(envelope.get("result")?.get(), RESULT).ok()?;
     let meta = result.get("_meta");
-    let meta = meta.and_then(|meta| Members::read(meta.get(), &[]).ok());
+    let meta = meta.and_then(|meta| RawMembers::read(meta.get(), &[]).ok());
     let meta = meta.unwrap_or_default().with(key, value);
     let result = result.with("_meta", &meta);
     Some(envelope.with("result", &result).into_bytes())
@@ -22,10 +22,10 @@ pub fn with_meta(response: &[u8], key: &str, value: &str) -> Option<Vec<u8>> {
 /// tools.
 pub fn with_changing_tools(response: &[u8]) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
-    let envelope = Members::read(text, ENVELOPE).ok()?;
-    let result = Members::read(envelope.get("result")?.get(), RESULT).ok()?;
-    let capabilities = Members::read(result.get("capabilities")?.get(), &["tools"]).ok()?;
-    let tools = Members::read(capabilities.get("tools")?.get(), &["listChanged"]).ok()?;
+    let envelope = RawMembers::read(text, ENVELOPE).ok()?;
+    let result = RawMembers::read(envelope.get("result")?.get(), RESULT).ok()?;
+    let capabilities = RawMembers::read(result.get("capabilities")?.get(), &["tools"]).ok()?;
+    let tools = RawMembers::read(capabilities.get("tools")?.get(), &["listChanged"]).ok()?;
     if tools
         .get("listChanged")
         .is_some_and(|changes| changes.get() == "true")

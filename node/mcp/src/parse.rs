@@ -3,7 +3,7 @@
 use tollbook_policy::json::{self, Json, ParseError, ProfileErrorKind, ProfileLimits, Spare};
 
 use crate::limits::SCRATCH_KEPT_BYTES;
-use crate::malformed::{Malformed, MalformedKind, Refused};
+use crate::malformed::{Malformed, MalformedKind, RefusedBody};
 
 /// A parser and its memory. One a thread: it is cheap to use again and not to share.
 #[derive(Debug)]
@@ -30,11 +30,11 @@ impl Parser {
     }
 
     /// The same for what a client asks: a refusal says whom it is for, where that can be read.
-    pub(crate) fn parse_request(&mut self, body: Vec<u8>) -> Result<Json, Refused> {
+    pub(crate) fn parse_request(&mut self, body: Vec<u8>) -> Result<Json, RefusedBody> {
         let text = self.text(body)?;
         self.read(text).map_err(|text| {
-            let refused = Refused::of(text.as_bytes(), MalformedKind::Disagreement.at(0));
-            Refused {
+            let refused = RefusedBody::of(text.as_bytes(), MalformedKind::Disagreement.at(0));
+            RefusedBody {
                 malformed: self.explain(text),
                 ..refused
             }

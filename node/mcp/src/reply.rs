@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use crate::headers::{HeaderFault, INVALID_PARAMS, MODERN_VERSIONS};
 use crate::id::Id;
-use crate::malformed::Refused;
+use crate::malformed::RefusedBody;
 use crate::versions::Era;
 
 /// The method is denied by policy.
@@ -29,7 +29,7 @@ pub const OUTCOME_UNKNOWN_TEXT: &str = "outcome unknown: the call may have run; 
 
 /// An answer: status and JSON body.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reply {
+pub struct JsonReply {
     /// HTTP status.
     pub status: u16,
     /// `Retry-After` in seconds, where there is one.
@@ -40,12 +40,12 @@ pub struct Reply {
 
 /// A denied `tools/call`: a tool result, so that the agent can reason about it. `reason` is the
 /// rule's `on_deny`, or its pointer where it has none.
-pub fn denied_call(era: Era, id: &Id, reason: &str) -> Reply {
+pub fn denied_call(era: Era, id: &Id, reason: &str) -> JsonReply {
     tool_error(era, id, &format!("[POLICY DENIED] {reason}"))
 }
 
 /// In the place of an answer that a rule withholds. `tool_era`: the era of a `tools/call`.
-pub fn withheld(tool_era: Option<Era>, id: Option<&Id>, reason: &str) -> Reply {
+pub fn withheld(tool_era: Option<Era>, id: Option<&Id>, reason: &str) -> JsonReply {
     let text = format!("[RESULT WITHHELD] {reason} The call ran; do not repeat it.");
     match tool_era.zip(id) {
         Some((era, id)) => tool_error(era, id, &text),
@@ -54,7 +54,7 @@ pub fn withheld(tool_era: Option<Era>, id: Option<&Id>, reason: &str) -> Reply {
 }
 
 /// A tool result that says what went wrong.
-pub fn tool_error(era: Era, id: &Id, text: &str) -> Reply {
+pub fn tool_error(era: Era, id: &Id, text: &str) -> JsonReply {
     let result_type = match era {
         Era::Legacy => "",
         Era::Modern => r#","resultType":"complete""#,
@@ -63,7 +63,7 @@ pub fn tool_error(era: Era, id: &Id, text: &str) -> Reply {
     let content = format!(r#"[{{"type":"text","text":{text}}}]"#);
     let result = format!(r#"{{"content":{content},"isError":true{result_type}}}"#);
     let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#);
-    Reply {
+    JsonReply {
         status: 200,
         retry_after_s: None,
         body: body.into_bytes(),
@@ -71,7 +71,7 @@ pub fn tool_error(era: Era, id: &Id, text: &str) -> Reply {
 }
 
 /// A tool that does not exist, or is hidden.
-pub fn unknown_tool(id: &Id, name: &str) -> Reply {
+pub fn unknown_tool(id: &Id, name: &str) -> JsonReply {
     error(
         200,
         Some(id),
@@ -84,7 +84,7 @@ pub fn unknown_tool(id: &Id, name: &str) -> Reply {
 /// A list that the policy denies: there is nothing for this client. Clients ask for these by
 /// themselves when they begin, and some take an error for a server that does not work. None: no
 /// such list.
-pub fn denied_list(era: Era, id: &Id, method: &str) -> Option<Reply> {
+pub fn denied_list(era: Era, id: &Id, method: &str) -> Option<JsonReply> {
     let key = match method {
         "prompts/list" => "prompts",
         "resources/list" => "resources",
@@ -97,7 +97,7 @@ pub fn denied_list(era: Era, id: &Id, method: &str) -> Option<Reply> {
     };
     let id = id.token();
     let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{{"{key}":[]{more}}}}}"#);
-    Some(Reply {
+    Some(JsonReply {
         status: 200,
         retry_after_s: None,
         body: body.into_bytes(),
@@ -105,12 +105,12 @@ pub fn denied_list(era: Era, id: &Id, method: &str) -> Option<Reply> {
 }
 
 /// A method that the policy denies; towards a server, a request that the client will not see.
-pub fn method_denied(id: &Id, method: &str) -> Reply {
+pub fn method_denied(id: &Id, method: &str) -> JsonReply {
     answer_denied(Some(id), method)
 }
 
 /// In the place of an answer that asks the client for what the policy denies.
-pub fn answer_denied(id: Option<&Id>, method: &str) -> Reply {
+pub fn answer_denied(id: Option<&Id>, method: &str) -> JsonReply {
     error(
         200,
         id,
@@ -122,36 +122,36 @@ pub fn answer_denied(id: Option<&Id>, method: &str) -> Reply {
 
 /// Nothing was forwarded, and trying again later may help. `why` is for people: no quorum, full
 /// disk, draining, stale.
-pub fn unavailable(id: Option<&Id>, why: &str, retry_after_s: u32) -> Reply {
+pub fn unavailable(id: Option<&Id>, why: &str, retry_after_s: u32) -> JsonReply {
     let reply = error(503, id, UNAVAILABLE, &format!("not forwarded: {why}"), None);
-    Reply {
+    JsonReply {
         retry_after_s: Some(retry_after_s),
         ..reply
     }
 }
 
 /// The grant's budget of refusals is spent; the request was not evaluated.
-pub fn too_many_refusals(id: Option<&Id>, retry_after_s: u32) -> Reply {
+pub fn too_many_refusals(id: Option<&Id>, retry_after_s: u32) -> JsonReply {
     let text = "too many refused requests; not evaluated";
     let reply = error(429, id, TOO_MANY_REFUSALS, text, None);
-    Reply {
+    JsonReply {
         retry_after_s: Some(retry_after_s),
         ..reply
     }
 }
 
 /// The call may have run, and its outcome is not on record.
-pub fn outcome_unknown(id: &Id) -> Reply {
+pub fn outcome_unknown(id: &Id) -> JsonReply {
     error(200, Some(id), OUTCOME_UNKNOWN, OUTCOME_UNKNOWN_TEXT, None)
 }
 
 /// The upstream did not answer, or not in a way that may be passed on. `why` is for people.
-pub fn upstream_failed(status: u16, id: &Id, why: &str) -> Reply {
+pub fn upstream_failed(status: u16, id: &Id, why: &str) -> JsonReply {
     error(status, Some(id), UPSTREAM, why, None)
 }
 
 /// A body that is not one readable message.
-pub fn malformed(refused: &Refused) -> Reply {
+pub fn malformed(refused: &RefusedBody) -> JsonReply {
     let malformed = &refused.malformed;
     let text = malformed.to_string();
     error(
@@ -164,7 +164,7 @@ pub fn malformed(refused: &Refused) -> Reply {
 }
 
 /// Headers that do not fit.
-pub fn header_fault(id: Option<&Id>, fault: &HeaderFault) -> Reply {
+pub fn header_fault(id: Option<&Id>, fault: &HeaderFault) -> JsonReply {
     let data = match fault {
         HeaderFault::UnsupportedVersion { requested } => {
             let supported = MODERN_VERSIONS
@@ -197,7 +197,13 @@ pub fn header_fault(id: Option<&Id>, fault: &HeaderFault) -> Reply {
 }
 
 /// A JSON-RPC error. The id is the request's own, token by token; `data` is JSON text.
-pub fn error(status: u16, id: Option<&Id>, code: i32, message: &str, data: Option<&str>) -> Reply {
+pub fn error(
+    status: u16,
+    id: Option<&Id>,
+    code: i32,
+    message: &str,
+    data: Option<&str>,
+) -> JsonReply {
     let id = id.map_or("null", Id::token);
     let data = data.map_or(Cow::Borrowed(""), |data| {
         Cow::Owned(format!(r#","data":{data}"#))
@@ -206,7 +212,7 @@ pub fn error(status: u16, id: Option<&Id>, code: i32, message: &str, data: Optio
         r#"{{"jsonrpc":"2.0","id":{id},"error":{{"code":{code},"message":{}{data}}}}}"#,
         quoted(message),
     );
-    Reply {
+    JsonReply {
         status,
         retry_after_s: None,
         body: body.into_bytes(),

@@ -2,14 +2,16 @@
 
 use serde_json::{Value, json};
 
-use tollbook_mcp::inspect::{Class, Seen, inspect};
+use tollbook_mcp::inspect::{ResponseClass, ServerMessage, inspect};
 use tollbook_mcp::limits::{ARGUMENT_KEY_BYTES, ARGUMENT_KEYS_MAX, CLIENT_LABEL_BYTES};
 use tollbook_mcp::list::{ListError, ListReply, filter};
 use tollbook_mcp::sse::{Splitter, SseError, with_data};
-use tollbook_mcp::{Era, Id, Limits, MalformedKind, Message, Parser, Reader, Reply, reply};
+use tollbook_mcp::{
+    Era, Id, JsonReply, MalformedKind, Message, MessageLimits, Parser, Reader, reply,
+};
 
 fn read(body: &str) -> Message {
-    Reader::new(Limits::DEFAULT)
+    Reader::new(MessageLimits::DEFAULT)
         .read(body.as_bytes().to_vec())
         .expect("a readable body")
 }
@@ -27,7 +29,7 @@ fn id() -> Id {
         .clone()
 }
 
-fn json_of(reply: &Reply) -> Value {
+fn json_of(reply: &JsonReply) -> Value {
     serde_json::from_slice(&reply.body).expect("our own answers are JSON")
 }
 
@@ -192,7 +194,7 @@ fn every_other_answer_has_the_status_and_code_of_its_case() {
 
 #[test]
 fn a_refusal_says_where_and_what_and_never_what_the_body_said() {
-    let mut reader = Reader::new(Limits::DEFAULT);
+    let mut reader = Reader::new(MessageLimits::DEFAULT);
     let body = br#"{"jsonrpc":"2.0","id":5,"method":"ping","METHOD":"hunter2"}"#;
     let refused = reader.read(body.to_vec()).unwrap_err();
     let body = json_of(&reply::malformed(&refused));
@@ -207,7 +209,7 @@ fn a_refusal_says_where_and_what_and_never_what_the_body_said() {
 
 #[test]
 fn a_body_above_the_limit_is_413_and_the_next_one_is_read() {
-    let mut limits = Limits::DEFAULT;
+    let mut limits = MessageLimits::DEFAULT;
     limits.json.document_bytes = 40;
     let mut reader = Reader::new(limits);
     let small = r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#;
@@ -219,7 +221,7 @@ fn a_body_above_the_limit_is_413_and_the_next_one_is_read() {
 
 #[test]
 fn a_large_body_does_not_stay_in_the_parsers_memory_and_is_read_whole() {
-    let mut reader = Reader::new(Limits::DEFAULT);
+    let mut reader = Reader::new(MessageLimits::DEFAULT);
     let text = "y".repeat(1 << 20);
     let params = format!(r#"{{"name":"a","arguments":{{"t":"{text}"}}}}"#);
     let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#);
@@ -239,10 +241,10 @@ fn a_large_body_does_not_stay_in_the_parsers_memory_and_is_read_whole() {
 fn a_result_however_deep_is_looked_at_without_recursion() {
     let deep = format!("{}{}", "[".repeat(1 << 18), "]".repeat(1 << 18));
     let reply = format!(r#"{{"jsonrpc":"2.0","id":1,"result":{{"content":{deep}}}}}"#);
-    let Seen::Response(answer) = inspect(reply.as_bytes()) else {
+    let ServerMessage::Response(answer) = inspect(reply.as_bytes()) else {
         panic!("a result is a response");
     };
-    assert_eq!(answer.class, Class::Ok);
+    assert_eq!(answer.class, ResponseClass::Ok);
 }
 
 #[test]
@@ -288,7 +290,7 @@ fn other_data_leaves_no_two_line_ends_that_become_one() {
 fn bytes_that_are_no_text_leave_out_the_tool_that_they_are_in() {
     let id = read(r#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#);
     let id = id.id().expect("a request has an id").clone();
-    let mut parser = Parser::new(Limits::DEFAULT.json);
+    let mut parser = Parser::new(MessageLimits::DEFAULT.json);
     let mut list = |odd: &[u8], beside: &[u8]| {
         let tools =
             br#"{"jsonrpc":"2.0","id":1,"result":{"tools":[{"name":"a"},{"name":"odd","x":""#;
@@ -331,7 +333,7 @@ fn every_task_that_a_client_names_is_a_handle() {
         let is_to_hear = notifications.contains("toolsListChanged");
         assert_eq!(message.is_to_hear_of("toolsListChanged"), is_to_hear);
     }
-    let folded = Reader::new(Limits::DEFAULT).read(listen(r#"{"TaskIds":["t-1"]}"#).into());
+    let folded = Reader::new(MessageLimits::DEFAULT).read(listen(r#"{"TaskIds":["t-1"]}"#).into());
     let kind = folded
         .expect_err("some servers read `taskIds`")
         .malformed

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use tollbook_mcp::inspect::inspect;
 use tollbook_mcp::list::{ListReply, filter};
 use tollbook_mcp::sse::{Event, Splitter, SseError, frame, with_data};
-use tollbook_mcp::{Era, Limits, Parser, Reader};
+use tollbook_mcp::{Era, MessageLimits, Parser, Reader};
 use tollbook_policy::json::{Json, Kind, Value, parse};
 
 /// Texts whose mutations are likely to be where parsers differ.
@@ -128,7 +128,7 @@ fn seen(json: &Json) -> Vec<(Kind, std::ops::Range<usize>, Option<String>)> {
 
 /// The vector path against the scalar parser, which shares nothing with it but the tape's type.
 fn both_ways(bytes: &[u8]) -> Option<Json> {
-    let limits = Limits::DEFAULT.json;
+    let limits = MessageLimits::DEFAULT.json;
     let fast = Parser::new(limits).parse(bytes.to_vec());
     let slow = String::from_utf8(bytes.to_vec())
         .ok()
@@ -289,7 +289,7 @@ proptest! {
     fn no_bytes_make_a_reader_panic_and_no_accepted_byte_is_lost(
         texts in vec(prop_oneof![text(), vec(any::<u8>(), 0..200)], 1..4),
     ) {
-        let mut reader = Reader::new(Limits::DEFAULT);
+        let mut reader = Reader::new(MessageLimits::DEFAULT);
         for text in texts {
             if let Ok(message) = reader.read(text.clone()) {
                 prop_assert_eq!(message.into_body(), text);
@@ -345,10 +345,10 @@ proptest! {
 
     #[test]
     fn a_hidden_name_never_reaches_the_client_however_the_list_is_written(text in list()) {
-        let mut reader = Reader::new(Limits::DEFAULT);
+        let mut reader = Reader::new(MessageLimits::DEFAULT);
         let id = reader.read(br#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#.to_vec());
         let id = id.unwrap().id().unwrap().clone();
-        let mut parser = Parser::new(Limits::DEFAULT.json);
+        let mut parser = Parser::new(MessageLimits::DEFAULT.json);
         let filtered = filter(&mut parser, text, &id, Era::Modern, |name| name != "hidden");
         if let Ok(ListReply::Tools(page)) = filtered {
             let seen: serde_json::Value = serde_json::from_slice(&page.bytes).unwrap();

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use simd_json::prelude::*;
 use simd_json::{BorrowedValue, to_borrowed_value};
 
-use tollbook_mcp::{Limits, Parser};
+use tollbook_mcp::{MessageLimits, Parser};
 use tollbook_policy::json::{Kind, Value};
 
 const CALL: &str = r#" {"jsonrpc": "2.0","id":7,"method":"tools\/call","params":{"name":"a.b",
@@ -45,7 +45,7 @@ fn equal(ours: Value<'_>, theirs: &BorrowedValue<'_>) -> bool {
 }
 
 fn agree(text: &str) -> bool {
-    let read = Parser::new(Limits::DEFAULT.json).parse(text.as_bytes().to_vec());
+    let read = Parser::new(MessageLimits::DEFAULT.json).parse(text.as_bytes().to_vec());
     let mut bytes = text.as_bytes().to_vec();
     if let Ok(ours) = &read {
         let theirs = to_borrowed_value(&mut bytes).unwrap();

@@ -8,11 +8,11 @@
 
 use serde_json::Value;
 
-use tollbook_mcp::inspect::{Class, Rubbish, Seen, inspect, task_news};
+use tollbook_mcp::inspect::{ResponseClass, Rubbish, ServerMessage, inspect, task_news};
 use tollbook_mcp::list::{ListError, ListReply, filter, filter_event};
 use tollbook_mcp::sse::{Event, Splitter, SseError};
 use tollbook_mcp::{
-    Era, Head, Headers, Id, Limits, Message, Parser, Reader, check_method, reply,
+    Era, Headers, Id, Message, MessageHead, MessageLimits, Parser, Reader, check_method, reply,
     with_changing_tools, with_meta,
 };
 
@@ -41,7 +41,7 @@ fn body(row: &Value) -> Vec<u8> {
 }
 
 fn read(body: &[u8]) -> Message {
-    Reader::new(Limits::DEFAULT)
+    Reader::new(MessageLimits::DEFAULT)
         .read(body.to_vec())
         .expect("the row's body is readable")
 }
@@ -54,7 +54,7 @@ fn id(token: &str) -> Id {
 #[test]
 fn what_can_be_read_in_two_ways_is_refused_and_the_rest_is_kept_byte_for_byte() {
     // One reader for all: what a message leaves behind must not change the next.
-    let mut reader = Reader::new(Limits::DEFAULT);
+    let mut reader = Reader::new(MessageLimits::DEFAULT);
     for row in rows(include_str!("vectors/smuggling.jsonl")) {
         let body = body(&row);
         match (reader.read(body.clone()), text(&row, "head")) {
@@ -76,9 +76,9 @@ fn what_can_be_read_in_two_ways_is_refused_and_the_rest_is_kept_byte_for_byte() 
             }
             (Ok(message), Some(head)) => {
                 let seen = match message.head() {
-                    Head::Notification { .. } => "notification",
-                    Head::Request { .. } => "request",
-                    Head::Response { .. } => "response",
+                    MessageHead::Notification { .. } => "notification",
+                    MessageHead::Request { .. } => "request",
+                    MessageHead::Response { .. } => "response",
                 };
                 assert_eq!(seen, head, "{row}");
                 assert_eq!(message.id().map(Id::token), text(&row, "id"), "{row}");
@@ -213,7 +213,7 @@ fn error_name(error: ListError) -> &'static str {
 
 #[test]
 fn hidden_tools_are_taken_out_and_what_cannot_be_judged_is_never_shown() {
-    let mut parser = Parser::new(Limits::DEFAULT.json);
+    let mut parser = Parser::new(MessageLimits::DEFAULT.json);
     let id = id("1");
     let shows = |name: &str| !name.starts_with("hidden");
     for row in rows(include_str!("vectors/lists.jsonl")) {
@@ -262,7 +262,7 @@ fn in_an_event_it_is_the_same(
     filtered: &Result<ListReply, ListError>,
     row: &Value,
 ) {
-    let mut parser = Parser::new(Limits::DEFAULT.json);
+    let mut parser = Parser::new(MessageLimits::DEFAULT.json);
     let shows = |name: &str| !name.starts_with("hidden");
     for end in ["\n", "\r\n", "\r"] {
         let data = String::from_utf8(upstream.to_vec()).unwrap();
@@ -303,19 +303,21 @@ fn in_an_event_it_is_the_same(
 fn an_upstreams_message_is_what_every_client_would_take_it_for_or_rubbish() {
     for row in rows(include_str!("vectors/replies.jsonl")) {
         match inspect(&body(&row)) {
-            Seen::Notification { method } => assert_eq!(Some(&*method), text(&row, "notification")),
-            Seen::Request { id: seen, method } => {
+            ServerMessage::Notification { method } => {
+                assert_eq!(Some(&*method), text(&row, "notification"));
+            }
+            ServerMessage::Request { id: seen, method } => {
                 assert_eq!(Some(&*method), text(&row, "request"), "{row}");
                 assert_eq!(Some(seen), text(&row, "id").map(id), "{row}");
             }
-            Seen::Response(answer) => {
+            ServerMessage::Response(answer) => {
                 let asks = row["methods"].as_array().cloned().unwrap_or_default();
                 assert_eq!(serde_json::json!(answer.asks), Value::Array(asks), "{row}");
                 let class = match &answer.class {
-                    Class::InputRequired => "input_required",
-                    Class::Ok => "ok",
-                    Class::RpcError => "rpc_error",
-                    Class::ToolError => "tool_error",
+                    ResponseClass::InputRequired => "input_required",
+                    ResponseClass::Ok => "ok",
+                    ResponseClass::RpcError => "rpc_error",
+                    ResponseClass::ToolError => "tool_error",
                 };
                 assert_eq!(Some(class), text(&row, "response"), "{row}");
                 let want = text(&row, "id").map(id);
@@ -323,7 +325,7 @@ fn an_upstreams_message_is_what_every_client_would_take_it_for_or_rubbish() {
                 assert!(!answer.is_for(&id("77")), "{row}");
                 assert_eq!(answer.id, want, "{row}");
             }
-            Seen::Rubbish(why) => {
+            ServerMessage::Rubbish(why) => {
                 let name = match why {
                     Rubbish::Crowded => "crowded",
                     Rubbish::DuplicateKey => "duplicate_key",

@@ -10,8 +10,8 @@ use crate::finding::{Finding, push_token};
 use crate::json::Value;
 use crate::methods::MethodVerdict;
 use crate::model::{
-    Amount, Ask, Audit, AuditLevel, Condition, DefaultAction, Document, Limit, Methods, ResultRule,
-    Rule, SchemaMode, Scope, Tool, Window,
+    Amount, Ask, AuditLevel, AuditSection, Condition, DefaultAction, Document, Limit, Methods,
+    ResultRule, Rule, SchemaMode, Scope, ToolRules, Window,
 };
 use crate::path::{Found, read};
 
@@ -26,7 +26,7 @@ pub struct Policy {
     /// The rules of `*`, which hold for every tool.
     pub(crate) star: Plan,
     methods: Methods,
-    audit: Audit,
+    audit: AuditSection,
     rules: Vec<RuleRow>,
     limits: Vec<LimitRow>,
     digest: [u8; 32],
@@ -256,7 +256,7 @@ pub(crate) fn compile(
     audit
         .tools
         .sort_unstable_by(|(one, _), (two, _)| one.cmp(two));
-    let mut rows = Rows::default();
+    let mut rows = RowTables::default();
     let mut plans = Vec::with_capacity(tools.len());
     let mut star = Plan::default();
     for tool in tools {
@@ -286,14 +286,14 @@ pub(crate) fn compile(
 }
 
 #[derive(Default)]
-struct Rows {
+struct RowTables {
     rules: Vec<RuleRow>,
     limits: Vec<LimitRow>,
 }
 
-impl Rows {
-    fn tool(&mut self, tool: Tool) -> Plan {
-        let Tool {
+impl RowTables {
+    fn tool(&mut self, tool: ToolRules) -> Plan {
+        let ToolRules {
             name,
             deny,
             only,

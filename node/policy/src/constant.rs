@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use crate::json::{Kind, ProfileLimits, Value, parse};
-use crate::number::{Decimal, Reading};
+use crate::number::{Decimal, NumberReading};
 
 /// A value of the policy. There is no `null`, and no number that servers read differently.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +25,7 @@ impl Constant {
         Some(match value.kind() {
             Kind::Null => return None,
             Kind::Bool => Self::Bool(value.as_bool()?),
-            Kind::Number => Self::Number(Reading::of(value.number_text()?).exact()?),
+            Kind::Number => Self::Number(NumberReading::of(value.number_text()?).exact()?),
             Kind::String => Self::Text(value.as_str()?.into()),
             Kind::Array => Self::Array(value.elements().map(Self::of).collect::<Option<_>>()?),
             Kind::Object => {
@@ -80,7 +80,7 @@ impl Constant {
 
 /// The number, if it is one that servers read alike.
 pub(crate) fn number(value: Value<'_>) -> Option<Decimal> {
-    Reading::of(value.number_text()?).exact()
+    NumberReading::of(value.number_text()?).exact()
 }
 
 impl Value<'_> {
@@ -109,7 +109,7 @@ fn compare_key(name: &str, key: Value<'_>) -> Ordering {
 
 /// The members of an `in`: scalars, sorted by type.
 #[derive(Debug, Default)]
-pub(crate) struct Members {
+pub(crate) struct ScalarSet {
     /// Sorted.
     texts: Box<[Box<str>]>,
     /// Sorted.
@@ -118,7 +118,7 @@ pub(crate) struct Members {
     has_false: bool,
 }
 
-impl Members {
+impl ScalarSet {
     /// Takes the scalars of a list; arrays and objects were refused before.
     pub(crate) fn of(list: Value<'_>) -> Self {
         let mut texts: Vec<Box<str>> = Vec::new();
@@ -163,5 +163,5 @@ impl Members {
 pub(crate) fn is_read_alike(value: Value<'_>) -> bool {
     value
         .numbers()
-        .all(|text| matches!(Reading::of(text), Reading::Exact(_)))
+        .all(|text| matches!(NumberReading::of(text), NumberReading::Exact(_)))
 }

@@ -7,8 +7,8 @@ use regex_automata::util::lazy::Lazy;
 use crate::compile::{LimitPlan, OnlyPlan, Plan, Policy, RulePlan};
 use crate::constant::is_read_alike;
 use crate::json::{Json, Kind, ProfileLimits, Value, parse};
-use crate::model::{Amount, Condition, DefaultAction, SchemaMode, Test};
-use crate::path::{Found, Path, Step, read, read_step, root};
+use crate::model::{Amount, Condition, DefaultAction, Predicate, SchemaMode};
+use crate::path::{Found, Path, PathStep, read, read_step, root};
 use crate::schema::Schema;
 use crate::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};
 use crate::{constant, limits};
@@ -218,9 +218,9 @@ fn holds_throughout(condition: &Condition, arguments: Option<Value<'_>>) -> bool
         return judge(test, read(arguments, steps)) == Truth::True;
     }
     let all_true = for_each(root(arguments), steps, &mut |end| match end {
-        End::NoElements => ControlFlow::Break(()),
-        End::At(found) if judge(test, found) == Truth::True => ControlFlow::Continue(()),
-        End::At(_) => ControlFlow::Break(()),
+        PathEnd::NoElements => ControlFlow::Break(()),
+        PathEnd::At(found) if judge(test, found) == Truth::True => ControlFlow::Continue(()),
+        PathEnd::At(_) => ControlFlow::Break(()),
     });
     all_true.is_continue()
 }
@@ -237,7 +237,7 @@ fn holds_somewhere(condition: &Condition, arguments: Option<Value<'_>>) -> Truth
     }
     let mut truth = Truth::False;
     let all_not_true = for_each(root(arguments), steps, &mut |end| {
-        let End::At(found) = end else {
+        let PathEnd::At(found) = end else {
             return ControlFlow::Continue(());
         };
         match judge(test, found) {
@@ -255,7 +255,7 @@ fn holds_somewhere(condition: &Condition, arguments: Option<Value<'_>>) -> Truth
 }
 
 /// Where one of a path's readings ends.
-pub(crate) enum End<'d> {
+pub(crate) enum PathEnd<'d> {
     At(Found<'d>),
     /// At a `[*]` of an empty array.
     NoElements,
@@ -264,13 +264,13 @@ pub(crate) enum End<'d> {
 /// Shows the end of each reading of a path, in the order of the call, until told to break.
 pub(crate) fn for_each<'d>(
     mut found: Found<'d>,
-    mut steps: &[Step],
-    show: &mut dyn FnMut(End<'d>) -> ControlFlow<()>,
+    mut steps: &[PathStep],
+    show: &mut dyn FnMut(PathEnd<'d>) -> ControlFlow<()>,
 ) -> ControlFlow<()> {
     while let (Found::Value(value), Some((step, rest))) = (found, steps.split_first()) {
-        if matches!(step, Step::Every) && value.kind() == Kind::Array {
+        if matches!(step, PathStep::Every) && value.kind() == Kind::Array {
             if value.is_empty() {
-                return show(End::NoElements);
+                return show(PathEnd::NoElements);
             }
             // One level of the stack for each `[*]`: the path's length bounds it.
             return value
@@ -280,17 +280,17 @@ pub(crate) fn for_each<'d>(
         found = read_step(value, step);
         steps = rest;
     }
-    show(End::At(found))
+    show(PathEnd::At(found))
 }
 
 /// What a test says of what was found.
-pub(crate) fn judge(test: &Test, found: Found<'_>) -> Truth {
+pub(crate) fn judge(test: &Predicate, found: Found<'_>) -> Truth {
     match (test, found) {
         (_, Found::Indeterminate) => Truth::Indeterminate,
-        (Test::Exists(wanted), Found::Absent) => Truth::from(!wanted),
-        (Test::Exists(wanted), Found::Value(_)) => Truth::from(*wanted),
+        (Predicate::Exists(wanted), Found::Absent) => Truth::from(!wanted),
+        (Predicate::Exists(wanted), Found::Value(_)) => Truth::from(*wanted),
         // Admission decides it, whatever the arguments are.
-        (Test::Seen(_), Found::Absent) => Truth::True,
+        (Predicate::Seen(_), Found::Absent) => Truth::True,
         (_, Found::Absent) => Truth::False,
         (_, Found::Value(value)) => {
             judge_value(test, value).map_or(Truth::Indeterminate, Truth::from)
@@ -299,34 +299,34 @@ pub(crate) fn judge(test: &Test, found: Found<'_>) -> Truth {
 }
 
 /// What a test says of a value; None if it cannot judge it.
-pub(crate) fn judge_value(test: &Test, value: Value<'_>) -> Option<bool> {
+pub(crate) fn judge_value(test: &Predicate, value: Value<'_>) -> Option<bool> {
     match test {
-        Test::Not(test) => judge_value(test, value).map(|holds| !holds),
-        Test::Equals(constant) => {
+        Predicate::Not(test) => judge_value(test, value).map(|holds| !holds),
+        Predicate::Equals(constant) => {
             let same_type = constant.kind() == value.kind();
             (same_type && is_read_alike(value)).then(|| constant.equals(value))
         }
-        Test::Greater(bound) => constant::number(value).map(|number| number > *bound),
-        Test::Less(bound) => constant::number(value).map(|number| number < *bound),
-        Test::MemberOf(members) => members.has(value),
-        Test::Contains(constant) => contains(constant, value),
-        Test::Matches(regex) => {
+        Predicate::Greater(bound) => constant::number(value).map(|number| number > *bound),
+        Predicate::Less(bound) => constant::number(value).map(|number| number < *bound),
+        Predicate::MemberOf(members) => members.has(value),
+        Predicate::Contains(constant) => contains(constant, value),
+        Predicate::Matches(regex) => {
             let text = value.as_str()?;
             let searched = text.len() <= limits::REGEX_TEXT_BYTES;
             searched.then(|| regex.is_match(&text)).flatten()
         }
         // Too long to read: padding must not take a text out of a `deny_if`.
-        Test::UrlIn(places) => {
+        Predicate::UrlIn(places) => {
             let text = value.as_str()?;
             (text.len() <= limits::PLACE_TEXT_BYTES).then(|| places.have(&text))
         }
-        Test::PathIn(directories) => {
+        Predicate::PathIn(directories) => {
             let text = value.as_str()?;
             (text.len() <= limits::PLACE_TEXT_BYTES).then(|| directories.have(&text))
         }
-        Test::Has(detector) => Some(detector.is_in(value)),
-        Test::Seen(_) => Some(true),
-        Test::Exists(_) => None,
+        Predicate::Has(detector) => Some(detector.is_in(value)),
+        Predicate::Seen(_) => Some(true),
+        Predicate::Exists(_) => None,
     }
 }
 

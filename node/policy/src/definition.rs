@@ -4,7 +4,7 @@ use alloc::borrow::Cow;
 use alloc::string::String;
 
 use crate::detect::Detector;
-use crate::digest::{Part, digest_of};
+use crate::digest::{DocumentPart, digest_of};
 use crate::json::{Json, ProfileLimits, Value, parse_any_numbers};
 
 /// One entry of a `tools/list`.
@@ -41,12 +41,12 @@ impl ToolDefinition {
 
     /// A digest of all but `icons` and `_meta`, in any order of keys.
     pub fn hash(&self) -> [u8; 32] {
-        digest_of(Part::Definition, self.0.root())
+        digest_of(DocumentPart::Definition, self.0.root())
     }
 
     /// The same without `title` and `description`, here and in its schemas.
     pub fn shape(&self) -> [u8; 32] {
-        digest_of(Part::Shape, self.0.root())
+        digest_of(DocumentPart::Shape, self.0.root())
     }
 
     /// Whether it has a character that nobody sees.

@@ -7,9 +7,9 @@ use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
-use self::rules::{Step, compare_limits, compare_rules};
+use self::rules::{RuleStep, compare_limits, compare_rules};
 use crate::check::shortened;
-use crate::digest::{Part, digest_of};
+use crate::digest::{DocumentPart, digest_of};
 use crate::finding::{push_index, push_token};
 use crate::json::Value;
 
@@ -76,7 +76,7 @@ pub struct Change {
 /// What changes from one document to the other. Both have passed [`crate::check`]. Empty exactly
 /// where their digests are equal.
 pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
-    if digest_of(Part::Document, old) == digest_of(Part::Document, new) {
+    if digest_of(DocumentPart::Document, old) == digest_of(DocumentPart::Document, new) {
         return Vec::new();
     }
     let mut changes = Changes::default();
@@ -88,11 +88,19 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
     for (name, part, text) in [
         (
             "audit",
-            Part::Audit,
+            DocumentPart::Audit,
             "what the book keeps of arguments changes",
         ),
-        ("description", Part::Other, "the description changes"),
-        ("$schema", Part::Other, "the schema that it names changes"),
+        (
+            "description",
+            DocumentPart::Other,
+            "the description changes",
+        ),
+        (
+            "$schema",
+            DocumentPart::Other,
+            "the schema that it names changes",
+        ),
     ] {
         let digest = |value| digest_of(part, value);
         let (one, two) = (old.get(name), new.get(name));
@@ -114,20 +122,20 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
 }
 
 /// A list of names whose order does not matter.
-struct Names {
+struct NameSet {
     path: [&'static str; 2],
     pointer: &'static str,
     added: (Direction, &'static str),
     dropped: (Direction, &'static str),
 }
 
-const HIDE: Names = Names {
+const HIDE: NameSet = NameSet {
     path: ["hide", ""],
     pointer: "/hide",
     added: (Direction::Tightens, "hidden"),
     dropped: (Direction::Loosens, "no longer hidden"),
 };
-const METHODS_ALLOW: Names = Names {
+const METHODS_ALLOW: NameSet = NameSet {
     path: ["methods", "allow"],
     pointer: "/methods/allow",
     added: (Direction::Loosens, "is among the methods that are allowed"),
@@ -136,7 +144,7 @@ const METHODS_ALLOW: Names = Names {
         "is no longer among the methods that are allowed",
     ),
 };
-const METHODS_DENY: Names = Names {
+const METHODS_DENY: NameSet = NameSet {
     path: ["methods", "deny"],
     pointer: "/methods/deny",
     added: (Direction::Tightens, "is among the methods that are denied"),
@@ -146,7 +154,7 @@ const METHODS_DENY: Names = Names {
     ),
 };
 
-impl Names {
+impl NameSet {
     fn of<'d>(&self, root: Value<'d>) -> Vec<(usize, Cow<'d, str>)> {
         let [first, second] = self.path;
         let list = root.get(first);
@@ -194,7 +202,7 @@ impl Changes {
         self.add(direction, None, (place(old), place(new)), text);
     }
 
-    fn names(&mut self, old: Value<'_>, new: Value<'_>, names: &Names) {
+    fn names(&mut self, old: Value<'_>, new: Value<'_>, names: &NameSet) {
         let (before, after) = (names.of(old), names.of(new));
         let place = |index: usize| {
             let mut pointer = String::from(names.pointer);
@@ -216,7 +224,7 @@ impl Changes {
         &mut self,
         name: &str,
         other: Value<'_>,
-        names: &Names,
+        names: &NameSet,
         (direction, what): (Direction, &str),
         places: (Option<String>, Option<String>),
     ) {
@@ -336,7 +344,7 @@ impl Changes {
         self.schema(name, old, new);
         self.entries(name, "labels", old, new);
         self.entries(name, "results", old, new);
-        for step in [Step::Require, Step::DenyIf] {
+        for step in [RuleStep::Require, RuleStep::DenyIf] {
             let at = pointer(name, &format!("/{}", step.name()));
             let (one, two) = both(step.name());
             self.all.extend(compare_rules(step, name, &at, one, two));

@@ -12,14 +12,14 @@ use alloc::vec::Vec;
 use sha2::{Digest as _, Sha256};
 
 use crate::json::{Kind, Value};
-use crate::number::Reading;
-use crate::subschemas::{Holds, holds};
+use crate::number::NumberReading;
+use crate::subschemas::{SubschemaForm, holds};
 
 const DOMAIN: &[u8] = b"tollbook policy canonical form 1\0";
 
 /// What a value is in its document, as far as that says which lists in it may be empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum DocumentPart {
     Audit,
     Document,
     Methods,
@@ -38,7 +38,7 @@ pub(crate) enum Part {
     Tools,
 }
 
-impl Part {
+impl DocumentPart {
     /// Lists that say as much when they are empty as when they are left out.
     fn silent(self) -> &'static [&'static str] {
         match self {
@@ -84,8 +84,8 @@ impl Part {
             (Self::Call | Self::InCall, _) => Self::InCall,
             (Self::Shape, "inputSchema" | "outputSchema") | (Self::Schemas, _) => Self::Schema,
             (Self::Schema, _) => match holds(key) {
-                Some(Holds::Directly) => Self::Schema,
-                Some(Holds::ByName) => Self::Schemas,
+                Some(SubschemaForm::Directly) => Self::Schema,
+                Some(SubschemaForm::ByName) => Self::Schemas,
                 None => Self::Other,
             },
             (_, _) => Self::Other,
@@ -95,16 +95,16 @@ impl Part {
 
 /// Digest of a value of which everything counts.
 pub(crate) fn digest(value: Value<'_>) -> [u8; 32] {
-    digest_of(Part::Other, value)
+    digest_of(DocumentPart::Other, value)
 }
 
 /// Digest of a call's `params` but `_meta`, in any order of keys: what a person approves.
 pub fn call_digest(params: Value<'_>) -> [u8; 32] {
-    digest_of(Part::Call, params)
+    digest_of(DocumentPart::Call, params)
 }
 
 /// Digest of a checked document or a part of one: no duplicate keys.
-pub(crate) fn digest_of(part: Part, value: Value<'_>) -> [u8; 32] {
+pub(crate) fn digest_of(part: DocumentPart, value: Value<'_>) -> [u8; 32] {
     let mut hasher = Sha256::new();
     hasher.update(DOMAIN);
     add(&mut hasher, part, value);
@@ -112,14 +112,17 @@ pub(crate) fn digest_of(part: Part, value: Value<'_>) -> [u8; 32] {
 }
 
 /// The depth of a document bounds the recursion.
-fn add(hasher: &mut Sha256, part: Part, value: Value<'_>) {
+fn add(hasher: &mut Sha256, part: DocumentPart, value: Value<'_>) {
     match value.kind() {
         Kind::Null => hasher.update(b"z"),
         Kind::Bool if value.as_bool() == Some(true) => hasher.update(b"t"),
         Kind::Bool => hasher.update(b"f"),
         Kind::Number => {
             let text = value.number_text().unwrap_or_default();
-            match Reading::of(text).exact().filter(|_| part != Part::InCall) {
+            match NumberReading::of(text)
+                .exact()
+                .filter(|_| part != DocumentPart::InCall)
+            {
                 Some(number) => {
                     let (negative, coefficient, exponent) = number.parts();
                     hasher.update(if negative { b"-" } else { b"+" });

@@ -18,7 +18,7 @@ const INDENT: &str = "  ";
 
 /// What a value is in a policy: the order of its members, and whether it may stand on one line.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Shape {
+enum ValueLayout {
     Audit,
     AuditTool,
     AuditTools,
@@ -38,7 +38,7 @@ enum Shape {
     Tools,
 }
 
-impl Shape {
+impl ValueLayout {
     /// Members in the order of the documentation. Others there are none: the text was checked.
     fn order(self) -> &'static [&'static str] {
         match self {
@@ -120,7 +120,7 @@ pub fn layout(text: &str) -> Result<String, Vec<Finding>> {
     let json = parse(text.to_owned(), &ProfileLimits::CALL)
         .expect("a policy that loads is within the bounds of a call");
     let mut laid = String::with_capacity(text.len() * 2);
-    write(&mut laid, json.root(), Shape::Document, 0);
+    write(&mut laid, json.root(), ValueLayout::Document, 0);
     laid.push('\n');
     if laid.len() > POLICY_BYTES {
         return Err(vec![Finding {
@@ -143,7 +143,7 @@ pub fn layout(text: &str) -> Result<String, Vec<Finding>> {
 }
 
 /// The depth of a policy bounds the recursion.
-fn write(out: &mut String, value: Value<'_>, shape: Shape, depth: usize) {
+fn write(out: &mut String, value: Value<'_>, shape: ValueLayout, depth: usize) {
     // A comma may follow.
     let column = out.rsplit('\n').next().unwrap_or_default().chars().count();
     let room = COLUMNS.saturating_sub(column + 1);
@@ -179,7 +179,7 @@ fn write(out: &mut String, value: Value<'_>, shape: Shape, depth: usize) {
 }
 
 /// On one line; false once it is longer than `room`. Scalars and empty ones are written whole.
-fn write_line(line: &mut String, value: Value<'_>, shape: Shape, room: usize) -> bool {
+fn write_line(line: &mut String, value: Value<'_>, shape: ValueLayout, room: usize) -> bool {
     if value.is_empty() {
         let empty = match value.kind() {
             Kind::Array => "[]",
@@ -220,7 +220,7 @@ fn write_line(line: &mut String, value: Value<'_>, shape: Shape, room: usize) ->
 }
 
 /// An object's members in the order of its shape.
-fn members<'d>(value: Value<'d>, shape: Shape) -> Vec<(Value<'d>, Value<'d>)> {
+fn members<'d>(value: Value<'d>, shape: ValueLayout) -> Vec<(Value<'d>, Value<'d>)> {
     let mut members: Vec<_> = value.entries().collect();
     let order = shape.order();
     // Stable: where nothing is known of a member's place, its author's order stays.

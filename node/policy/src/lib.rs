@@ -52,6 +52,7 @@ pub use self::model::{Ask, AuditLevel, DefaultAction, Scope, Window};
 pub use self::results::{Delivery, Examined, Inspection, LABELS_KEY, LabelsPlace};
 pub use self::schema::{Misfit, Schema, Unusable};
 pub use self::trace::{
-    Elements, Seen, Step, Trace, TracedCondition, TracedLimit, TracedRule, TracedStep, Why,
+    ElementReadings, IndeterminateReason, Trace, TraceStep, TracedCondition, TracedLimit,
+    TracedRule, TracedStep, TracedValue,
 };
 pub use self::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};

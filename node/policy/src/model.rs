@@ -5,12 +5,12 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::constant::{Constant, Members};
+use crate::constant::{Constant, ScalarSet};
 use crate::detect::Detector;
 use crate::goregex::{Finder, GoRegex};
 use crate::number::Decimal;
 use crate::path::Path;
-use crate::place::{Directories, Places};
+use crate::place::{AllowedUrls, Directories};
 
 /// What happens to a tool or method that nothing names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,16 +27,16 @@ pub enum DefaultAction {
 pub(crate) struct Document {
     pub(crate) default: DefaultAction,
     pub(crate) hide: Vec<Box<str>>,
-    pub(crate) tools: Vec<Tool>,
+    pub(crate) tools: Vec<ToolRules>,
     pub(crate) methods: Methods,
-    pub(crate) audit: Audit,
+    pub(crate) audit: AuditSection,
     /// It has a word that nodes from before tool control do not know.
     pub(crate) controls_tools: bool,
 }
 
 /// One entry of `tools`.
 #[derive(Debug, Default)]
-pub(crate) struct Tool {
+pub(crate) struct ToolRules {
     pub(crate) name: Box<str>,
     /// Its message.
     pub(crate) deny: Option<Box<str>>,
@@ -77,7 +77,7 @@ pub(crate) enum Find {
     /// More bytes of text than this.
     Size(u64),
     /// Addresses, but these.
-    Urls(Option<Places>),
+    Urls(Option<AllowedUrls>),
 }
 
 /// What a rule wants before it lets one call pass.
@@ -127,13 +127,13 @@ impl Rule {
 pub(crate) struct Condition {
     pub(crate) path: Path,
     pub(crate) operator: Operator,
-    pub(crate) test: Test,
+    pub(crate) test: Predicate,
 }
 
 impl Condition {
     /// The label that it reads, and the least sum for which it is true.
     pub(crate) fn seen(&self) -> Option<(&str, u64)> {
-        let Test::Seen(least) = self.test else {
+        let Predicate::Seen(least) = self.test else {
             return None;
         };
         Some((self.path.text.strip_prefix("seen.")?, least))
@@ -211,7 +211,7 @@ impl Operator {
 
 /// What a condition asks of the value that it reads.
 #[derive(Debug)]
-pub(crate) enum Test {
+pub(crate) enum Predicate {
     /// Substring or element.
     Contains(Constant),
     Equals(Constant),
@@ -221,13 +221,13 @@ pub(crate) enum Test {
     Has(Detector),
     Less(Decimal),
     Matches(Arc<GoRegex>),
-    MemberOf(Members),
+    MemberOf(ScalarSet),
     /// True when the test is false, and the other way round; indeterminate stays so.
     Not(Box<Self>),
     PathIn(Directories),
     /// The owner has received at least so much. Admission decides that.
     Seen(u64),
-    UrlIn(Places),
+    UrlIn(AllowedUrls),
 }
 
 #[derive(Debug)]
@@ -328,7 +328,7 @@ impl AuditLevel {
 
 /// The section `audit`.
 #[derive(Debug, Default)]
-pub(crate) struct Audit {
+pub(crate) struct AuditSection {
     pub(crate) level: AuditLevel,
     /// Paths whose values may stand in the log.
     pub(crate) clear: Vec<Path>,

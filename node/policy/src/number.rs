@@ -19,14 +19,14 @@ pub(crate) struct Decimal {
 
 /// What a number's text comes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reading {
+pub(crate) enum NumberReading {
     /// Read alike everywhere.
     Exact(Decimal),
     /// An integer beyond ±(2^53−1), or more than 17 significant digits.
     Ambiguous,
 }
 
-impl Reading {
+impl NumberReading {
     /// Reads a number as JSON writes it.
     pub(crate) fn of(text: &str) -> Self {
         let (negative, unsigned) = match text.strip_prefix('-') {
@@ -184,7 +184,9 @@ mod tests {
     use super::*;
 
     fn exact(text: &str) -> Decimal {
-        Reading::of(text).exact().expect("read alike everywhere")
+        NumberReading::of(text)
+            .exact()
+            .expect("read alike everywhere")
     }
 
     #[test]
@@ -280,7 +282,7 @@ mod tests {
             "100000000000000000.1",
             "123456789012345678e-5",
         ] {
-            assert_eq!(Reading::of(text), Reading::Ambiguous, "{text}");
+            assert_eq!(NumberReading::of(text), NumberReading::Ambiguous, "{text}");
         }
         for text in [
             "0.12345678901234567",
@@ -289,7 +291,7 @@ mod tests {
             "1e-320",
             "12.50",
         ] {
-            assert!(Reading::of(text).exact().is_some(), "{text}");
+            assert!(NumberReading::of(text).exact().is_some(), "{text}");
         }
     }
 

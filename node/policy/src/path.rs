@@ -16,11 +16,11 @@ use crate::limits::PATH_STEPS;
 pub(crate) struct Path {
     /// As it was written: pointers show it so.
     pub(crate) text: Box<str>,
-    pub(crate) steps: Box<[Step]>,
+    pub(crate) steps: Box<[PathStep]>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum PathStep {
     /// The member under exactly `exact`, unless another key folds to `folded`.
     Key { exact: Box<str>, folded: Box<str> },
     /// One element.
@@ -88,11 +88,13 @@ impl Path {
     }
 
     pub(crate) fn has_every(&self) -> bool {
-        self.steps.iter().any(|step| matches!(step, Step::Every))
+        self.steps
+            .iter()
+            .any(|step| matches!(step, PathStep::Every))
     }
 }
 
-fn step(rest: &str) -> Result<(Step, &str), PathFault> {
+fn step(rest: &str) -> Result<(PathStep, &str), PathFault> {
     if let Some(bare) = rest.strip_prefix('.') {
         let end = bare
             .find(|c: char| matches!(c, '.' | '[' | ']' | '"') || c.is_whitespace())
@@ -114,18 +116,18 @@ fn step(rest: &str) -> Result<(Step, &str), PathFault> {
     }
     let (index, after) = inner.split_once(']').ok_or(PathFault::Unclosed)?;
     if index == "*" {
-        return Ok((Step::Every, after));
+        return Ok((PathStep::Every, after));
     }
     let plain = index.bytes().all(|byte| byte.is_ascii_digit());
     if !plain || (index.len() > 1 && index.starts_with('0')) {
         return Err(PathFault::Index);
     }
     let index: u32 = index.parse().map_err(|_| PathFault::Index)?;
-    Ok((Step::Index(index as usize), after))
+    Ok((PathStep::Index(index as usize), after))
 }
 
-fn key_step(key: &str) -> Step {
-    Step::Key {
+fn key_step(key: &str) -> PathStep {
+    PathStep::Key {
         exact: key.into(),
         folded: folded(key).into(),
     }
@@ -151,7 +153,7 @@ fn unquote(quoted: &str) -> Option<String> {
 }
 
 /// Reads the steps of a path that has no `[*]`, starting at `here`.
-pub(crate) fn read<'d>(here: Option<Value<'d>>, steps: &[Step]) -> Found<'d> {
+pub(crate) fn read<'d>(here: Option<Value<'d>>, steps: &[PathStep]) -> Found<'d> {
     let mut found = root(here);
     for step in steps {
         let Found::Value(value) = found else {
@@ -171,13 +173,13 @@ pub(crate) fn root(arguments: Option<Value<'_>>) -> Found<'_> {
 }
 
 /// One step that is not `[*]`; of that it can only tell that there is no array.
-pub(crate) fn read_step<'d>(value: Value<'d>, step: &Step) -> Found<'d> {
+pub(crate) fn read_step<'d>(value: Value<'d>, step: &PathStep) -> Found<'d> {
     match step {
-        Step::Key { exact, folded } if value.kind() == Kind::Object => {
+        PathStep::Key { exact, folded } if value.kind() == Kind::Object => {
             read_key(value, exact, folded)
         }
-        Step::Index(index) if value.kind() == Kind::Array => root(value.element(*index)),
-        Step::Key { .. } | Step::Index(_) | Step::Every => Found::Indeterminate,
+        PathStep::Index(index) if value.kind() == Kind::Array => root(value.element(*index)),
+        PathStep::Key { .. } | PathStep::Index(_) | PathStep::Every => Found::Indeterminate,
     }
 }
 

@@ -8,7 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use self::labels::{LABELS_KEY, LabelsPlace};
-use self::search::Search;
+use self::search::RuleSearch;
 use self::texts::Texts;
 use crate::compile::{Plan, Policy};
 use crate::json::{self, Json, ProfileLimits, Spare, push_quoted};
@@ -87,7 +87,7 @@ impl<'p> Inspection<'p> {
     /// Judges the `result`, `error` or `params` of one JSON-RPC message.
     pub fn examine(self, message: &[u8]) -> Examined {
         let rules = self.plans().flat_map(|plan| &plan.results);
-        let mut searches: Vec<Search<'p>> = rules.map(Search::new).collect();
+        let mut searches: Vec<RuleSearch<'p>> = rules.map(RuleSearch::new).collect();
         let json = read(message);
         let (delivery, text_bytes) = match &json {
             Some(json) => judge(json, &mut searches).unwrap_or_else(|rule| {
@@ -125,7 +125,7 @@ fn read(message: &[u8]) -> Option<Json> {
 /// What is delivered and its bytes of text, or the rule that withholds it.
 fn judge<'p>(
     json: &Json,
-    searches: &mut [Search<'p>],
+    searches: &mut [RuleSearch<'p>],
 ) -> Result<(Delivery, usize), &'p ResultRule> {
     let texts = Texts::of(json.root(), !searches.is_empty());
     for search in &mut *searches {

@@ -31,7 +31,7 @@ const PLACE_CHARS_MAX: usize = 200;
 pub struct Schema {
     json: Json,
     /// The checks of each schema in it, each with its keyword. The whole schema is the first.
-    nodes: Vec<Vec<(&'static str, Check)>>,
+    nodes: Vec<Vec<(&'static str, KeywordCheck)>>,
     patterns: Vec<Finder>,
     /// Room for a string without its escapes.
     scratch: Pool<String>,
@@ -84,7 +84,7 @@ type NodeIndex = usize;
 
 /// What one keyword asks, with those that only qualify it.
 #[derive(Debug)]
-enum Check {
+enum KeywordCheck {
     All(Vec<NodeIndex>),
     /// A number must compare so with a bound: exact where it can be, and as a float.
     Bound(Option<Decimal>, f64, fn(Ordering) -> bool),
@@ -93,7 +93,7 @@ enum Check {
     /// How many of these must fit.
     Count(Vec<NodeIndex>, RangeInclusive<u64>),
     /// What holds for an object that has this key.
-    Dependent(Name, Box<Self>),
+    Dependent(PropertyName, Box<Self>),
     /// Indexes of values in the schema's document.
     Enum(Vec<u32>),
     /// The first elements, and all others.
@@ -105,7 +105,7 @@ enum Check {
     Pattern(usize),
     Properties(Properties),
     PropertyNames(NodeIndex),
-    Required(Vec<Name>),
+    Required(Vec<PropertyName>),
     /// A bit for each [`Kind`], and [`INTEGER`].
     Type(u8),
     Unique,
@@ -115,7 +115,7 @@ const INTEGER: u8 = 1 << 7;
 
 #[derive(Debug, Default)]
 struct Properties {
-    named: Vec<(Name, NodeIndex)>,
+    named: Vec<(PropertyName, NodeIndex)>,
     /// Each with a place in [`Schema::patterns`].
     patterned: Vec<(usize, NodeIndex)>,
     additional: Option<NodeIndex>,
@@ -123,7 +123,7 @@ struct Properties {
 
 /// The name of a property.
 #[derive(Debug)]
-struct Name {
+struct PropertyName {
     exact: Box<str>,
     folded: Box<str>,
 }

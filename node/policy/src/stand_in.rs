@@ -9,7 +9,7 @@ use crate::decide::charge;
 use crate::fold::folded;
 use crate::json::push_quoted;
 use crate::model::Amount;
-use crate::path::{Path, Step};
+use crate::path::{Path, PathStep};
 use crate::verdict::Charge;
 
 /// What is known of a value: all of its JSON, or some of its members.
@@ -20,9 +20,9 @@ struct PartialValue<'a> {
 }
 
 impl PartialValue<'_> {
-    fn answers(&self, steps: &[Step]) -> bool {
+    fn answers(&self, steps: &[PathStep]) -> bool {
         self.json.is_some()
-            || matches!(steps, [Step::Key { exact, .. }, rest @ ..]
+            || matches!(steps, [PathStep::Key { exact, .. }, rest @ ..]
 if self.members.get(&**exact).is_some_and(|member| member.answers(rest)))
     }
 
@@ -82,17 +82,17 @@ impl Policy {
                 .steps
                 .iter()
                 .try_fold(&mut known, |at, step| match step {
-                    Step::Key { exact, .. } => {
+                    PathStep::Key { exact, .. } => {
                         Some(at.members.entry(String::from(&**exact)).or_default())
                     }
-                    Step::Index(_) | Step::Every => None,
+                    PathStep::Index(_) | PathStep::Every => None,
                 });
             if let Some(place) = place {
                 place.json = Some(json);
             }
         }
         let is_absent = |path: &Path| match (keys, path.steps.first()) {
-            (Some(keys), Some(Step::Key { folded: wanted, .. })) => {
+            (Some(keys), Some(PathStep::Key { folded: wanted, .. })) => {
                 keys.iter().all(|key| folded(key) != **wanted)
             }
             _ => false,

@@ -2,14 +2,14 @@
 
 /// How a keyword holds schemas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Holds {
+pub(crate) enum SubschemaForm {
     /// One, or a list of them.
     Directly,
     /// Each under a name.
     ByName,
 }
 
-pub(crate) fn holds(keyword: &str) -> Option<Holds> {
+pub(crate) fn holds(keyword: &str) -> Option<SubschemaForm> {
     match keyword {
         "additionalItems"
         | "additionalProperties"
@@ -26,9 +26,9 @@ pub(crate) fn holds(keyword: &str) -> Option<Holds> {
         | "then"
         | "contentSchema"
         | "unevaluatedItems"
-        | "unevaluatedProperties" => Some(Holds::Directly),
+        | "unevaluatedProperties" => Some(SubschemaForm::Directly),
         "$defs" | "definitions" | "dependencies" | "dependentSchemas" | "patternProperties"
-        | "properties" => Some(Holds::ByName),
+        | "properties" => Some(SubschemaForm::ByName),
         _ => None,
     }
 }

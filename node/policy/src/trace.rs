@@ -11,10 +11,10 @@ use core::ops::ControlFlow;
 
 use crate::compile::{LimitRow, Plan, Policy, RulePlan, RuleRow};
 use crate::counters::Counters;
-use crate::decide::{End, Truth, charge, deferred, for_each, judge, stranger, unfit};
+use crate::decide::{PathEnd, Truth, charge, deferred, for_each, judge, stranger, unfit};
 use crate::explain::{Explanation, LimitCause};
 use crate::json::{Kind, Value};
-use crate::model::{Condition, DefaultAction, Test};
+use crate::model::{Condition, DefaultAction, Predicate};
 use crate::path::{self, Found, read, read_step, root};
 use crate::schema::Schema;
 use crate::verdict::{Cause, Pin, Verdict};
@@ -30,7 +30,7 @@ pub struct Trace<'p, 'd> {
 
 /// A step of the decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum TraceStep {
     /// `hide`
     Hide,
     /// `default`, and the tool named `*`.
@@ -49,7 +49,7 @@ pub enum Step {
     Limits,
 }
 
-impl Step {
+impl TraceStep {
     /// As policies write it.
     pub fn name(self) -> &'static str {
         match self {
@@ -69,7 +69,7 @@ impl Step {
 #[derive(Debug)]
 pub struct TracedStep<'p, 'd> {
     /// Which.
-    pub step: Step,
+    pub step: TraceStep,
     /// Whether it denies, or would if no step before it did.
     pub denies: bool,
     /// Whether it is the first that denies.
@@ -107,18 +107,18 @@ pub struct TracedCondition<'p, 'd> {
     /// What it comes to, over all elements.
     pub truth: Truth,
     /// What was found; with several elements, what the deciding one is, else the first.
-    pub seen: Seen<'d>,
+    pub seen: TracedValue<'d>,
     /// Why it is indeterminate, where it is.
-    pub why: Option<Why>,
+    pub why: Option<IndeterminateReason>,
     /// For a path with `[*]`.
-    pub elements: Option<Elements>,
+    pub elements: Option<ElementReadings>,
     /// Whether the verdict names it.
     pub decides: bool,
 }
 
 /// What stands at the end of a path.
 #[derive(Clone, Copy, Debug)]
-pub enum Seen<'d> {
+pub enum TracedValue<'d> {
     /// Nothing, or `null`.
     Absent,
     /// Servers could differ over what stands there.
@@ -133,7 +133,7 @@ pub enum Seen<'d> {
 
 /// How many readings a path with `[*]` has, and which one decides.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Elements {
+pub struct ElementReadings {
     /// All readings.
     pub count: usize,
     /// The path of the one that decides, with its indexes; none where none alone does.
@@ -142,7 +142,7 @@ pub struct Elements {
 
 /// Why something is indeterminate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum IndeterminateReason {
     /// A number that servers read differently.
     AmbiguousNumber,
     /// Another key of the object folds to the one asked for.
@@ -157,7 +157,7 @@ pub enum Why {
     WrongType,
 }
 
-impl Why {
+impl IndeterminateReason {
     /// A stable word for it.
     pub fn name(self) -> &'static str {
         match self {
@@ -253,21 +253,21 @@ impl Policy {
         let hidden = self.hides(tool);
         let unlisted = tool == "*" || (own.is_none() && self.default == DefaultAction::Deny);
         let mut steps = alloc::vec![
-            plain(Step::Hide, hidden, cause == Some(Cause::Hidden)),
-            plain(Step::Default, unlisted, cause == Some(Cause::Default)),
+            plain(TraceStep::Hide, hidden, cause == Some(Cause::Hidden)),
+            plain(TraceStep::Default, unlisted, cause == Some(Cause::Default)),
             self.deny(own, row),
             self.only(own, arguments, row),
         ];
         steps.extend(self.schema_of(own).map(|wanted| {
             plain(
-                Step::Schema,
+                TraceStep::Schema,
                 unfit(wanted, schema, arguments).is_some(),
                 row == Some(wanted.0),
             )
         }));
         steps.extend([
-            self.rules_of(Step::Require, plans, arguments, counters, row),
-            self.rules_of(Step::DenyIf, plans, arguments, counters, row),
+            self.rules_of(TraceStep::Require, plans, arguments, counters, row),
+            self.rules_of(TraceStep::DenyIf, plans, arguments, counters, row),
             self.limits_of(&plans, arguments, counters, limit.map(|(row, _)| row)),
         ]);
         Trace { denied, steps }
@@ -275,7 +275,11 @@ impl Policy {
 
     fn deny<'p, 'd>(&self, own: Option<&Plan>, decides: Option<u32>) -> TracedStep<'p, 'd> {
         let row = own.and_then(|plan| plan.deny);
-        plain(Step::Deny, row.is_some(), row.is_some() && row == decides)
+        plain(
+            TraceStep::Deny,
+            row.is_some(),
+            row.is_some() && row == decides,
+        )
     }
 
     fn only<'p, 'd>(
@@ -291,19 +295,23 @@ impl Policy {
         let row = only.filter(|_| stranger.is_some()).map(|only| only.row);
         TracedStep {
             stranger,
-            ..plain(Step::Only, row.is_some(), row.is_some() && row == decides)
+            ..plain(
+                TraceStep::Only,
+                row.is_some(),
+                row.is_some() && row == decides,
+            )
         }
     }
 
     fn rules_of<'p, 'd>(
         &'p self,
-        step: Step,
+        step: TraceStep,
         plans: [Option<&'p Plan>; 2],
         arguments: Option<Value<'d>>,
         counters: &Counters,
         decides: Option<u32>,
     ) -> TracedStep<'p, 'd> {
-        let (over, of): (Over, fn(&Plan) -> &[RulePlan]) = if step == Step::Require {
+        let (over, of): (Over, fn(&Plan) -> &[RulePlan]) = if step == TraceStep::Require {
             (Over::All, |plan| &plan.require)
         } else {
             (Over::Any, |plan| &plan.deny_if)
@@ -312,7 +320,7 @@ impl Policy {
             .into_iter()
             .flatten()
             .flat_map(of)
-            .chain(deferred(plans).filter(|_| step == Step::DenyIf))
+            .chain(deferred(plans).filter(|_| step == TraceStep::DenyIf))
             .map(|rule| self.rule(rule, over, arguments, counters, decides))
             .collect();
         let denies = rules.iter().any(|rule| rule.denies);
@@ -341,7 +349,8 @@ impl Policy {
                 let mut traced = look(row, condition, over, arguments, Some(number) == decides);
                 if let Some((label, least)) = condition.seen() {
                     let sum = counters.seen(label);
-                    (traced.seen, traced.truth) = (Seen::Sum(sum), Truth::from(sum >= least));
+                    (traced.seen, traced.truth) =
+                        (TracedValue::Sum(sum), Truth::from(sum >= least));
                 }
                 traced
             })
@@ -389,12 +398,12 @@ impl Policy {
         let denies = limits.iter().any(|limit| limit.denies.is_some());
         TracedStep {
             limits,
-            ..plain(Step::Limits, denies, decides.is_some())
+            ..plain(TraceStep::Limits, denies, decides.is_some())
         }
     }
 }
 
-fn plain<'p, 'd>(step: Step, denies: bool, decides: bool) -> TracedStep<'p, 'd> {
+fn plain<'p, 'd>(step: TraceStep, denies: bool, decides: bool) -> TracedStep<'p, 'd> {
     TracedStep {
         step,
         denies,
@@ -407,9 +416,9 @@ fn plain<'p, 'd>(step: Step, denies: bool, decides: bool) -> TracedStep<'p, 'd> 
 
 /// One reading of a path: its number, what it is and what it comes to.
 #[derive(Clone, Copy)]
-struct Reading<'d> {
+struct PathReading<'d> {
     number: usize,
-    seen: Seen<'d>,
+    seen: TracedValue<'d>,
     truth: Truth,
 }
 
@@ -425,7 +434,7 @@ fn look<'p, 'd>(
         look_at_all(condition, over, arguments)
     } else {
         let found = read(arguments, steps);
-        let reading = Reading {
+        let reading = PathReading {
             number: 0,
             seen: found.into(),
             truth: judge(&condition.test, found),
@@ -433,13 +442,16 @@ fn look<'p, 'd>(
         (reading, None)
     };
     let why = (reading.truth == Truth::Indeterminate).then(|| match reading.seen {
-        Seen::Value(value) => why_not_judged(&condition.test, value),
-        Seen::Absent | Seen::Indeterminate | Seen::NoElements | Seen::Sum(_) => {
+        TracedValue::Value(value) => why_not_judged(&condition.test, value),
+        TracedValue::Absent
+        | TracedValue::Indeterminate
+        | TracedValue::NoElements
+        | TracedValue::Sum(_) => {
             let mut place = String::new();
             let mut left = reading.number;
             locate(root(arguments), steps, &mut left, &mut place)
                 .flatten()
-                .unwrap_or(Why::WrongType)
+                .unwrap_or(IndeterminateReason::WrongType)
         }
     });
     TracedCondition {
@@ -454,7 +466,7 @@ fn look<'p, 'd>(
     }
 }
 
-impl<'d> From<Found<'d>> for Seen<'d> {
+impl<'d> From<Found<'d>> for TracedValue<'d> {
     fn from(found: Found<'d>) -> Self {
         match found {
             Found::Absent => Self::Absent,
@@ -469,7 +481,7 @@ fn look_at_all<'d>(
     condition: &Condition,
     over: Over,
     arguments: Option<Value<'d>>,
-) -> (Reading<'d>, Option<Elements>) {
+) -> (PathReading<'d>, Option<ElementReadings>) {
     let steps = &condition.path.steps;
     let mut count = 0;
     let mut first = None;
@@ -478,10 +490,10 @@ fn look_at_all<'d>(
     let mut first_not_true = None;
     let all = for_each(root(arguments), steps, &mut |end| {
         let (seen, truth) = match end {
-            End::NoElements => (Seen::NoElements, Truth::False),
-            End::At(found) => (found.into(), judge(&condition.test, found)),
+            PathEnd::NoElements => (TracedValue::NoElements, Truth::False),
+            PathEnd::At(found) => (found.into(), judge(&condition.test, found)),
         };
-        let reading = Reading {
+        let reading = PathReading {
             number: count,
             seen,
             truth,
@@ -503,18 +515,19 @@ fn look_at_all<'d>(
         Over::All => first_not_true,
         Over::Any => first_true.or(first_doubtful),
     };
-    let together = Reading {
+    let together = PathReading {
         number: 0,
-        seen: Seen::NoElements,
+        seen: TracedValue::NoElements,
         truth: Truth::False,
     };
-    let elements = Elements {
+    let elements = ElementReadings {
         count,
         deciding: deciding.map(|reading| {
             let mut place = "args".to_owned();
             let mut left = reading.number;
             // What it says of why is asked for where it is needed.
-            let _: Option<Option<Why>> = locate(root(arguments), steps, &mut left, &mut place);
+            let _: Option<Option<IndeterminateReason>> =
+                locate(root(arguments), steps, &mut left, &mut place);
             place
         }),
     };
@@ -525,31 +538,34 @@ fn look_at_all<'d>(
 /// it is indeterminate, if it is. None: it has fewer readings.
 fn locate<'d>(
     mut found: Found<'d>,
-    mut steps: &[path::Step],
+    mut steps: &[path::PathStep],
     left: &mut usize,
     place: &mut String,
-) -> Option<Option<Why>> {
+) -> Option<Option<IndeterminateReason>> {
     let mut why = None;
     while let (Found::Value(value), Some((step, rest))) = (found, steps.split_first()) {
-        if matches!(step, path::Step::Every) && value.kind() == Kind::Array && !value.is_empty() {
+        if matches!(step, path::PathStep::Every) && value.kind() == Kind::Array && !value.is_empty()
+        {
             let before = place.len();
             // One level of the stack for each `[*]`: the path's length bounds it.
             return value.elements().enumerate().find_map(|(index, element)| {
                 place.truncate(before);
-                push_step(place, &path::Step::Index(index));
+                push_step(place, &path::PathStep::Index(index));
                 locate(root(Some(element)), rest, left, place)
             });
         }
         push_step(place, step);
-        if matches!(step, path::Step::Every) && value.kind() == Kind::Array {
+        if matches!(step, path::PathStep::Every) && value.kind() == Kind::Array {
             break;
         }
         found = read_step(value, step);
         if matches!(found, Found::Indeterminate) {
             why = Some(match (step, value.kind()) {
-                (path::Step::Key { .. }, Kind::Object) => Why::KeyFolds,
-                (path::Step::Key { .. }, _) => Why::NotObject,
-                (path::Step::Index(_) | path::Step::Every, _) => Why::NotArray,
+                (path::PathStep::Key { .. }, Kind::Object) => IndeterminateReason::KeyFolds,
+                (path::PathStep::Key { .. }, _) => IndeterminateReason::NotObject,
+                (path::PathStep::Index(_) | path::PathStep::Every, _) => {
+                    IndeterminateReason::NotArray
+                }
             });
         }
         steps = rest;
@@ -563,11 +579,11 @@ fn locate<'d>(
     }
 }
 
-fn push_step(place: &mut String, step: &path::Step) {
+fn push_step(place: &mut String, step: &path::PathStep) {
     let written = match step {
-        path::Step::Every => write!(place, "[*]"),
-        path::Step::Index(index) => write!(place, "[{index}]"),
-        path::Step::Key { exact, .. } => {
+        path::PathStep::Every => write!(place, "[*]"),
+        path::PathStep::Index(index) => write!(place, "[{index}]"),
+        path::PathStep::Key { exact, .. } => {
             let bare = format!("args.{exact}");
             // Whatever the grammar takes for one bare key is one.
             let is_bare = path::Path::parse(&bare).is_ok_and(|path| path.steps.len() == 1);
@@ -583,30 +599,36 @@ fn push_step(place: &mut String, step: &path::Step) {
 }
 
 /// Why a test cannot judge a value that it was found not to.
-fn why_not_judged(test: &Test, value: Value<'_>) -> Why {
+fn why_not_judged(test: &Predicate, value: Value<'_>) -> IndeterminateReason {
     match test {
-        Test::Not(test) => why_not_judged(test, value),
-        Test::Equals(constant) if constant.kind() == value.kind() => Why::AmbiguousNumber,
-        Test::Greater(_) | Test::Less(_) | Test::MemberOf(_) if value.kind() == Kind::Number => {
+        Predicate::Not(test) => why_not_judged(test, value),
+        Predicate::Equals(constant) if constant.kind() == value.kind() => {
+            IndeterminateReason::AmbiguousNumber
+        }
+        Predicate::Greater(_) | Predicate::Less(_) | Predicate::MemberOf(_)
+            if value.kind() == Kind::Number =>
+        {
             // A list without numbers does not judge one that all read alike either.
             if crate::constant::number(value).is_none() {
-                Why::AmbiguousNumber
+                IndeterminateReason::AmbiguousNumber
             } else {
-                Why::WrongType
+                IndeterminateReason::WrongType
             }
         }
-        Test::Contains(_) if value.kind() == Kind::Array => Why::AmbiguousNumber,
-        Test::Matches(_) if value.kind() == Kind::String => Why::TextBytes,
-        Test::Contains(_)
-        | Test::Equals(_)
-        | Test::Exists(_)
-        | Test::Greater(_)
-        | Test::Less(_)
-        | Test::Matches(_)
-        | Test::MemberOf(_)
-        | Test::Has(_)
-        | Test::Seen(_)
-        | Test::PathIn(_)
-        | Test::UrlIn(_) => Why::WrongType,
+        Predicate::Contains(_) if value.kind() == Kind::Array => {
+            IndeterminateReason::AmbiguousNumber
+        }
+        Predicate::Matches(_) if value.kind() == Kind::String => IndeterminateReason::TextBytes,
+        Predicate::Contains(_)
+        | Predicate::Equals(_)
+        | Predicate::Exists(_)
+        | Predicate::Greater(_)
+        | Predicate::Less(_)
+        | Predicate::Matches(_)
+        | Predicate::MemberOf(_)
+        | Predicate::Has(_)
+        | Predicate::Seen(_)
+        | Predicate::PathIn(_)
+        | Predicate::UrlIn(_) => IndeterminateReason::WrongType,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use tollbook_policy::goregex::{self, Compiler, GoRegex, GoRegexErrorKind as Kind, Limits};
+use tollbook_policy::goregex::{self, Compiler, GoRegex, GoRegexErrorKind as Kind, PatternLimits};
 
 const VECTORS: &str = include_str!("data/go-vectors.jsonl");
 const RANDOM: &str = include_str!("data/go-random.jsonl");
@@ -11,7 +11,7 @@ const RE2_SEARCH: &str = include_str!("data/re2-search.txt");
 const STACK_BYTES_SMALL: usize = 512 << 10;
 
 fn compile(pattern: &str) -> Result<GoRegex, Kind> {
-    GoRegex::new(pattern, &Limits::default()).map_err(|error| error.kind)
+    GoRegex::new(pattern, &PatternLimits::default()).map_err(|error| error.kind)
 }
 
 /// The verdict of a search that stays within its limit, as all here do unless they say so.
@@ -22,16 +22,16 @@ fn found(regex: &GoRegex, text: &str) -> bool {
 }
 
 /// What searches: the table, the lazy table, the threads.
-fn engines() -> [Limits; 3] {
-    let lazy = Limits {
+fn engines() -> [PatternLimits; 3] {
+    let lazy = PatternLimits {
         dfa_bytes_max: 0,
-        ..Limits::default()
+        ..PatternLimits::default()
     };
-    let threads = Limits {
+    let threads = PatternLimits {
         lazy_steps_max: 0,
         ..lazy
     };
-    [Limits::default(), lazy, threads]
+    [PatternLimits::default(), lazy, threads]
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn re2_finds_what_we_find() {
 fn random_patterns_mean_what_go_makes_of_them() {
     // Rows beyond those that are kept: see `.ci/go/README.md`.
     let more = std::env::var_os("GO_ROWS").map(|path| std::fs::read_to_string(path).unwrap());
-    let mut compiler = Compiler::new(Limits::default());
+    let mut compiler = Compiler::new(PatternLimits::default());
     let (mut accepted, mut refused, mut ours_alone, mut verdicts) = (0, 0, 0, 0);
     let mut wrong = Vec::new();
     for row in RANDOM
@@ -213,14 +213,14 @@ fn a_refusal_says_where_and_why() {
         (r"[a\pé]", 2, Kind::UnicodeClassUnknown),
     ];
     for (pattern, at, kind) in cases {
-        let error = GoRegex::new(pattern, &Limits::default()).unwrap_err();
+        let error = GoRegex::new(pattern, &PatternLimits::default()).unwrap_err();
         assert_eq!((error.at, error.kind), (at, kind), "{pattern}");
     }
 }
 
 #[test]
 fn a_refusal_reads_well() {
-    let error = GoRegex::new("ab**", &Limits::default()).unwrap_err();
+    let error = GoRegex::new("ab**", &PatternLimits::default()).unwrap_err();
     let text = "byte 2 of the pattern: a repetition of a repetition; put the inner one in `(?:…)`";
     assert_eq!(error.to_string(), text);
 }
@@ -371,11 +371,11 @@ fn a_search_without_a_table_ends_after_so_many_steps() {
 
 #[test]
 fn what_was_searched_before_decides_no_answer() {
-    let limits = Limits {
+    let limits = PatternLimits {
         dfa_bytes_max: 0,
         cache_bytes_max: 96 << 10,
         search_steps_max: 2_000,
-        ..Limits::default()
+        ..PatternLimits::default()
     };
     let regex = GoRegex::new(r"[01]*1[01]{60}x", &limits).unwrap();
     let mut state = 1_u32;
@@ -419,11 +419,11 @@ fn wide_choices_leave_room_in_no_cache_and_no_panic() {
         let expected = compile(pattern).unwrap().is_match(&text);
         for cache_bytes_max in [0, 100, 1_000, 10_000, 100_000] {
             for lazy_steps_max in [1, 1_000, 100_000, goregex::LAZY_STEPS_MAX] {
-                let limits = Limits {
+                let limits = PatternLimits {
                     dfa_bytes_max: 0,
                     cache_bytes_max,
                     lazy_steps_max,
-                    ..Limits::default()
+                    ..PatternLimits::default()
                 };
                 let regex = GoRegex::new(pattern, &limits).unwrap();
                 for text in [&*text, "", "é", &text] {
@@ -444,7 +444,7 @@ fn what_hostile_patterns_make_is_counted_though_it_is_not_kept() {
         r"\pL{500}",
         r"(?:a?){1000}a{1000}",
     ] {
-        let mut compiler = Compiler::new(Limits::default());
+        let mut compiler = Compiler::new(PatternLimits::default());
         let kept = compiler
             .compile(pattern)
             .map_or(0, |regex| regex.size_bytes());
@@ -452,7 +452,7 @@ fn what_hostile_patterns_make_is_counted_though_it_is_not_kept() {
         assert!(made >= goregex::DFA_BYTES_MAX, "{pattern}: {made}");
         assert!(kept < made, "{pattern}: {kept}");
     }
-    let mut compiler = Compiler::new(Limits::default());
+    let mut compiler = Compiler::new(PatternLimits::default());
     compiler
         .compile(r"^https://(docs|api)\.acme\.com/")
         .unwrap();
@@ -465,10 +465,10 @@ fn what_hostile_patterns_make_is_counted_though_it_is_not_kept() {
 
 #[test]
 fn a_text_that_fills_the_cache_spoils_no_later_search() {
-    let limits = Limits {
+    let limits = PatternLimits {
         cache_bytes_max: 4_096,
         dfa_bytes_max: 0,
-        ..Limits::default()
+        ..PatternLimits::default()
     };
     let regex = GoRegex::new(r"[01]*1[01]{30}x", &limits).unwrap();
     let mut state = 1_u32;
@@ -536,12 +536,12 @@ fn unquoted(line: &str) -> String {
 /// `\B` holds between the bytes of a character, where Go never looks. Found by the naive matcher.
 #[test]
 fn a_boundary_inside_a_character_neither_matches_nor_hides_a_match() {
-    let defaults = Limits::default();
-    let lazy = Limits {
+    let defaults = PatternLimits::default();
+    let lazy = PatternLimits {
         dfa_bytes_max: 0,
         ..defaults
     };
-    let cramped = Limits {
+    let cramped = PatternLimits {
         cache_bytes_max: 0,
         ..lazy
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use tollbook_policy::goregex::{GoRegex, Limits};
+use tollbook_policy::goregex::{GoRegex, PatternLimits};
 
 /// Letters that are the same as others, word characters and not, one to three bytes long.
 const LETTERS: [char; 12] = [
@@ -211,20 +211,20 @@ const PIECES: [&str; 40] = [
 ];
 
 /// The table, the lazy table, one with room for hardly a state, and the threads.
-fn engines() -> [Limits; 4] {
-    let lazy = Limits {
+fn engines() -> [PatternLimits; 4] {
+    let lazy = PatternLimits {
         dfa_bytes_max: 0,
-        ..Limits::default()
+        ..PatternLimits::default()
     };
-    let cramped = Limits {
+    let cramped = PatternLimits {
         cache_bytes_max: 0,
         ..lazy
     };
-    let threads = Limits {
+    let threads = PatternLimits {
         lazy_steps_max: 0,
         ..lazy
     };
-    [Limits::default(), lazy, cramped, threads]
+    [PatternLimits::default(), lazy, cramped, threads]
 }
 
 /// Texts of a few letters, and such that they are long without taking the naive matcher long.
@@ -285,8 +285,12 @@ proptest! {
     ) {
         let mut pattern = String::new();
         print(&node, &mut pattern);
-        let limits = Limits { search_steps_max: steps, dfa_bytes_max: 0, ..Limits::default() };
-        let cramped = Limits { lazy_steps_max: 2 * steps, ..limits };
+        let limits = PatternLimits {
+            search_steps_max: steps,
+            dfa_bytes_max: 0,
+            ..PatternLimits::default()
+        };
+        let cramped = PatternLimits { lazy_steps_max: 2 * steps, ..limits };
         for limits in [limits, cramped] {
             let regex = GoRegex::new(&pattern, &limits).unwrap();
             let texts: Vec<String> = texts.iter().map(|text| text.iter().collect()).collect();
@@ -297,7 +301,7 @@ proptest! {
                     prop_assert_eq!(regex.is_match(text), *answer, "{:?} in {:?}", pattern, text);
                 }
             }
-            let whole = GoRegex::new(&pattern, &Limits::default()).unwrap();
+            let whole = GoRegex::new(&pattern, &PatternLimits::default()).unwrap();
             for (text, answer) in texts.iter().zip(answers) {
                 prop_assert!(answer.is_none() || answer == whole.is_match(text), "{:?}", pattern);
             }
@@ -333,9 +337,9 @@ proptest! {
         text in ".{0,20}",
     ) {
         let pattern = pieces.concat();
-        match GoRegex::new(&pattern, &Limits::default()) {
+        match GoRegex::new(&pattern, &PatternLimits::default()) {
             Ok(regex) => {
-                let lazy = Limits { dfa_bytes_max: 0, ..Limits::default() };
+                let lazy = PatternLimits { dfa_bytes_max: 0, ..PatternLimits::default() };
                 let lazy = GoRegex::new(&pattern, &lazy).unwrap();
                 prop_assert_eq!(regex.is_match(&text), lazy.is_match(&text));
                 prop_assert_eq!(regex.pattern(), pattern);
@@ -346,7 +350,7 @@ proptest! {
 
     #[test]
     fn a_quotation_finds_exactly_itself(text in "[^\\\\]{0,12}", other in ".{0,12}") {
-        let regex = GoRegex::new(&format!("\\Q{text}\\E"), &Limits::default()).unwrap();
+        let regex = GoRegex::new(&format!("\\Q{text}\\E"), &PatternLimits::default()).unwrap();
         prop_assert_eq!(regex.is_match(&text), Some(true));
         prop_assert_eq!(regex.is_match(&other), Some(other.contains(&text)));
     }

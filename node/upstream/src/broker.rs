@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 
 use tollbook_state::command::{GrantId, SignInId};
 
-use crate::secret::Kept;
+use crate::secret::StoredCredential;
 
 /// Why a call has no token for its server, in words for its client. They hold no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,14 +24,14 @@ pub trait Broker: fmt::Debug + Send + Sync {
     ) -> BoxFuture<'a, Result<(), NoToken>>;
 
     /// The `Authorization` of the connection to the grant's server at `url`, as of now.
-    fn bearer(&self, grant: GrantId, url: &str) -> Result<Kept, NoToken>;
+    fn bearer(&self, grant: GrantId, url: &str) -> Result<StoredCredential, NoToken>;
 
     /// The server has refused this value of `Authorization`. Returns once there is another one;
     /// false: none is to be had now.
     fn replace<'a>(
         &'a self,
         grant: GrantId,
-        refused: &'a Kept,
+        refused: &'a StoredCredential,
     ) -> BoxFuture<'a, Result<bool, NoToken>>;
 
     /// Whether provider and rules still admit a sign-in whose client does not refresh it.

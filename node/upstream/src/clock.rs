@@ -104,7 +104,7 @@ const JUMP_US: u64 = 10_000_000;
 /// How far it may be off from itself afterwards and still be the same new time.
 const STEADY_US: u64 = 1_000_000;
 /// How long a new time must have stood before it is believed.
-const STANDS: Duration = Duration::from_secs(5);
+const NEW_TIME_BELIEVED_AFTER: Duration = Duration::from_secs(5);
 /// A clock that is further off needs a person's word.
 const FOLLOWED_US: u64 = 90 * 86_400_000_000;
 
@@ -165,7 +165,7 @@ impl Stamps {
         let Some(jump) = &mut state.jump else {
             return false;
         };
-        let stands = moment.micros_since(jump.since) >= micros_of(STANDS);
+        let stands = moment.micros_since(jump.since) >= micros_of(NEW_TIME_BELIEVED_AFTER);
         if stands && off <= FOLLOWED_US {
             jump.followed = true;
         }
@@ -261,7 +261,7 @@ mod tests {
             assert!(stamps.has_jumped());
             assert!(stamps.stamp().0.abs_diff(before.0) < 60_000_000);
             assert!(!stamps.follow(), "not at once");
-            pass(&stamps, STANDS);
+            pass(&stamps, NEW_TIME_BELIEVED_AFTER);
             assert!(stamps.follow());
             assert!(stamps.has_jumped(), "until that is on record");
             assert!(stamps.stamp().0.abs_diff(before.0) > 60_000_000);
@@ -289,7 +289,7 @@ mod tests {
         for hours in 2..9 {
             moved.store(hours * HOUR_US, Ordering::Relaxed);
             assert!(stamps.has_jumped());
-            pass(&stamps, STANDS / 2);
+            pass(&stamps, NEW_TIME_BELIEVED_AFTER / 2);
             assert!(!stamps.follow(), "{hours}");
         }
     }
@@ -299,7 +299,7 @@ mod tests {
         let (moved, stamps) = movable();
         moved.store(FOLLOWED_US + 2 * HOUR_US, Ordering::Relaxed);
         assert!(stamps.has_jumped());
-        pass(&stamps, STANDS * 9);
+        pass(&stamps, NEW_TIME_BELIEVED_AFTER * 9);
         assert!(!stamps.follow());
         assert!(stamps.has_jumped());
     }

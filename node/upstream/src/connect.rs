@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use url::Host;
 
-use super::gate::{Gate, Gated};
+use super::gate::{Gated, SendGuard};
 use super::target::Origin;
 use super::{ConnectFailure, within};
 use crate::clock::{Clock, Moment};
@@ -26,7 +26,7 @@ const PROXY_HEAD_BYTES_MAX: usize = 8 << 10;
 
 /// How servers prove who they are.
 #[derive(Clone, Debug)]
-pub struct Trust {
+pub struct ServerTrust {
     /// For [`super::Pool::new`].
     pub config: Arc<ClientConfig>,
     /// How many roots this machine has. With none, every `https` server is refused.
@@ -37,7 +37,7 @@ pub struct Trust {
 ///
 /// # Panics
 /// Never: ring's own default versions are versions that it supports.
-pub fn trust() -> Trust {
+pub fn trust() -> ServerTrust {
     let mut store = RootCertStore::empty();
     let found = rustls_native_certs::load_native_certs();
     for error in &found.errors {
@@ -45,7 +45,7 @@ pub fn trust() -> Trust {
     }
     let (roots, unreadable) = store.add_parsable_certificates(found.certs);
     tracing::debug!(roots, unreadable, "certificate roots read");
-    Trust {
+    ServerTrust {
         config: tls_config(store),
         roots,
     }
@@ -64,7 +64,7 @@ pub(super) fn tls_config(roots: RootCertStore) -> Arc<ClientConfig> {
 
 /// Where connections may not go, and how they get there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ways {
+pub struct ConnectRules {
     /// Ports that this process listens on: a server there would be the gate itself.
     pub own_ports: Vec<u16>,
     /// All that leaves this machine goes through this HTTP proxy, as `HOST:PORT`.
@@ -72,7 +72,7 @@ pub struct Ways {
 }
 
 /// A connection that HTTP is spoken on.
-pub(super) enum Wire {
+pub(super) enum UpstreamSocket {
     Plain(Gated),
     Tls(Box<TlsStream<Gated>>),
 }
@@ -81,11 +81,11 @@ pub(super) enum Wire {
 pub(super) async fn connect(
     origin: &Origin,
     config: &Arc<ClientConfig>,
-    ways: &Ways,
-    gate: Arc<Gate>,
+    ways: &ConnectRules,
+    gate: Arc<SendGuard>,
     clock: Clock,
     deadline: Moment,
-) -> Result<Wire, Late<ConnectFailure>> {
+) -> Result<UpstreamSocket, Late<ConnectFailure>> {
     let work = async {
         let socket = match &ways.proxy {
             Some(proxy) if !origin.is_loopback() => through(proxy, origin).await?,
@@ -103,11 +103,13 @@ pub(super) async fn connect(
             .map_err(ConnectFailure::Unreachable)?;
         let gated = Gated::new(socket, gate, origin.tls);
         if !origin.tls {
-            return Ok(Wire::Plain(gated));
+            return Ok(UpstreamSocket::Plain(gated));
         }
         let connector = TlsConnector::from(Arc::clone(config));
         let stream = connector.connect(server_name(origin)?, gated).await;
-        Ok(Wire::Tls(Box::new(stream.map_err(ConnectFailure::Tls)?)))
+        Ok(UpstreamSocket::Tls(Box::new(
+            stream.map_err(ConnectFailure::Tls)?,
+        )))
     };
     match within(clock, deadline, work).await {
         Ok(Ok(wire)) => Ok(wire),

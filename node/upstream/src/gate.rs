@@ -16,13 +16,13 @@ use crate::clock::{Clock, Moment};
 
 /// One connection's gate, seen from the socket's side and from the request's side.
 #[derive(Debug)]
-pub(super) struct Gate {
+pub(super) struct SendGuard {
     clock: Clock,
-    state: Mutex<State>,
+    state: Mutex<GuardState>,
 }
 
 #[derive(Debug)]
-enum State {
+enum GuardState {
     /// No request. What TLS has to say for itself passes uncounted.
     Open,
     /// A request is on its way to the socket. `watcher` is told of the first byte.
@@ -42,19 +42,19 @@ enum State {
     Refused,
 }
 
-impl Gate {
+impl SendGuard {
     pub(super) fn new(clock: Clock) -> Arc<Self> {
         Arc::new(Self {
             clock,
-            state: Mutex::new(State::Open),
+            state: Mutex::new(GuardState::Open),
         })
     }
 
     /// From now on the next byte is the request's first, and passes only before `admit`.
     pub(super) fn arm(&self, admit: Moment) {
         let mut state = self.lock();
-        assert!(matches!(*state, State::Open), "one request at a time");
-        *state = State::Armed {
+        assert!(matches!(*state, GuardState::Open), "one request at a time");
+        *state = GuardState::Armed {
             admit,
             watcher: None,
         };
@@ -63,19 +63,19 @@ impl Gate {
     /// The request and its response are done. A refused gate stays refused.
     pub(super) fn disarm(&self) {
         let mut state = self.lock();
-        if matches!(*state, State::Begun) {
-            *state = State::Open;
+        if matches!(*state, GuardState::Begun) {
+            *state = GuardState::Open;
         }
     }
 
     /// Ready when the first byte is gone, or when none will be.
     pub(super) fn poll_decided(&self, cx: &Context<'_>) -> Poll<()> {
         match &mut *self.lock() {
-            State::Armed { watcher, .. } | State::Writing { watcher, .. } => {
+            GuardState::Armed { watcher, .. } | GuardState::Writing { watcher, .. } => {
                 *watcher = Some(cx.waker().clone());
                 Poll::Pending
             }
-            State::Open | State::Begun | State::Refused => Poll::Ready(()),
+            GuardState::Open | GuardState::Begun | GuardState::Refused => Poll::Ready(()),
         }
     }
 
@@ -84,15 +84,15 @@ impl Gate {
     pub(super) fn poll_shut(&self, cx: &Context<'_>) -> Poll<Shut> {
         let mut state = self.lock();
         match &mut *state {
-            State::Open | State::Armed { .. } | State::Refused => {
-                *state = State::Refused;
+            GuardState::Open | GuardState::Armed { .. } | GuardState::Refused => {
+                *state = GuardState::Refused;
                 Poll::Ready(Shut::Unsent)
             }
-            State::Writing { watcher, .. } => {
+            GuardState::Writing { watcher, .. } => {
                 *watcher = Some(cx.waker().clone());
                 Poll::Pending
             }
-            State::Begun => Poll::Ready(Shut::Sent),
+            GuardState::Begun => Poll::Ready(Shut::Sent),
         }
     }
 
@@ -101,35 +101,35 @@ impl Gate {
     fn admit_write(&self, standing: impl FnOnce() -> bool) -> io::Result<()> {
         let mut state = self.lock();
         match &mut *state {
-            State::Armed { admit, watcher } | State::Writing { admit, watcher } => {
+            GuardState::Armed { admit, watcher } | GuardState::Writing { admit, watcher } => {
                 let (admit, mut watcher) = (*admit, watcher.take());
                 let refusal = if !standing() {
                     io::ErrorKind::ConnectionReset
                 } else if self.clock.moment() >= admit {
                     io::ErrorKind::TimedOut
                 } else {
-                    *state = State::Writing { admit, watcher };
+                    *state = GuardState::Writing { admit, watcher };
                     return Ok(());
                 };
-                *state = State::Refused;
+                *state = GuardState::Refused;
                 drop(state);
                 wake(&mut watcher);
                 Err(refusal.into())
             }
-            State::Open | State::Begun => Ok(()),
-            State::Refused => Err(io::ErrorKind::ConnectionAborted.into()),
+            GuardState::Open | GuardState::Begun => Ok(()),
+            GuardState::Refused => Err(io::ErrorKind::ConnectionAborted.into()),
         }
     }
 
     /// Told after each write what came of it.
     fn note_write(&self, result: &Poll<io::Result<usize>>) {
         let mut state = self.lock();
-        if let State::Writing { admit, watcher } = &mut *state {
+        if let GuardState::Writing { admit, watcher } = &mut *state {
             let (admit, mut watcher) = (*admit, watcher.take());
             // An error or a full buffer took nothing: the kernel says how much it took.
             *state = match result {
-                Poll::Ready(Ok(taken)) if *taken > 0 => State::Begun,
-                Poll::Ready(Ok(_) | Err(_)) | Poll::Pending => State::Armed {
+                Poll::Ready(Ok(taken)) if *taken > 0 => GuardState::Begun,
+                Poll::Ready(Ok(_) | Err(_)) | Poll::Pending => GuardState::Armed {
                     admit,
                     watcher: None,
                 },
@@ -139,7 +139,7 @@ impl Gate {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, GuardState> {
         self.state.lock()
     }
 }
@@ -163,13 +163,13 @@ fn wake(watcher: &mut Option<Waker>) {
 #[derive(Debug)]
 pub(super) struct Gated {
     socket: TcpStream,
-    gate: Arc<Gate>,
+    gate: Arc<SendGuard>,
     /// Until the first request the server may have spoken: TLS sends tickets with its handshake.
     may_have_spoken: bool,
 }
 
 impl Gated {
-    pub(super) fn new(socket: TcpStream, gate: Arc<Gate>, tls: bool) -> Self {
+    pub(super) fn new(socket: TcpStream, gate: Arc<SendGuard>, tls: bool) -> Self {
         Self {
             socket,
             gate,

@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use tollbook_state::command::GrantId;
 
 use super::reserved::is_ours;
-use super::secret::{Carried, FixedHeader, HeaderError, SecretError, Secrets};
+use super::secret::{FixedHeader, HeaderError, SecretError, Secrets, SentCredentials};
 
 /// `application/json`.
 pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -164,7 +164,7 @@ pub async fn add_fixed(
     headers: &mut HeaderMap,
     fixed: &[FixedHeader],
     (secrets, grant): (&Secrets, &GrantId),
-    carried: &mut Carried,
+    carried: &mut SentCredentials,
 ) -> Result<(), SecretError> {
     for header in fixed {
         let value = secrets.fill(header.value(), grant, carried).await?;

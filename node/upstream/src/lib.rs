@@ -5,7 +5,7 @@
 //!
 //! What is certain and what is not:
 //! - [`NotSent`]: no byte of the request was given to the kernel, and none will be.
-//! - [`Sent`], and any [`Broken`] after it: the request may have run, whatever came back.
+//! - [`SentRequest`], and any [`Broken`] after it: the request may have run, whatever came back.
 //!
 //! hyper alone cannot tell: it takes a request, puts it into its buffer, and an error then may mean
 //! either. The gate around each socket (`gate.rs`) sees the bytes themselves, and lets the first
@@ -31,8 +31,8 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-pub use connect::{Trust, Ways, trust};
-pub use pool::{Outgoing, Pool, PoolLimits, ReplyBody, Sent};
+pub use connect::{ConnectRules, ServerTrust, trust};
+pub use pool::{Outgoing, Pool, PoolLimits, ReplyBody, SentRequest};
 pub use target::{Target, TargetError};
 
 use self::secret::SecretError;

@@ -28,8 +28,8 @@ use tokio_util::task::TaskTracker;
 
 pub(crate) use self::reply::Messages;
 pub use self::reply::ReplyBody;
-use super::connect::{Late, Ways, Wire, connect};
-use super::gate::{Gate, Shut};
+use super::connect::{ConnectRules, Late, UpstreamSocket, connect};
+use super::gate::{SendGuard, Shut};
 use super::target::{Origin, Target};
 use super::{Broken, ConnectFailure, NotSent, within};
 use crate::clock::{Clock, Moment};
@@ -39,8 +39,8 @@ const CONNECTIONS_TRIED_MAX: u32 = 3;
 /// Failures in a row after which a server is left alone, for how long at first, and at most. Each
 /// further failure doubles it.
 const FAILURES_BEFORE_REST: u32 = 5;
-const REST_FIRST: Duration = Duration::from_millis(500);
-const REST_MAX: Duration = Duration::from_secs(15);
+const RECONNECT_PAUSE_FIRST: Duration = Duration::from_millis(500);
+const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(15);
 /// How long a returned connection may take to finish writing its last request.
 const READY_WAIT: Duration = Duration::from_millis(50);
 
@@ -60,7 +60,7 @@ pub struct PoolLimits {
     /// Servers with connections at once.
     pub origins: usize,
     /// Where connections go, and where not.
-    pub ways: Ways,
+    pub ways: ConnectRules,
 }
 
 impl Default for PoolLimits {
@@ -71,7 +71,7 @@ impl Default for PoolLimits {
             head_bytes: 64 << 10,
             idle: Duration::from_secs(4),
             origins: 4096,
-            ways: Ways::default(),
+            ways: ConnectRules::default(),
         }
     }
 }
@@ -90,11 +90,11 @@ pub struct Outgoing {
 /// Connections to all servers. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Pool {
-    shared: Arc<Shared>,
+    shared: Arc<PoolShared>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct PoolShared {
     limits: PoolLimits,
     tls: Arc<ClientConfig>,
     tasks: TaskTracker,
@@ -104,26 +104,26 @@ struct Shared {
 
 #[derive(Debug)]
 enum Lanes {
-    Open(HashMap<Origin, Arc<Lane>>),
+    Open(HashMap<Origin, Arc<OriginPool>>),
     Closed,
 }
 
 /// The connections to one server.
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct OriginPool {
     clock: Clock,
     idle_limit: Duration,
     /// One permit a busy connection. A new one is made only by a permit's holder who finds none
     /// idle, so busy and idle together never exceed the limit.
     permits: Arc<Semaphore>,
     idle: Mutex<Vec<Idle>>,
-    health: Mutex<Health>,
+    health: Mutex<Reachability>,
 }
 
 /// How often in a row the server was not reached. One that never is must not cost each call the
 /// time of a try.
 #[derive(Debug, Default)]
-struct Health {
+struct Reachability {
     failures: u32,
     rests_until: Option<Moment>,
 }
@@ -138,30 +138,30 @@ struct Idle {
 #[derive(Debug)]
 struct Connection {
     sender: SendRequest<Full<Bytes>>,
-    gate: Arc<Gate>,
+    gate: Arc<SendGuard>,
 }
 
 /// A connection in use. Returning it is [`Lease::finish`]; dropping it closes it.
 #[derive(Debug)]
 pub(super) struct Lease {
-    lane: Arc<Lane>,
+    lane: Arc<OriginPool>,
     connection: Connection,
     permit: OwnedSemaphorePermit,
 }
 
-type Exchange = Pin<
+type PendingResponse = Pin<
     Box<dyn Future<Output = Result<Response<Incoming>, TrySendError<Request<Full<Bytes>>>>> + Send>,
 >;
 
 /// A request whose first byte is gone. Dropping it closes the connection; the request may have run.
-pub struct Sent {
+pub struct SentRequest {
     answer: Arrival,
     lease: Lease,
     clock: Clock,
 }
 
 enum Arrival {
-    Awaited(Exchange),
+    Awaited(PendingResponse),
     Here(Result<Response<Incoming>, hyper::Error>),
 }
 
@@ -175,7 +175,7 @@ impl Pool {
     ) -> Self {
         let lanes = Mutex::new(Lanes::Open(HashMap::new()));
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(PoolShared {
                 limits,
                 tls,
                 tasks,
@@ -200,7 +200,7 @@ impl Pool {
         target: &Target,
         outgoing: Outgoing,
         admit: Moment,
-    ) -> Result<Sent, NotSent> {
+    ) -> Result<SentRequest, NotSent> {
         let shared = &*self.shared;
         if shared.clock.moment() >= admit {
             return Err(NotSent::DeadlinePassed);
@@ -251,12 +251,12 @@ impl Pool {
     }
 }
 
-impl Shared {
+impl PoolShared {
     fn lanes(&self) -> MutexGuard<'_, Lanes> {
         self.lanes.lock()
     }
 
-    fn lane(&self, origin: &Origin) -> Result<Arc<Lane>, NotSent> {
+    fn lane(&self, origin: &Origin) -> Result<Arc<OriginPool>, NotSent> {
         let mut lanes = self.lanes();
         let Lanes::Open(lanes) = &mut *lanes else {
             return Err(NotSent::Closed);
@@ -273,7 +273,7 @@ impl Shared {
                 origins: self.limits.origins,
             });
         }
-        let lane = Arc::new(Lane {
+        let lane = Arc::new(OriginPool {
             clock: self.clock,
             idle_limit: self.limits.idle,
             permits: Arc::new(Semaphore::new(self.limits.connections)),
@@ -287,12 +287,12 @@ impl Shared {
     async fn dial(
         &self,
         target: &Target,
-        lane: &Arc<Lane>,
+        lane: &Arc<OriginPool>,
         admit: Moment,
     ) -> Result<Connection, NotSent> {
         lane.check_health(self.limits.connect)?;
         let deadline = admit.min(self.clock.moment().after(self.limits.connect));
-        let gate = Gate::new(self.clock);
+        let gate = SendGuard::new(self.clock);
         let wire = connect(
             target.origin(),
             &self.tls,
@@ -304,8 +304,8 @@ impl Shared {
         let wire = wire.await;
         lane.note_health(wire.is_ok());
         let sender = match wire {
-            Ok(Wire::Plain(wire)) => self.drive(TokioIo::new(wire), lane).await,
-            Ok(Wire::Tls(wire)) => self.drive(TokioIo::new(wire), lane).await,
+            Ok(UpstreamSocket::Plain(wire)) => self.drive(TokioIo::new(wire), lane).await,
+            Ok(UpstreamSocket::Tls(wire)) => self.drive(TokioIo::new(wire), lane).await,
             Err(Late::No(failure)) => return Err(NotSent::Connect(failure)),
             Err(Late::Yes) if deadline == admit => return Err(NotSent::DeadlinePassed),
             Err(Late::Yes) => {
@@ -322,7 +322,7 @@ impl Shared {
     async fn drive<W>(
         &self,
         wire: W,
-        lane: &Arc<Lane>,
+        lane: &Arc<OriginPool>,
     ) -> Result<SendRequest<Full<Bytes>>, hyper::Error>
     where
         W: Read + Write + Unpin + Send + 'static,
@@ -351,7 +351,7 @@ impl Shared {
     }
 }
 
-impl Lane {
+impl OriginPool {
     fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
         self.idle.lock()
     }
@@ -377,19 +377,20 @@ impl Lane {
     fn note_health(&self, is_reached: bool) {
         let mut health = self.health.lock();
         if is_reached {
-            *health = Health::default();
+            *health = Reachability::default();
             return;
         }
         health.failures = health.failures.saturating_add(1);
         if let Some(doublings) = health.failures.checked_sub(FAILURES_BEFORE_REST) {
-            let rest = REST_MAX.min(REST_FIRST * 2_u32.saturating_pow(doublings.min(8)));
+            let rest = RECONNECT_PAUSE_MAX
+                .min(RECONNECT_PAUSE_FIRST * 2_u32.saturating_pow(doublings.min(8)));
             health.rests_until = Some(self.clock.moment().after(rest));
         }
     }
 
     async fn permit(
         &self,
-        shared: &Shared,
+        shared: &PoolShared,
         admit: Moment,
     ) -> Result<OwnedSemaphorePermit, NotSent> {
         let permits = Arc::clone(&self.permits);
@@ -423,7 +424,7 @@ impl Lane {
     }
 }
 
-fn reap(lane: &Weak<Lane>) {
+fn reap(lane: &Weak<OriginPool>) {
     if let Some(lane) = lane.upgrade() {
         let now = lane.clock.moment();
         lane.idle()
@@ -457,7 +458,7 @@ impl Lease {
 
 enum Offered {
     Late,
-    Sent(Sent),
+    Sent(SentRequest),
     Unsent(Lease),
 }
 
@@ -469,7 +470,7 @@ async fn offer(
     admit: Moment,
 ) -> Offered {
     lease.connection.gate.arm(admit);
-    let mut exchange: Exchange = Box::pin(lease.connection.sender.try_send_request(request));
+    let mut exchange: PendingResponse = Box::pin(lease.connection.sender.try_send_request(request));
     let mut answer = None;
     let decided = poll_fn(|cx| {
         // The answer may come in the same turn as the first byte; it is polled at most to its end.
@@ -491,7 +492,7 @@ async fn offer(
             Some(result) => Arrival::Here(result.map_err(TrySendError::into_error)),
             None => Arrival::Awaited(exchange),
         };
-        return Offered::Sent(Sent {
+        return Offered::Sent(SentRequest {
             answer,
             lease,
             clock,
@@ -530,7 +531,7 @@ fn writable(target: &Target, outgoing: Outgoing) -> Request<Full<Bytes>> {
     request
 }
 
-impl Sent {
+impl SentRequest {
     /// The response's head, by `deadline`. After it the connection is dropped.
     pub async fn response(self, deadline: Moment) -> Result<Response<ReplyBody>, Broken> {
         let Self {
@@ -553,9 +554,9 @@ impl Sent {
     }
 }
 
-impl fmt::Debug for Sent {
+impl fmt::Debug for SentRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sent")
+        f.debug_struct("SentRequest")
             .field("lease", &self.lease)
             .finish_non_exhaustive()
     }

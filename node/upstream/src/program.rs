@@ -24,9 +24,9 @@ use std::time::Duration;
 
 use tollbook_state::command::{GrantId, ServerId};
 
-pub use self::child::Sent;
+pub use self::child::SentMessage;
 pub(crate) use self::children::{Backend, Children, Handled};
-pub use self::children::{LOOK, Means};
+pub use self::children::{IDLE_CHECK_EVERY, Means};
 pub use self::confine::{Confine, ConfineError, confine};
 pub use self::events::Events;
 pub use self::settings::{ProgramMode, Programs};
@@ -72,7 +72,7 @@ impl MayAsk {
 
 /// For whom a process runs. Nobody else's messages reach it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct ProcessOwner {
     /// Whose it is.
     pub grant: GrantId,
     /// Of which server.

@@ -13,11 +13,13 @@ use crate::broker::Broker;
 use crate::clock::Moment;
 use crate::headers::{add_fixed, passable};
 use crate::program::{
-    self, Backend, Children, Events, Handled, Holder, MayAsk, Means, Program, ProgramError,
+    self, Backend, Children, Events, Handled, MayAsk, Means, ProcessOwner, Program, ProgramError,
 };
 use crate::program::{ProgramMode, Programs};
-use crate::secret::{Carried, FixedHeader, HeaderError, Reference, SecretError, Secrets, Template};
-use crate::{Broken, NotSent, Outgoing, Pool, ReplyBody, Sent, Target, TargetError};
+use crate::secret::{
+    FixedHeader, HeaderError, Reference, SecretError, Secrets, SentCredentials, Template,
+};
+use crate::{Broken, NotSent, Outgoing, Pool, ReplyBody, SentRequest, Target, TargetError};
 
 /// How a server is reached.
 #[derive(Debug)]
@@ -41,9 +43,9 @@ pub enum OnItsWay {
     /// The gate's own answer, in the place of a server's.
     Answered(Response<ReplyBody>),
     /// Sent to a server behind HTTP.
-    Connection(Sent),
+    Connection(SentRequest),
     /// With a process or a stream that this node keeps.
-    Program(program::Sent),
+    Program(program::SentMessage),
 }
 
 /// Why a server's definition leads nowhere. It was checked when it was put, by this or another
@@ -235,7 +237,7 @@ impl Servers {
     }
 
     /// The way to a server, by its definition as it stood when somebody asked for it.
-    pub fn route(&self, of: Holder, upstream: &Upstream) -> Result<Arc<Route>, RouteError> {
+    pub fn route(&self, of: ProcessOwner, upstream: &Upstream) -> Result<Arc<Route>, RouteError> {
         let mut known = self.known.lock();
         if let Some((revision, route)) = known.get(&of.server)
             && *revision == of.revision
@@ -253,10 +255,10 @@ impl Servers {
     pub async fn send(
         &self,
         route: &Route,
-        (holder, may_ask): (Holder, MayAsk),
+        (holder, may_ask): (ProcessOwner, MayAsk),
         mut outgoing: Outgoing,
         send_by: Moment,
-        carried: &mut Carried,
+        carried: &mut SentCredentials,
     ) -> Result<OnItsWay, NotSent> {
         let kept = match route {
             Route::Http { target, fixed } => {
@@ -295,7 +297,7 @@ impl Servers {
     }
 
     /// Ends what is kept for nobody. See [`Children::look_after`].
-    pub fn look_after(&self, is_live: impl Fn(&Holder) -> bool) {
+    pub fn look_after(&self, is_live: impl Fn(&ProcessOwner) -> bool) {
         self.children.look_after(is_live);
     }
 

@@ -26,13 +26,13 @@ mod template;
 #[cfg(test)]
 mod tests;
 
-pub use self::template::{Part, Template};
+pub use self::template::{Template, TemplatePart};
 
 /// Bytes of one secret.
 const SECRET_BYTES_MAX: u64 = 16 << 10;
 /// How long a file that was read is believed unchanged. Then it is read again, whatever its times
 /// and size say: two changes within one tick look alike.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const FILE_REREAD_AFTER: Duration = Duration::from_secs(1);
 /// For a file to be read.
 const READ_WITHIN: Duration = Duration::from_secs(3);
 /// Files whose contents are remembered. Beyond it they are read at each use.
@@ -58,14 +58,18 @@ pub enum Reference {
 }
 
 /// Keeps credentials under names.
-pub trait Keeper: fmt::Debug + Send + Sync {
+pub trait CredentialStore: fmt::Debug + Send + Sync {
     /// What a grant's calls are sent with.
-    fn value(&self, grant: &GrantId, reference: &Reference) -> Result<Kept, SecretError>;
+    fn value(
+        &self,
+        grant: &GrantId,
+        reference: &Reference,
+    ) -> Result<StoredCredential, SecretError>;
 }
 
 /// A credential that is kept.
 #[derive(Clone, Debug)]
-pub struct Kept {
+pub struct StoredCredential {
     /// Marked sensitive.
     pub value: HeaderValue,
     /// 1, 2, 3, …
@@ -73,7 +77,7 @@ pub struct Kept {
 }
 
 /// Name and version of each kept credential that went along with a request.
-pub type Carried = Vec<(String, u64)>;
+pub type SentCredentials = Vec<(String, u64)>;
 
 /// A header that is sent to a server with each request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -343,7 +347,7 @@ pub struct Secrets {
     private: PathBuf,
     files: Arc<Mutex<HashMap<PathBuf, CachedValue>>>,
     /// Of credentials that the gate itself keeps.
-    keeper: Option<Arc<dyn Keeper>>,
+    keeper: Option<Arc<dyn CredentialStore>>,
 }
 
 /// What a file held. `HeaderValue` shows no value that is marked sensitive.
@@ -369,13 +373,17 @@ impl Secrets {
 
     /// The same, with credentials that somebody keeps.
     #[must_use]
-    pub fn kept_by(self, keeper: Arc<dyn Keeper>) -> Self {
+    pub fn kept_by(self, keeper: Arc<dyn CredentialStore>) -> Self {
         let keeper = Some(keeper);
         Self { keeper, ..self }
     }
 
     /// A credential that is kept, as of now.
-    pub fn kept(&self, grant: &GrantId, reference: &Reference) -> Result<Kept, SecretError> {
+    pub fn kept(
+        &self,
+        grant: &GrantId,
+        reference: &Reference,
+    ) -> Result<StoredCredential, SecretError> {
         let missing = || SecretError::Missing {
             reference: reference.clone(),
         };
@@ -391,17 +399,17 @@ impl Secrets {
         &self,
         template: &Template,
         grant: &GrantId,
-        carried: &mut Carried,
+        carried: &mut SentCredentials,
     ) -> Result<HeaderValue, SecretError> {
         let mut parts = Vec::new();
         for part in template.parts() {
             let reference = match part {
-                Part::Text(text) if template.is_whole() => return Ok(text.clone()),
-                Part::Text(text) => {
+                TemplatePart::Text(text) if template.is_whole() => return Ok(text.clone()),
+                TemplatePart::Text(text) => {
                     parts.push(text.clone());
                     continue;
                 }
-                Part::From(reference) => reference,
+                TemplatePart::From(reference) => reference,
             };
             let value = match reference {
                 Reference::Exchange(name) | Reference::Own(name) | Reference::Stored(name) => {
@@ -493,7 +501,7 @@ impl Secrets {
         let value = secret(&bytes, reference)?;
         let mut files = self.lock();
         if files.len() < FILES_MAX || files.contains_key(path) {
-            let believed_until = now.after(LOOK_AGAIN);
+            let believed_until = now.after(FILE_REREAD_AFTER);
             files.insert(
                 path.to_owned(),
                 CachedValue {

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use tollbook_state::command::GrantId;
 
-use crate::secret::{Carried, Reference, SecretError, Secrets};
+use crate::secret::{Reference, SecretError, Secrets, SentCredentials};
 
 /// Bytes of a server's URL.
 const URL_BYTES_MAX: usize = 2048;
@@ -135,7 +135,7 @@ impl Target {
         &self,
         secrets: &Secrets,
         grant: &GrantId,
-        carried: &mut Carried,
+        carried: &mut SentCredentials,
     ) -> Result<Cow<'_, Self>, SecretError> {
         let mut values = Vec::new();
         for reference in self.references() {

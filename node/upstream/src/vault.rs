@@ -41,7 +41,7 @@ pub struct WrappingKey {
 
 /// Where a value belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct SealContext {
     /// The vault.
     pub vault: VaultId,
     /// The credential in it.
@@ -103,7 +103,7 @@ impl DataKey {
     }
 
     /// Seals a value for its place.
-    pub fn seal(&self, place: &Place, value: &[u8]) -> Result<Vec<u8>, VaultError> {
+    pub fn seal(&self, place: &SealContext, value: &[u8]) -> Result<Vec<u8>, VaultError> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(VaultError::TooLong);
         }
@@ -111,7 +111,11 @@ impl DataKey {
     }
 
     /// Opens the value of a place.
-    pub fn open(&self, place: &Place, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, VaultError> {
+    pub fn open(
+        &self,
+        place: &SealContext,
+        sealed: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, VaultError> {
         open(&self.key, &place.named(), sealed).map(|(_, value)| value)
     }
 
@@ -140,8 +144,8 @@ impl WrappingKey {
         DataKey::given(number, &bytes).ok_or(VaultError::Closed)
     }
 
-    fn named(&self, vault: &VaultId) -> Named {
-        Named {
+    fn named(&self, vault: &VaultId) -> AssociatedData {
+        AssociatedData {
             before: [OF_DATA_KEY, &vault.0].concat(),
             after: self.id.to_vec(),
         }
@@ -149,26 +153,26 @@ impl WrappingKey {
 }
 
 /// What is authenticated beside the bytes: the header stands between the two.
-struct Named {
+struct AssociatedData {
     before: Vec<u8>,
     after: Vec<u8>,
 }
 
-impl Named {
+impl AssociatedData {
     fn with(&self, header: &[u8]) -> Vec<u8> {
         [&self.before, header, &self.after].concat()
     }
 }
 
-impl Place {
-    fn named(&self) -> Named {
+impl SealContext {
+    fn named(&self) -> AssociatedData {
         let Self {
             vault,
             credential,
             version,
         } = self;
         let version = version.to_le_bytes();
-        Named {
+        AssociatedData {
             before: [OF_VALUE, &vault.0, &credential.0, &version].concat(),
             after: Vec::new(),
         }
@@ -177,7 +181,7 @@ impl Place {
 
 fn seal(
     (number, key): (u32, &[u8; 32]),
-    named: &Named,
+    named: &AssociatedData,
     bytes: &[u8],
 ) -> Result<Vec<u8>, VaultError> {
     let length = u32::try_from(bytes.len()).map_err(|_| VaultError::TooLong)?;
@@ -204,7 +208,7 @@ fn seal(
 /// Also the number of the data key that stands before it.
 fn open(
     key: &[u8; 32],
-    named: &Named,
+    named: &AssociatedData,
     sealed: &[u8],
 ) -> Result<(u32, Zeroizing<Vec<u8>>), VaultError> {
     let (header, rest) = sealed
@@ -240,7 +244,7 @@ mod tests {
 
     use super::*;
 
-    const PLACE: Place = Place {
+    const PLACE: SealContext = SealContext {
         vault: VaultId([1; 16]),
         credential: CredentialId([2; 16]),
         version: 3,
@@ -263,9 +267,9 @@ mod tests {
             prop_assert_eq!(tollbook_state::sealed_by(&sealed), Some(7));
             prop_assert_eq!(&**key.open(&PLACE, &sealed).unwrap(), &*value);
             let others = [
-                Place { vault: VaultId([9; 16]), ..PLACE },
-                Place { credential: CredentialId([9; 16]), ..PLACE },
-                Place { version: 4, ..PLACE },
+                SealContext { vault: VaultId([9; 16]), ..PLACE },
+                SealContext { credential: CredentialId([9; 16]), ..PLACE },
+                SealContext { version: 4, ..PLACE },
             ];
             for other in others {
                 prop_assert_eq!(key.open(&other, &sealed).err(), Some(VaultError::Closed));

@@ -11,7 +11,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Builder;
 
-use tollbook_raft::{Cluster, Options};
+use tollbook_raft::{Cluster, ClusterOptions};
 use tollbook_state::command::{Command, Genesis, Micros};
 use tollbook_storage::{Paths, Rocks};
 
@@ -41,7 +41,7 @@ async fn measure(directory: &std::path::Path) -> Result<(), Box<dyn Error>> {
             .unwrap_or_default();
         Micros(u64::try_from(now.as_micros()).unwrap_or(u64::MAX))
     });
-    let cluster = Cluster::start(Options::new(1, 1, clock), Rocks::open(&paths)?).await?;
+    let cluster = Cluster::start(ClusterOptions::new(1, 1, clock), Rocks::open(&paths)?).await?;
     let genesis = Genesis {
         origin: "test/tollbook/1".into(),
         log_key: "key".into(),

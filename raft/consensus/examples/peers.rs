@@ -18,8 +18,8 @@ use tokio::sync::oneshot;
 
 use tollbook_audit::Micros;
 use tollbook_raft::{
-    Authority, CERTIFICATE_LIFE, Channel, Clock, Identity, NodeId, NodeKey, Peer, Quic,
-    QuicSettings, Service, Target, Transport, Urgency,
+    Addressee, Authority, CERTIFICATE_LIFE, Channel, NodeId, Peer, PeerIdentity, PeerKey,
+    PeerTransport, Quic, QuicSettings, Service, Urgency, WallClock,
 };
 
 const CLUSTER: [u8; 16] = [1; 16];
@@ -56,7 +56,7 @@ fn runtime() -> std::io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
-fn clock() -> Clock {
+fn clock() -> WallClock {
     Arc::new(|| {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         Micros(u64::try_from(now.unwrap_or_default().as_micros()).unwrap_or(u64::MAX))
@@ -64,12 +64,12 @@ fn clock() -> Clock {
 }
 
 fn node(authority: &Authority, node: NodeId) -> Result<Arc<Quic>, Box<dyn Error>> {
-    let key = NodeKey::generate()?;
+    let key = PeerKey::generate()?;
     let certificate = authority.issue(node, &key.proved(), clock()(), CERTIFICATE_LIFE)?;
     let trusted = vec![authority.certificate().clone()];
     Ok(Quic::bind(QuicSettings {
         listen: LOOPBACK,
-        identity: Identity::new(CLUSTER, node, key, &certificate, trusted)?,
+        identity: PeerIdentity::new(CLUSTER, node, key, &certificate, trusted)?,
         clock: clock(),
         on_join: None,
     })?)
@@ -78,7 +78,7 @@ fn node(authority: &Authority, node: NodeId) -> Result<Arc<Quic>, Box<dyn Error>
 fn main() -> Result<(), Box<dyn Error>> {
     let authority = Authority::generate(CLUSTER, clock()())?;
     let listener = node(&authority, 2)?;
-    let target = Target {
+    let target = Addressee {
         node: 2,
         peer: Peer {
             peer_address: listener.local_address().to_string(),
@@ -129,7 +129,7 @@ fn median(mut times: Vec<Duration>) -> Duration {
     times.get(times.len() / 2).copied().unwrap_or_default()
 }
 
-async fn calls_quic(quic: &Quic, to: &Target, bytes: usize) -> Result<Duration, Box<dyn Error>> {
+async fn calls_quic(quic: &Quic, to: &Addressee, bytes: usize) -> Result<Duration, Box<dyn Error>> {
     let message = Bytes::from(vec![7; bytes]);
     let mut times = Vec::with_capacity(CALLS);
     for _ in 0..CALLS {
@@ -141,7 +141,7 @@ async fn calls_quic(quic: &Quic, to: &Target, bytes: usize) -> Result<Duration, 
     Ok(median(times))
 }
 
-async fn pipelined_quic(quic: &Quic, to: &Target) -> Result<f64, Box<dyn Error>> {
+async fn pipelined_quic(quic: &Quic, to: &Addressee) -> Result<f64, Box<dyn Error>> {
     let message = Bytes::from(vec![7; 4096]);
     let Channel { send, mut receive } = quic.open(to.clone(), Urgency::Usual, WITHIN).await?;
     let begun = Instant::now();

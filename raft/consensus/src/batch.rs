@@ -19,12 +19,12 @@ use tollbook_state::{CommandResult, codec};
 use tollbook_storage::Engine;
 
 use crate::error::CommitError;
-use crate::forward::Way;
+use crate::forward::LeaderRoute;
 use crate::limits::{
     BATCH_BYTES_LIMIT, BATCH_COMMANDS_LIMIT, BATCHES_IN_FLIGHT_LIMIT, BATCHES_TOLD_APART,
     COMMAND_BYTES_LIMIT, GATHER_TURNS, QUEUED_COMMANDS_LIMIT,
 };
-use crate::stats::{Counters, add};
+use crate::stats::{StatCounters, add};
 use crate::waiters::{ResultSender, Waiters, fail};
 
 /// A command on its way to a batch.
@@ -36,9 +36,9 @@ pub(crate) struct Queued {
 
 /// Where commands are put.
 #[derive(Clone, Debug)]
-pub(crate) struct Queue {
+pub(crate) struct CommandQueue {
     queue: mpsc::Sender<Queued>,
-    counters: Arc<Counters>,
+    counters: Arc<StatCounters>,
 }
 
 /// A command that is being committed. Dropped, the command may be committed all the same.
@@ -62,8 +62,8 @@ impl Future for Committing {
     }
 }
 
-impl Queue {
-    pub(crate) fn new(counters: Arc<Counters>) -> (Self, mpsc::Receiver<Queued>) {
+impl CommandQueue {
+    pub(crate) fn new(counters: Arc<StatCounters>) -> (Self, mpsc::Receiver<Queued>) {
         let (queue, queued) = mpsc::channel(QUEUED_COMMANDS_LIMIT);
         (Self { queue, counters }, queued)
     }
@@ -100,10 +100,10 @@ impl Queue {
 
 /// Packs and proposes until `stop` is called and all that was queued is done.
 pub(crate) struct Proposer<E: Engine> {
-    pub(crate) way: Way<E>,
+    pub(crate) way: LeaderRoute<E>,
     pub(crate) queued: mpsc::Receiver<Queued>,
     pub(crate) waiters: Waiters,
-    pub(crate) counters: Arc<Counters>,
+    pub(crate) counters: Arc<StatCounters>,
     pub(crate) stop: CancellationToken,
 }
 

@@ -11,18 +11,18 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use tollbook_storage::Engine;
 
 use crate::peers::Peers;
-use crate::state_machine::Node;
+use crate::state_machine::ConsensusCore;
 use crate::types::{NodeId, TypeConfig};
-use crate::wire::{Change, ChangeError};
+use crate::wire::{ChangeError, MemberChange};
 
 /// Commits a change, if this node leads, and returns when it is applied here.
 pub(crate) async fn apply<E: Engine>(
-    raft: &Node<E>,
+    raft: &ConsensusCore<E>,
     peers: &Peers,
-    change: Change,
+    change: MemberChange,
 ) -> Result<(), ChangeError> {
     check(raft, &change)?;
-    if let Change::AddLearner { node, .. } = change
+    if let MemberChange::AddLearner { node, .. } = change
         && peers.is_removed(node)
     {
         return Err(ChangeError::Impossible {
@@ -30,7 +30,7 @@ pub(crate) async fn apply<E: Engine>(
         });
     }
     let members = match change {
-        Change::AddLearner { node, peer } => {
+        MemberChange::AddLearner { node, peer } => {
             let known = is_member(raft, node);
             if known {
                 ChangeMembers::SetNodes(BTreeMap::from([(node, peer)]))
@@ -38,8 +38,8 @@ pub(crate) async fn apply<E: Engine>(
                 ChangeMembers::AddNodes(BTreeMap::from([(node, peer)]))
             }
         }
-        Change::Promote { node } => ChangeMembers::AddVoterIds(BTreeSet::from([node])),
-        Change::Remove { node } => {
+        MemberChange::Promote { node } => ChangeMembers::AddVoterIds(BTreeSet::from([node])),
+        MemberChange::Remove { node } => {
             let voter = raft.voter_ids().any(|voter| voter == node);
             if voter {
                 let ids = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
@@ -48,8 +48,10 @@ pub(crate) async fn apply<E: Engine>(
             ChangeMembers::RemoveNodes(BTreeSet::from([node]))
         }
         // openraft would take no more proposals until another node leads: a lone one never does.
-        Change::Transfer { node } if raft.metrics().borrow_watched().id == node => return Ok(()),
-        Change::Transfer { node } => {
+        MemberChange::Transfer { node } if raft.metrics().borrow_watched().id == node => {
+            return Ok(());
+        }
+        MemberChange::Transfer { node } => {
             let asked = raft.trigger().transfer_leader(node).await;
             return asked.map_err(|_| ChangeError::NoLeader);
         }
@@ -58,7 +60,7 @@ pub(crate) async fn apply<E: Engine>(
 }
 
 async fn commit<E: Engine>(
-    raft: &Node<E>,
+    raft: &ConsensusCore<E>,
     members: ChangeMembers<NodeId, crate::types::Peer>,
 ) -> Result<(), ChangeError> {
     let changed = tokio::time::timeout(
@@ -90,7 +92,7 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> ChangeError {
 }
 
 /// What would harm is refused before anything is proposed.
-fn check<E: Engine>(raft: &Node<E>, change: &Change) -> Result<(), ChangeError> {
+fn check<E: Engine>(raft: &ConsensusCore<E>, change: &MemberChange) -> Result<(), ChangeError> {
     if !raft.is_leader() {
         let leader = raft.metrics().borrow_watched().current_leader;
         return Err(ChangeError::NotLeader { leader });
@@ -98,32 +100,32 @@ fn check<E: Engine>(raft: &Node<E>, change: &Change) -> Result<(), ChangeError> 
     let impossible = |reason: String| Err(ChangeError::Impossible { reason });
     let voters: BTreeSet<NodeId> = raft.voter_ids().collect();
     match *change {
-        Change::AddLearner { .. } => Ok(()),
-        Change::Promote { node } if !is_member(raft, node) => {
+        MemberChange::AddLearner { .. } => Ok(()),
+        MemberChange::Promote { node } if !is_member(raft, node) => {
             impossible(format!("node {node} is no member"))
         }
-        Change::Promote { node } if !is_caught_up(raft, node) => impossible(format!(
+        MemberChange::Promote { node } if !is_caught_up(raft, node) => impossible(format!(
             "node {node} has not caught up; as a voter it would stop the cluster"
         )),
-        Change::Promote { .. } => Ok(()),
-        Change::Remove { node } if !is_member(raft, node) => {
+        MemberChange::Promote { .. } => Ok(()),
+        MemberChange::Remove { node } if !is_member(raft, node) => {
             impossible(format!("node {node} is no member"))
         }
-        Change::Remove { node } if voters == BTreeSet::from([node]) => {
+        MemberChange::Remove { node } if voters == BTreeSet::from([node]) => {
             impossible(format!("node {node} is the only voter"))
         }
-        Change::Remove { node } if !has_quorum_without(raft, &voters, node) => impossible(format!(
-            "without node {node} the voters that answer are no majority"
-        )),
-        Change::Remove { .. } => Ok(()),
-        Change::Transfer { node } if !voters.contains(&node) => {
+        MemberChange::Remove { node } if !has_quorum_without(raft, &voters, node) => impossible(
+            format!("without node {node} the voters that answer are no majority"),
+        ),
+        MemberChange::Remove { .. } => Ok(()),
+        MemberChange::Transfer { node } if !voters.contains(&node) => {
             impossible(format!("node {node} is no voter"))
         }
-        Change::Transfer { .. } => Ok(()),
+        MemberChange::Transfer { .. } => Ok(()),
     }
 }
 
-fn is_member<E: Engine>(raft: &Node<E>, node: NodeId) -> bool {
+fn is_member<E: Engine>(raft: &ConsensusCore<E>, node: NodeId) -> bool {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
     let membership = metrics.membership_config.membership();
@@ -135,7 +137,7 @@ const CHANGE_COMMITTED_WITHIN: Duration = Duration::from_secs(4);
 /// Entries that a learner may lack and be promoted.
 const LEARNER_LAG_ENTRIES: u64 = 1000;
 
-fn is_caught_up<E: Engine>(raft: &Node<E>, node: NodeId) -> bool {
+fn is_caught_up<E: Engine>(raft: &ConsensusCore<E>, node: NodeId) -> bool {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
     let matched = metrics
@@ -147,7 +149,11 @@ fn is_caught_up<E: Engine>(raft: &Node<E>, node: NodeId) -> bool {
 }
 
 /// The change itself needs a majority of all, what comes after it a majority of the rest.
-fn has_quorum_without<E: Engine>(raft: &Node<E>, voters: &BTreeSet<NodeId>, node: NodeId) -> bool {
+fn has_quorum_without<E: Engine>(
+    raft: &ConsensusCore<E>,
+    voters: &BTreeSet<NodeId>,
+    node: NodeId,
+) -> bool {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
     let answers = |voter: &NodeId| {

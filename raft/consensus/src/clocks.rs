@@ -11,8 +11,8 @@ use tokio_util::sync::CancellationToken;
 use tollbook_storage::Engine;
 
 use crate::limits::CLOCK_AHEAD_LIMIT;
-use crate::peers::{Heard, Peers};
-use crate::state_machine::Node;
+use crate::peers::{LastContact, Peers};
+use crate::state_machine::ConsensusCore;
 use crate::types::NodeId;
 
 /// Between two looks of a leader at its clock.
@@ -21,13 +21,17 @@ const CLOCK_CHECK_EVERY: Duration = Duration::from_secs(1);
 const SUCCESSOR_HEARD_WITHIN: Duration = Duration::from_secs(2);
 
 /// Whether this node's clock is too far ahead of the median of its voters'.
-pub(crate) fn is_ahead<E: Engine>(raft: &Node<E>, peers: &Peers) -> bool {
+pub(crate) fn is_ahead<E: Engine>(raft: &ConsensusCore<E>, peers: &Peers) -> bool {
     let voters = voters(raft, peers);
     is_beyond(0, median(&voters))
 }
 
 /// Hands leadership over for as long as this node leads and must not propose.
-pub(crate) async fn watch<E: Engine>(raft: Node<E>, peers: Peers, stop: CancellationToken) {
+pub(crate) async fn watch<E: Engine>(
+    raft: ConsensusCore<E>,
+    peers: Peers,
+    stop: CancellationToken,
+) {
     while timeout(CLOCK_CHECK_EVERY, stop.cancelled()).await.is_err() {
         if !raft.is_leader() || !is_ahead(&raft, &peers) {
             continue;
@@ -46,7 +50,7 @@ pub(crate) async fn watch<E: Engine>(raft: Node<E>, peers: Peers, stop: Cancella
 }
 
 /// The voter with a good clock that has come furthest.
-fn successor<E: Engine>(raft: &Node<E>, peers: &Peers) -> Option<NodeId> {
+fn successor<E: Engine>(raft: &ConsensusCore<E>, peers: &Peers) -> Option<NodeId> {
     let voters = voters(raft, peers);
     let median = median(&voters);
     let metrics = raft.metrics();
@@ -61,12 +65,12 @@ fn successor<E: Engine>(raft: &Node<E>, peers: &Peers) -> Option<NodeId> {
 }
 
 /// The voters that were ever heard, and this node, from the one furthest behind on.
-fn voters<E: Engine>(raft: &Node<E>, peers: &Peers) -> Vec<(NodeId, Heard)> {
+fn voters<E: Engine>(raft: &ConsensusCore<E>, peers: &Peers) -> Vec<(NodeId, LastContact)> {
     let heard = peers.heard();
     let of = |node| {
         if node == *raft.node_id() {
             let (ago, ahead_us) = (Duration::ZERO, 0);
-            return Some((node, Heard { ago, ahead_us }));
+            return Some((node, LastContact { ago, ahead_us }));
         }
         heard.get(&node).map(|heard| (node, *heard))
     };
@@ -76,7 +80,7 @@ fn voters<E: Engine>(raft: &Node<E>, peers: &Peers) -> Vec<(NodeId, Heard)> {
 }
 
 /// Of two the one behind: time that stands still for a while harms less than one that has leapt.
-fn median(voters: &[(NodeId, Heard)]) -> i64 {
+fn median(voters: &[(NodeId, LastContact)]) -> i64 {
     let middle = voters.len().saturating_sub(1) / 2;
     voters.get(middle).map_or(0, |(_, heard)| heard.ahead_us)
 }

@@ -19,33 +19,33 @@ use tollbook_state::{Sealed, State};
 use tollbook_storage::Rocks;
 use tollbook_storage::{Engine, Memory};
 
-use crate::backfill::{self, Backfill, Reach, Ways};
-use crate::batch::{Committing, Proposer, Queue};
+use crate::backfill::{self, Backfill, BackfillPeers, Reach};
+use crate::batch::{CommandQueue, Committing, Proposer};
 use crate::clocks;
 use crate::error::{CommitError, StartError};
-use crate::fatal::{Failure, Fatal};
+use crate::fatal::{Fatal, FatalFailure};
 use crate::flusher;
-use crate::forward::Way;
-use crate::held::{Held, PurgeLine};
+use crate::forward::LeaderRoute;
+use crate::held::{PurgeLine, RetainedEntries};
 use crate::keeper::{self, Keeper};
 use crate::log_store::LogStore;
-use crate::members::{Members, Status};
+use crate::members::{MemberStatus, Members};
 use crate::network::Network;
 use crate::old::OldSegments;
-use crate::options::Options;
+use crate::options::ClusterOptions;
 use crate::peers::{Peers, ThisNode};
 use crate::receive::Receiver;
 use crate::recovery;
 use crate::replica::Replica;
 use crate::serve::Served;
 use crate::state::{Progress, SharedState, look_at};
-use crate::state_machine::{Node, Outlets, StateMachine};
-use crate::stats::{Counters, Stats};
-use crate::transport::{Channel, LinkError, Transport};
+use crate::state_machine::{ConsensusCore, Outlets, StateMachine};
+use crate::stats::{StatCounters, Stats};
+use crate::transport::{Channel, LinkError, PeerTransport};
 use crate::types::NodeId;
 use crate::waiters::Waiters;
-use crate::wanted::Wanted;
-use crate::wire::{Change, ChangeError};
+use crate::wanted::WantedCheckpoints;
+use crate::wire::{ChangeError, MemberChange};
 use crate::workers::{self, Away, Workers};
 
 /// Between two looks at whether the consensus core still runs.
@@ -58,7 +58,7 @@ pub struct Cluster {
     replica: Replica,
     sealed: watch::Receiver<Option<Sealed>>,
     reach: watch::Receiver<Reach>,
-    counters: Arc<Counters>,
+    counters: Arc<StatCounters>,
     old: OldSegments,
     thread: Handle,
     stop: CancellationToken,
@@ -83,19 +83,22 @@ impl Cluster {
     /// Boxed, so that consensus is compiled in this crate and not again in each that starts a node.
     #[cfg(feature = "rocksdb")]
     #[must_use]
-    pub fn start(options: Options, engine: Rocks) -> BoxFuture<'static, Result<Self, StartError>> {
+    pub fn start(
+        options: ClusterOptions,
+        engine: Rocks,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(Self::start_on(options, engine))
     }
 
     /// Starts a node on the caller's runtime, which must be a single thread: for simulations.
     /// Drive the returned future; it ends after [`Cluster::shutdown`].
     #[must_use]
-    pub fn start_here(options: Options, engine: Memory) -> BoxFuture<'static, StartedHere> {
+    pub fn start_here(options: ClusterOptions, engine: Memory) -> BoxFuture<'static, StartedHere> {
         Box::pin(Self::launch_here(options, engine))
     }
 
     #[cfg(feature = "rocksdb")]
-    async fn start_on<E: Engine>(options: Options, engine: E) -> Result<Self, StartError> {
+    async fn start_on<E: Engine>(options: ClusterOptions, engine: E) -> Result<Self, StartError> {
         let (started, start) = oneshot::channel();
         let (ended_sender, ended) = watch::channel(false);
         let raft = move || {
@@ -130,7 +133,7 @@ impl Cluster {
         start.await.map_err(|_| ended())?
     }
 
-    async fn launch_here<E: Engine>(options: Options, engine: E) -> StartedHere {
+    async fn launch_here<E: Engine>(options: ClusterOptions, engine: E) -> StartedHere {
         let (ended_sender, ended) = watch::channel(false);
         let mut workers = Workers::as_tasks();
         let launched = Box::pin(launch(options, engine, &mut workers, ended));
@@ -210,12 +213,12 @@ impl Cluster {
 
     /// See [`Members::status`].
     #[must_use]
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> MemberStatus {
         self.members().status()
     }
 
     /// See [`Members::change`].
-    pub async fn change(&self, change: Change) -> Result<(), ChangeError> {
+    pub async fn change(&self, change: MemberChange) -> Result<(), ChangeError> {
         self.members().change(change).await
     }
 
@@ -250,10 +253,10 @@ impl Cluster {
 
 /// A running node.
 struct RunningNode<E: Engine> {
-    raft: Node<E>,
+    raft: ConsensusCore<E>,
     tasks: TaskTracker,
     proposer: Proposer<E>,
-    transport: Arc<dyn Transport>,
+    transport: Arc<dyn PeerTransport>,
     stop: CancellationToken,
     fatal: Fatal,
 }
@@ -274,7 +277,7 @@ impl<E: Engine> RunningNode<E> {
             // Ends when it is asked to and all that was queued is answered.
             () = proposer.run() => {}
             // All who wait are let go by the drop of the proposer.
-            _ = failed => drop(fatal.fail(Failure::Core)),
+            _ = failed => drop(fatal.fail(FatalFailure::Core)),
         }
         stop.cancel();
         transport.close().await;
@@ -291,7 +294,7 @@ impl<E: Engine> RunningNode<E> {
 
 /// Until openraft gives up. It tells of its metrics several times an entry, so they are looked at
 /// from time to time instead.
-async fn failure<E: Engine>(raft: &Node<E>) {
+async fn failure<E: Engine>(raft: &ConsensusCore<E>) {
     let metrics = raft.metrics();
     while metrics.borrow_watched().running_state.is_ok() {
         tokio::time::sleep(LOOK_FOR_FAILURE_EVERY).await;
@@ -299,13 +302,13 @@ async fn failure<E: Engine>(raft: &Node<E>) {
 }
 
 /// What all parts of a node share.
-struct Shared<E> {
+struct ClusterShared<E> {
     engine: Arc<E>,
     fatal: Fatal,
-    counters: Arc<Counters>,
+    counters: Arc<StatCounters>,
     waiters: Waiters,
     away: Away,
-    held: Held,
+    held: RetainedEntries,
 }
 
 /// What the parts tell the outside.
@@ -318,18 +321,18 @@ struct Feeds<E> {
 }
 
 async fn launch<E: Engine>(
-    options: Options,
+    options: ClusterOptions,
     engine: E,
     workers: &mut Workers,
     ended: watch::Receiver<bool>,
 ) -> Result<(Cluster, RunningNode<E>), StartError> {
-    let shared = Shared {
+    let shared = ClusterShared {
         engine: Arc::new(engine),
         fatal: Fatal::new(Arc::clone(&options.on_failure)),
         counters: Arc::default(),
         waiters: Waiters::new(options.node, options.boot),
         away: workers.away(),
-        held: Held::default(),
+        held: RetainedEntries::default(),
     };
     let me = this_node(&options);
     let transport = Arc::clone(&options.transport);
@@ -356,9 +359,9 @@ async fn launch<E: Engine>(
     let stop = CancellationToken::new();
     tasks.spawn(clocks::watch(raft.clone(), peers.clone(), stop.clone()));
     start_filling(&feeds.backfill, &stop, &shared.fatal, workers)?;
-    let (queue, queued) = Queue::new(Arc::clone(&shared.counters));
+    let (queue, queued) = CommandQueue::new(Arc::clone(&shared.counters));
     let proposer = Proposer {
-        way: Way {
+        way: LeaderRoute {
             me: me.node,
             raft: raft.clone(),
             peers: peers.clone(),
@@ -394,7 +397,7 @@ async fn launch<E: Engine>(
     ))
 }
 
-fn this_node(options: &Options) -> ThisNode {
+fn this_node(options: &ClusterOptions) -> ThisNode {
     ThisNode {
         cluster: cluster_id(&options.cluster),
         node: NodeId::from(options.node),
@@ -412,12 +415,12 @@ pub fn cluster_id(origin: &str) -> [u8; 16] {
 }
 
 async fn start_parts<E: Engine>(
-    options: &Options,
-    shared: &Shared<E>,
+    options: &ClusterOptions,
+    shared: &ClusterShared<E>,
     peers: &Peers,
     workers: &mut Workers,
-) -> Result<(Node<E>, SharedState, Feeds<E>), StartError> {
-    let Shared {
+) -> Result<(ConsensusCore<E>, SharedState, Feeds<E>), StartError> {
+    let ClusterShared {
         engine,
         fatal,
         counters,
@@ -426,7 +429,7 @@ async fn start_parts<E: Engine>(
     } = shared;
     let (progress_sender, progress) = watch::channel(Progress::default());
     let (changes_sender, changes) = watch::channel(0);
-    let (wanted_sender, wanted) = watch::channel(Wanted::default());
+    let (wanted_sender, wanted) = watch::channel(WantedCheckpoints::default());
     let (sealed_sender, sealed) = watch::channel(None);
     let (flushed_sender, flushed) = watch::channel(0);
     let outlets = Outlets {
@@ -491,7 +494,7 @@ async fn start_parts<E: Engine>(
 
 /// The log, and the thread that syncs it where a sync takes long.
 fn start_log<E: Engine>(
-    shared: &Shared<E>,
+    shared: &ClusterShared<E>,
     workers: &mut Workers,
 ) -> Result<LogStore<E>, StartError> {
     let (engine, fatal) = (Arc::clone(&shared.engine), shared.fatal.clone());
@@ -505,13 +508,13 @@ fn start_log<E: Engine>(
 /// Starts openraft and listens to peers. A new directory begins its cluster, a lone voter elects
 /// itself at once.
 async fn start_raft<E: Engine>(
-    options: &Options,
+    options: &ClusterOptions,
     peers: &Peers,
-    shared: &Shared<E>,
+    shared: &ClusterShared<E>,
     tasks: TaskTracker,
     log: LogStore<E>,
     machine: StateMachine<E>,
-) -> Result<(Node<E>, Arc<Backfill<E>>), StartError> {
+) -> Result<(ConsensusCore<E>, Arc<Backfill<E>>), StartError> {
     // Who has signed has had a log. Empty, its disk is lost, and it would vote for what it forgot.
     if is_empty(&*shared.engine)?
         && let Some(signed) = options.max_signed
@@ -526,7 +529,7 @@ async fn start_raft<E: Engine>(
     let network = Network {
         peers: peers.clone(),
     };
-    let raft = Node::new(me, config, network, log, machine)
+    let raft = ConsensusCore::new(me, config, network, log, machine)
         .await
         .map_err(refused)?;
     if options.begins {
@@ -546,7 +549,7 @@ async fn start_raft<E: Engine>(
             return Err(StartError::NotMember { node: options.node });
         }
     }
-    let ways = Ways::new(me, peers.clone(), raft.metrics());
+    let ways = BackfillPeers::new(me, peers.clone(), raft.metrics());
     let backfill = Arc::new(Backfill::new(
         Arc::clone(&shared.engine),
         ways.fetch(tasks),
@@ -598,11 +601,11 @@ fn start_filling<E: Engine>(
 
 /// Whether the engine holds neither log nor state.
 fn is_empty<E: Engine>(engine: &E) -> Result<bool, StartError> {
-    let applied = engine.applied().map_err(Failure::from)?;
+    let applied = engine.applied().map_err(FatalFailure::from)?;
     Ok(applied.is_none() && engine.log_range().is_none())
 }
 
-fn is_lone_voter<E: Engine>(raft: &Node<E>) -> bool {
+fn is_lone_voter<E: Engine>(raft: &ConsensusCore<E>) -> bool {
     let mut voters = raft.voter_ids();
     voters.next() == Some(*raft.node_id()) && voters.next().is_none()
 }

@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes};
 
 use crate::limits::{MEMBERS_LIMIT, PEER_TEXT_BYTES_LIMIT};
 use crate::types::{
-    Entry, EntryPayload, LeaderId, LogId, Membership, Peer, Proposal, StoredMembership, Vote,
+    EntryPayload, LeaderId, LogEntry, LogId, Peer, Proposal, RaftMembership, StoredMembership, Vote,
 };
 
 const FORMAT: u8 = 1;
@@ -21,7 +21,7 @@ const MEMBERSHIP: u8 = 2;
 
 /// Why stored bytes cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CodecError {
+pub(crate) enum StoredBytesError {
     /// The check at the end does not fit the bytes.
     #[error("stored bytes are damaged")]
     Damaged,
@@ -48,20 +48,20 @@ pub(crate) enum CodecError {
 
 /// How far the state machine has come, as stored with the state.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Mark {
+pub(crate) struct AppliedMark {
     pub(crate) applied: LogId,
     pub(crate) membership: StoredMembership,
 }
 
 /// About how many bytes an entry's content has.
-pub(crate) fn payload_bytes(entry: &Entry) -> usize {
+pub(crate) fn payload_bytes(entry: &LogEntry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(proposal) => proposal.batch.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
     }
 }
 
-pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
+pub(crate) fn encode_entry(entry: &LogEntry) -> Bytes {
     let mut out = begin(64 + payload_bytes(entry));
     put_log_id(&mut out, &entry.log_id);
     match &entry.payload {
@@ -80,11 +80,11 @@ pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
 }
 
 /// Reads the entry at `index`. A batch shares the row's memory.
-pub(crate) fn decode_entry(index: u64, row: &Bytes) -> Result<Entry, CodecError> {
-    let mut cursor = Cursor::open(row)?;
+pub(crate) fn decode_entry(index: u64, row: &Bytes) -> Result<LogEntry, StoredBytesError> {
+    let mut cursor = StoredBytes::open(row)?;
     let log_id = cursor.log_id()?;
     if log_id.index != index {
-        return Err(CodecError::WrongPlace {
+        return Err(StoredBytesError::WrongPlace {
             wanted: index,
             found: log_id.index,
         });
@@ -97,10 +97,10 @@ pub(crate) fn decode_entry(index: u64, row: &Bytes) -> Result<Entry, CodecError>
             EntryPayload::Normal(Proposal { stamp, batch })
         }
         MEMBERSHIP => EntryPayload::Membership(cursor.membership()?),
-        _ => return Err(CodecError::Malformed),
+        _ => return Err(StoredBytesError::Malformed),
     };
     cursor.close()?;
-    Ok(Entry { log_id, payload })
+    Ok(LogEntry { log_id, payload })
 }
 
 pub(crate) fn encode_vote(vote: &Vote) -> Bytes {
@@ -111,8 +111,8 @@ pub(crate) fn encode_vote(vote: &Vote) -> Bytes {
     end(out)
 }
 
-pub(crate) fn decode_vote(row: &[u8]) -> Result<Vote, CodecError> {
-    let mut cursor = Cursor::open(row)?;
+pub(crate) fn decode_vote(row: &[u8]) -> Result<Vote, StoredBytesError> {
+    let mut cursor = StoredBytes::open(row)?;
     let leader_id = cursor.leader_id()?;
     let committed = cursor.bool()?;
     cursor.close()?;
@@ -128,14 +128,14 @@ pub(crate) fn encode_log_id(log_id: Option<&LogId>) -> Bytes {
     end(out)
 }
 
-pub(crate) fn decode_log_id(row: &[u8]) -> Result<Option<LogId>, CodecError> {
-    let mut cursor = Cursor::open(row)?;
+pub(crate) fn decode_log_id(row: &[u8]) -> Result<Option<LogId>, StoredBytesError> {
+    let mut cursor = StoredBytes::open(row)?;
     let log_id = cursor.option()?;
     cursor.close()?;
     Ok(log_id)
 }
 
-pub(crate) fn encode_mark(mark: &Mark) -> Bytes {
+pub(crate) fn encode_mark(mark: &AppliedMark) -> Bytes {
     let mut out = begin(256);
     put_log_id(&mut out, &mark.applied);
     put_option(&mut out, mark.membership.log_id().as_ref());
@@ -143,13 +143,13 @@ pub(crate) fn encode_mark(mark: &Mark) -> Bytes {
     end(out)
 }
 
-pub(crate) fn decode_mark(row: &[u8]) -> Result<Mark, CodecError> {
-    let mut cursor = Cursor::open(row)?;
+pub(crate) fn decode_mark(row: &[u8]) -> Result<AppliedMark, StoredBytesError> {
+    let mut cursor = StoredBytes::open(row)?;
     let applied = cursor.log_id()?;
     let log_id = cursor.option()?;
     let membership = cursor.membership()?;
     cursor.close()?;
-    Ok(Mark {
+    Ok(AppliedMark {
         applied,
         membership: StoredMembership::new(log_id, membership),
     })
@@ -189,7 +189,7 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-pub(crate) fn put_membership(out: &mut Vec<u8>, membership: &Membership) {
+pub(crate) fn put_membership(out: &mut Vec<u8>, membership: &RaftMembership) {
     let configs = membership.get_joint_config();
     out.put_u64(configs.len() as u64);
     for config in configs {
@@ -212,47 +212,50 @@ pub(crate) fn put_peer(out: &mut Vec<u8>, peer: &Peer) {
 }
 
 /// Refuses what another version wrote, by its first byte.
-pub(crate) const fn check_version(version: u8) -> Result<(), CodecError> {
+pub(crate) const fn check_version(version: u8) -> Result<(), StoredBytesError> {
     if version == FORMAT {
         Ok(())
     } else {
         let known = FORMAT;
-        Err(CodecError::Version { version, known })
+        Err(StoredBytesError::Version { version, known })
     }
 }
 
 /// Reads bytes whose check was right.
-pub(crate) struct Cursor<'a>(&'a [u8]);
+pub(crate) struct StoredBytes<'a>(&'a [u8]);
 
-impl<'a> Cursor<'a> {
-    pub(crate) fn open(row: &'a [u8]) -> Result<Self, CodecError> {
+impl<'a> StoredBytes<'a> {
+    pub(crate) fn open(row: &'a [u8]) -> Result<Self, StoredBytesError> {
         Self::open_as(FORMAT, row)
     }
 
-    pub(crate) fn open_as(known: u8, row: &'a [u8]) -> Result<Self, CodecError> {
+    pub(crate) fn open_as(known: u8, row: &'a [u8]) -> Result<Self, StoredBytesError> {
         let (body, check) = row
             .split_last_chunk::<CHECK_BYTES>()
-            .ok_or(CodecError::Damaged)?;
+            .ok_or(StoredBytesError::Damaged)?;
         if crc32fast::hash(body) != u32::from_be_bytes(*check) {
-            return Err(CodecError::Damaged);
+            return Err(StoredBytesError::Damaged);
         }
         match body.split_first() {
             Some((&version, rest)) if version == known => Ok(Self(rest)),
-            Some((&version, _)) => Err(CodecError::Version { version, known }),
-            None => Err(CodecError::Malformed),
+            Some((&version, _)) => Err(StoredBytesError::Version { version, known }),
+            None => Err(StoredBytesError::Malformed),
         }
     }
 
-    pub(crate) fn close(&self) -> Result<(), CodecError> {
+    pub(crate) fn close(&self) -> Result<(), StoredBytesError> {
         if self.0.is_empty() {
             Ok(())
         } else {
-            Err(CodecError::Malformed)
+            Err(StoredBytesError::Malformed)
         }
     }
 
-    pub(crate) fn take<const N: usize>(&mut self) -> Result<[u8; N], CodecError> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(CodecError::Malformed)?;
+    pub(crate) fn take<const N: usize>(&mut self) -> Result<[u8; N], StoredBytesError> {
+        let (taken, rest) = self
+            .0
+            .split_first_chunk()
+            .ok_or(StoredBytesError::Malformed)?;
         self.0 = rest;
         Ok(*taken)
     }
@@ -261,44 +264,44 @@ impl<'a> Cursor<'a> {
         std::mem::take(&mut self.0)
     }
 
-    pub(crate) fn u8(&mut self) -> Result<u8, CodecError> {
+    pub(crate) fn u8(&mut self) -> Result<u8, StoredBytesError> {
         self.take().map(|[byte]| byte)
     }
 
-    pub(crate) fn u64(&mut self) -> Result<u64, CodecError> {
+    pub(crate) fn u64(&mut self) -> Result<u64, StoredBytesError> {
         self.take().map(u64::from_be_bytes)
     }
 
-    pub(crate) fn bool(&mut self) -> Result<bool, CodecError> {
+    pub(crate) fn bool(&mut self) -> Result<bool, StoredBytesError> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
-            _ => Err(CodecError::Malformed),
+            _ => Err(StoredBytesError::Malformed),
         }
     }
 
-    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], CodecError> {
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], StoredBytesError> {
         let length = u32::from_be_bytes(self.take()?);
-        let length = usize::try_from(length).map_err(|_| CodecError::Malformed)?;
+        let length = usize::try_from(length).map_err(|_| StoredBytesError::Malformed)?;
         let (bytes, rest) = self
             .0
             .split_at_checked(length)
-            .ok_or(CodecError::Malformed)?;
+            .ok_or(StoredBytesError::Malformed)?;
         self.0 = rest;
         Ok(bytes)
     }
 
-    pub(crate) fn text(&mut self) -> Result<String, CodecError> {
+    pub(crate) fn text(&mut self) -> Result<String, StoredBytesError> {
         let bytes = self.bytes()?;
         if bytes.len() > PEER_TEXT_BYTES_LIMIT {
-            return Err(CodecError::Malformed);
+            return Err(StoredBytesError::Malformed);
         }
         std::str::from_utf8(bytes)
             .map(str::to_owned)
-            .map_err(|_| CodecError::Malformed)
+            .map_err(|_| StoredBytesError::Malformed)
     }
 
-    pub(crate) fn leader_id(&mut self) -> Result<LeaderId, CodecError> {
+    pub(crate) fn leader_id(&mut self) -> Result<LeaderId, StoredBytesError> {
         let term = self.u64()?;
         Ok(LeaderId {
             term,
@@ -306,7 +309,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    pub(crate) fn log_id(&mut self) -> Result<LogId, CodecError> {
+    pub(crate) fn log_id(&mut self) -> Result<LogId, StoredBytesError> {
         let leader_id = self.leader_id()?;
         Ok(LogId {
             leader_id,
@@ -314,7 +317,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    pub(crate) fn option(&mut self) -> Result<Option<LogId>, CodecError> {
+    pub(crate) fn option(&mut self) -> Result<Option<LogId>, StoredBytesError> {
         if self.bool()? {
             self.log_id().map(Some)
         } else {
@@ -323,24 +326,24 @@ impl<'a> Cursor<'a> {
     }
 
     /// Frames and records hold 32 bits of it.
-    pub(crate) fn node_id(&mut self) -> Result<u64, CodecError> {
+    pub(crate) fn node_id(&mut self) -> Result<u64, StoredBytesError> {
         let id = self.u64()?;
         u32::try_from(id)
             .map(u64::from)
-            .map_err(|_| CodecError::Malformed)
+            .map_err(|_| StoredBytesError::Malformed)
     }
 
-    fn count(&mut self) -> Result<usize, CodecError> {
+    fn count(&mut self) -> Result<usize, StoredBytesError> {
         let count = usize::try_from(self.u64()?).unwrap_or(usize::MAX);
         if count > MEMBERS_LIMIT {
-            Err(CodecError::Malformed)
+            Err(StoredBytesError::Malformed)
         } else {
             Ok(count)
         }
     }
 
     /// Ids ascend: the same membership has one encoding.
-    pub(crate) fn membership(&mut self) -> Result<Membership, CodecError> {
+    pub(crate) fn membership(&mut self) -> Result<RaftMembership, StoredBytesError> {
         let mut configs = Vec::new();
         for _ in 0..self.count()? {
             let mut config = BTreeSet::new();
@@ -357,10 +360,10 @@ impl<'a> Cursor<'a> {
             ascending(nodes.last_key_value().map(|(last, _)| last), id)?;
             nodes.insert(id, self.peer()?);
         }
-        Membership::new(configs, nodes).map_err(|_| CodecError::Malformed)
+        RaftMembership::new(configs, nodes).map_err(|_| StoredBytesError::Malformed)
     }
 
-    pub(crate) fn peer(&mut self) -> Result<Peer, CodecError> {
+    pub(crate) fn peer(&mut self) -> Result<Peer, StoredBytesError> {
         Ok(Peer {
             name: self.text()?,
             data_address: self.text()?,
@@ -371,11 +374,11 @@ impl<'a> Cursor<'a> {
     }
 }
 
-fn ascending(last: Option<&u64>, next: u64) -> Result<(), CodecError> {
+fn ascending(last: Option<&u64>, next: u64) -> Result<(), StoredBytesError> {
     if last.is_none_or(|last| *last < next) {
         Ok(())
     } else {
-        Err(CodecError::Malformed)
+        Err(StoredBytesError::Malformed)
     }
 }
 
@@ -405,7 +408,7 @@ mod tests {
         })
     }
 
-    fn membership() -> impl Strategy<Value = Membership> {
+    fn membership() -> impl Strategy<Value = RaftMembership> {
         let nodes = prop::collection::btree_map(any::<u32>().prop_map(u64::from), peer(), 1..6);
         (nodes, any::<bool>()).prop_map(|(nodes, joint)| {
             let voters: BTreeSet<u64> = nodes.keys().copied().take(3).collect();
@@ -415,11 +418,11 @@ mod tests {
             } else {
                 vec![voters]
             };
-            Membership::new(configs, nodes).unwrap()
+            RaftMembership::new(configs, nodes).unwrap()
         })
     }
 
-    fn entry() -> impl Strategy<Value = Entry> {
+    fn entry() -> impl Strategy<Value = LogEntry> {
         let batch = (any::<u64>(), prop::collection::vec(any::<u8>(), 0..200));
         let payload = prop_oneof![
             Just(EntryPayload::Blank),
@@ -429,7 +432,7 @@ mod tests {
             })),
             membership().prop_map(EntryPayload::Membership),
         ];
-        (log_id(), payload).prop_map(|(log_id, payload)| Entry { log_id, payload })
+        (log_id(), payload).prop_map(|(log_id, payload)| LogEntry { log_id, payload })
     }
 
     proptest! {
@@ -463,7 +466,10 @@ mod tests {
             with: u8,
         ) {
             let (applied, log_id, membership) = mark;
-            let mark = Mark { applied, membership: StoredMembership::new(log_id, membership) };
+            let mark = AppliedMark {
+                applied,
+                membership: StoredMembership::new(log_id, membership),
+            };
             let forge = |row: &Bytes| {
                 let mut body = row[..row.len() - CHECK_BYTES].to_vec();
                 let at = at.index(body.len());
@@ -471,7 +477,7 @@ mod tests {
                 end(body)
             };
             let row = forge(&encode_entry(&entry));
-            let place = Cursor::open(&row).and_then(|mut cursor| cursor.log_id());
+            let place = StoredBytes::open(&row).and_then(|mut cursor| cursor.log_id());
             if let Ok(read) = decode_entry(place.map_or(0, |place| place.index), &row) {
                 prop_assert_eq!(encode_entry(&read), row);
             }
@@ -491,7 +497,10 @@ mod tests {
             log_id in prop::option::of(log_id()),
             membership in membership(),
         ) {
-            let mark = Mark { applied, membership: StoredMembership::new(log_id, membership) };
+            let mark = AppliedMark {
+                applied,
+                membership: StoredMembership::new(log_id, membership),
+            };
             prop_assert_eq!(decode_mark(&encode_mark(&mark)), Ok(mark));
             prop_assert_eq!(decode_log_id(&encode_log_id(log_id.as_ref())), Ok(log_id));
         }
@@ -504,7 +513,7 @@ mod tests {
             term: 3,
             node_id: 7,
         };
-        let entry = Entry {
+        let entry = LogEntry {
             log_id: LogId {
                 leader_id,
                 index: 9,
@@ -529,7 +538,7 @@ mod tests {
 
     #[test]
     fn another_version_and_another_place_are_named() {
-        let blank = Entry {
+        let blank = LogEntry {
             log_id: LogId {
                 leader_id: LeaderId {
                     term: 1,
@@ -540,7 +549,7 @@ mod tests {
             payload: EntryPayload::Blank,
         };
         let row = encode_entry(&blank);
-        let wrong = CodecError::WrongPlace {
+        let wrong = StoredBytesError::WrongPlace {
             wanted: 5,
             found: 4,
         };
@@ -548,7 +557,7 @@ mod tests {
         let newer = end(vec![2, 0, 0]);
         assert_eq!(
             decode_entry(5, &newer),
-            Err(CodecError::Version {
+            Err(StoredBytesError::Version {
                 version: 2,
                 known: FORMAT,
             })

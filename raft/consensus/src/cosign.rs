@@ -35,8 +35,8 @@ use self::signer::Signer;
 use self::wire::{CosignAnswer, CosignRequest};
 use crate::backfill::Reach;
 use crate::limits::COSIGN_REQUESTS_LIMIT;
-use crate::members::Status;
-use crate::options::Clock;
+use crate::members::MemberStatus;
+use crate::options::WallClock;
 use crate::transport::LinkError;
 use crate::types::NodeId;
 
@@ -128,7 +128,7 @@ impl ClusterView {
     /// What a node's status says. If one voter's key cannot be read there are no voters, by whom
     /// nothing is signed: without that one alone, too few would be a majority.
     #[must_use]
-    pub fn of(status: &Status) -> Self {
+    pub fn of(status: &MemberStatus) -> Self {
         let voters = status.members.iter().filter(|(_, member)| member.voter);
         let keys: Result<BTreeMap<NodeId, VerifierKey>, NoteError> = voters
             .map(|(node, member)| Ok((*node, VerifierKey::parse(&member.peer.verifier_key)?)))
@@ -162,7 +162,7 @@ pub struct CosignOptions {
     /// Where promises and notes are kept.
     pub notebook: Arc<dyn Notebook>,
     /// Stamps cosignatures.
-    pub clock: Clock,
+    pub clock: WallClock,
     /// What this node may sign: committed, applied, and covered by its own syncs.
     pub sealed: watch::Receiver<Option<Sealed>>,
     /// How far down its book reaches. While there is a hole its roots come from a state that
@@ -291,7 +291,7 @@ mod tests {
             (2, member(2, true)),
             (3, member(3, false)),
         ]);
-        let mut status = Status {
+        let mut status = MemberStatus {
             node: 1,
             term: 1,
             leader: Some(1),
@@ -305,7 +305,7 @@ mod tests {
         assert!(view.leads);
         assert_eq!(view.voters.keys().collect::<Vec<_>>(), [&1, &2]);
         assert_eq!(view.members, [1, 2, 3]);
-        let broken = |status: &mut Status, node| {
+        let broken = |status: &mut MemberStatus, node| {
             let member = status.members.get_mut(&node).unwrap();
             member.peer.verifier_key.clear();
         };

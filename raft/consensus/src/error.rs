@@ -1,6 +1,6 @@
 //! What callers branch on.
 
-use crate::fatal::Failure;
+use crate::fatal::FatalFailure;
 
 /// Why a command has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,7 +69,7 @@ pub enum StartError {
     },
     /// The storage fails, or contradicts itself.
     #[error(transparent)]
-    Failure(#[from] Failure),
+    Failure(#[from] FatalFailure),
     /// The state's rows cannot be read.
     #[error("the stored state cannot be read")]
     Load {

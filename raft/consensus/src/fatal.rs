@@ -8,12 +8,12 @@ use parking_lot::Mutex;
 
 use tollbook_storage::EngineError;
 
-use crate::codec::CodecError;
+use crate::codec::StoredBytesError;
 use crate::types::NodeId;
 
 /// Why this node can write no more.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub enum FatalFailure {
     /// A bug of ours struck while an entry was applied: the state in memory is not to be trusted.
     #[error("entry {index} cannot be applied")]
     Apply {
@@ -61,20 +61,20 @@ pub enum Failure {
     },
 }
 
-impl From<CodecError> for Failure {
-    fn from(error: CodecError) -> Self {
+impl From<StoredBytesError> for FatalFailure {
+    fn from(error: StoredBytesError) -> Self {
         let reason = match error {
-            CodecError::Damaged => "their checksum is wrong",
-            CodecError::Malformed => "they are not in the form that this program writes",
-            CodecError::Version { .. } => "a newer version wrote them",
-            CodecError::WrongPlace { .. } => "an entry stands in another's place",
+            StoredBytesError::Damaged => "their checksum is wrong",
+            StoredBytesError::Malformed => "they are not in the form that this program writes",
+            StoredBytesError::Version { .. } => "a newer version wrote them",
+            StoredBytesError::WrongPlace { .. } => "an entry stands in another's place",
         };
         Self::Stored { reason }
     }
 }
 
 /// Told of the failure, once. It is meant to end the process.
-pub(crate) type FailureHook = Arc<dyn Fn(&Failure) + Send + Sync>;
+pub(crate) type FailureHook = Arc<dyn Fn(&FatalFailure) + Send + Sync>;
 
 /// Shared by all that write.
 #[derive(Clone)]
@@ -86,7 +86,7 @@ pub(crate) struct Fatal {
 #[derive(Debug)]
 enum FatalState {
     /// Not serving yet: who starts the node learns of it instead.
-    Starting(Option<Failure>),
+    Starting(Option<FatalFailure>),
     Serving,
     Failed,
 }
@@ -108,7 +108,7 @@ impl Fatal {
     }
 
     /// Notes the failure, and makes of it what openraft stops for.
-    pub(crate) fn fail(&self, failure: impl Into<Failure>) -> io::Error {
+    pub(crate) fn fail(&self, failure: impl Into<FatalFailure>) -> io::Error {
         let failure = failure.into();
         tracing::error!(
             error = &failure as &dyn std::error::Error,
@@ -141,7 +141,7 @@ impl Fatal {
     }
 
     /// The node does not start, and writes no more. Gives the failure that caused it, if one did.
-    pub(crate) fn refuse(&self) -> Option<Failure> {
+    pub(crate) fn refuse(&self) -> Option<FatalFailure> {
         let mut state = self.state.lock();
         match std::mem::replace(&mut *state, FatalState::Failed) {
             FatalState::Starting(first) => first,
@@ -150,7 +150,7 @@ impl Fatal {
     }
 
     /// From here on a failure goes to the hook. Refused when one came before.
-    pub(crate) fn serve(&self) -> Result<(), Failure> {
+    pub(crate) fn serve(&self) -> Result<(), FatalFailure> {
         let mut state = self.state.lock();
         if let FatalState::Starting(Some(_)) = &*state
             && let FatalState::Starting(Some(failure)) =

@@ -19,7 +19,7 @@ use tollbook_storage::Engine;
 
 use crate::fatal::Fatal;
 use crate::limits::FLUSH_REQUESTS_LIMIT;
-use crate::stats::Counters;
+use crate::stats::StatCounters;
 use crate::types::TypeConfig;
 
 /// Syncs that usually take less are made in place.
@@ -59,7 +59,7 @@ impl FlushRequest {
 /// Where writes are handed in that are to be synced.
 pub(crate) struct Flusher<E> {
     in_place: bool,
-    syncs: Syncs<E>,
+    syncs: SyncShared<E>,
     requests: mpsc::Sender<FlushRequest>,
 }
 
@@ -76,17 +76,17 @@ impl<E: Engine> Flusher<E> {
 }
 
 /// What both ways of syncing share.
-struct Syncs<E> {
+struct SyncShared<E> {
     engine: Arc<E>,
     fatal: Fatal,
-    counters: Arc<Counters>,
+    counters: Arc<StatCounters>,
     /// Handed to the other thread and not told of yet.
     waiting: Arc<AtomicU64>,
     /// What a sync takes lately, in nanoseconds.
     usual: Arc<AtomicU64>,
 }
 
-impl<E> Clone for Syncs<E> {
+impl<E> Clone for SyncShared<E> {
     fn clone(&self) -> Self {
         Self {
             engine: Arc::clone(&self.engine),
@@ -98,7 +98,7 @@ impl<E> Clone for Syncs<E> {
     }
 }
 
-impl<E: Engine> Syncs<E> {
+impl<E: Engine> SyncShared<E> {
     fn is_idle(&self) -> bool {
         self.waiting.load(Ordering::Acquire) == 0
     }
@@ -138,10 +138,10 @@ impl<E: Engine> Syncs<E> {
 pub(crate) fn start<E: Engine>(
     (engine, in_place): (Arc<E>, bool),
     fatal: Fatal,
-    counters: Arc<Counters>,
+    counters: Arc<StatCounters>,
 ) -> (Flusher<E>, impl Future<Output = ()> + Send + 'static) {
     let (requests, queued) = mpsc::channel(FLUSH_REQUESTS_LIMIT);
-    let syncs = Syncs {
+    let syncs = SyncShared {
         engine,
         fatal,
         counters,
@@ -157,7 +157,7 @@ pub(crate) fn start<E: Engine>(
     (flusher, run)
 }
 
-async fn run<E: Engine>(syncs: Syncs<E>, mut requests: mpsc::Receiver<FlushRequest>) {
+async fn run<E: Engine>(syncs: SyncShared<E>, mut requests: mpsc::Receiver<FlushRequest>) {
     let mut group = Vec::new();
     while requests.recv_many(&mut group, FLUSH_REQUESTS_LIMIT).await > 0 {
         let waited = group.len() as u64;

@@ -17,12 +17,12 @@ use tollbook_storage::Engine;
 use crate::clocks;
 use crate::error::CommitError;
 use crate::limits::{COMMIT_WITHIN, COMMIT_WITHIN_STOP};
-use crate::options::Clock;
+use crate::options::WallClock;
 use crate::peers::Peers;
-use crate::state_machine::Node;
+use crate::state_machine::ConsensusCore;
 use crate::transport::Urgency;
 use crate::types::{NodeId, Peer, Proposal, TypeConfig};
-use crate::wire::{Forwarded, PeerAnswer, PeerRequest};
+use crate::wire::{ForwardResult, PeerAnswer, PeerRequest};
 
 /// For the leader's word on a batch.
 const FORWARD_ANSWERED_WITHIN: Duration = Duration::from_secs(5);
@@ -30,14 +30,14 @@ const FORWARD_ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 const BATCH_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Where batches go.
-pub(crate) struct Way<E: Engine> {
+pub(crate) struct LeaderRoute<E: Engine> {
     pub(crate) me: NodeId,
-    pub(crate) raft: Node<E>,
+    pub(crate) raft: ConsensusCore<E>,
     pub(crate) peers: Peers,
-    pub(crate) clock: Clock,
+    pub(crate) clock: WallClock,
 }
 
-impl<E: Engine> Clone for Way<E> {
+impl<E: Engine> Clone for LeaderRoute<E> {
     fn clone(&self) -> Self {
         Self {
             me: self.me,
@@ -48,7 +48,7 @@ impl<E: Engine> Clone for Way<E> {
     }
 }
 
-impl<E: Engine> Way<E> {
+impl<E: Engine> LeaderRoute<E> {
     /// Until the batch is settled here, by apply, or its time is over. Certain is only what was
     /// never proposed anywhere.
     pub(crate) async fn drive(
@@ -113,19 +113,19 @@ impl<E: Engine> Way<E> {
                 forwarded = self.forward(leader, peer, batch) => forwarded,
                 // A dead leader answers nothing, and its connection counts as alive for longer
                 // than an election takes.
-                () = self.another_leader(leader) => Forwarded::Unknown,
+                () = self.another_leader(leader) => ForwardResult::Unknown,
             }
         };
         match forwarded {
-            Forwarded::Done => return true,
-            Forwarded::NotLeader { .. } => *perhaps = before,
-            Forwarded::Unknown => {}
+            ForwardResult::Done => return true,
+            ForwardResult::NotLeader { .. } => *perhaps = before,
+            ForwardResult::Unknown => {}
         }
         sleep(BATCH_RETRY_PAUSE).await;
         false
     }
 
-    async fn forward(&self, leader: NodeId, peer: Peer, batch: &Bytes) -> Forwarded {
+    async fn forward(&self, leader: NodeId, peer: Peer, batch: &Bytes) -> ForwardResult {
         let request = PeerRequest::Forward(batch.clone());
         let answer = self
             .peers
@@ -139,10 +139,10 @@ impl<E: Engine> Way<E> {
             .await;
         match answer {
             Ok(PeerAnswer::Forwarded(forwarded)) => forwarded,
-            Ok(_) => Forwarded::Unknown,
+            Ok(_) => ForwardResult::Unknown,
             Err(error) => {
                 tracing::debug!(%error, "a batch did not reach the leader, or its answer was lost");
-                Forwarded::Unknown
+                ForwardResult::Unknown
             }
         }
     }
@@ -193,13 +193,13 @@ impl<E: Engine> Way<E> {
 
 /// Proposes a batch here, stamped by this node's clock.
 pub(crate) async fn propose<E: Engine>(
-    raft: &Node<E>,
+    raft: &ConsensusCore<E>,
     peers: &Peers,
-    clock: &Clock,
+    clock: &WallClock,
     batch: Bytes,
-) -> Forwarded {
+) -> ForwardResult {
     if clocks::is_ahead(raft, peers) {
-        return Forwarded::NotLeader { leader: None };
+        return ForwardResult::NotLeader { leader: None };
     }
     let proposal = Proposal {
         stamp: clock().0,
@@ -208,12 +208,12 @@ pub(crate) async fn propose<E: Engine>(
     let (responder, done) = ProgressResponder::complete_only();
     let sent = raft.client_write_ff(proposal, Some(responder)).await;
     if sent.is_err() {
-        return Forwarded::Unknown;
+        return ForwardResult::Unknown;
     }
     match done.await {
-        Ok(Ok(_)) => Forwarded::Done,
+        Ok(Ok(_)) => ForwardResult::Done,
         // Only a refusal before the entry was appended is certain.
-        Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Forwarded::NotLeader {
+        Ok(Err(ClientWriteError::ForwardToLeader(forward))) => ForwardResult::NotLeader {
             leader: forward.leader_id,
         },
         Ok(Err(
@@ -221,6 +221,6 @@ pub(crate) async fn propose<E: Engine>(
             | ClientWriteError::ChangeMembershipError(_)
             | ClientWriteError::PreconditionFailed(_),
         ))
-        | Err(_) => Forwarded::Unknown,
+        | Err(_) => ForwardResult::Unknown,
     }
 }

@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 
 /// Places from which on somebody will ask for entries. Clones are the same.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Held(Arc<Mutex<Holds>>);
+pub(crate) struct RetainedEntries(Arc<Mutex<RetentionTable>>);
 
 #[derive(Debug, Default)]
-struct Holds {
+struct RetentionTable {
     tickets: u64,
     /// Index of the last entry that need not stay, and whether it is held no more.
     places: BTreeMap<u64, (u64, bool)>,
@@ -19,20 +19,20 @@ struct Holds {
 /// Keeps the entries behind one. It lets go a flush after its drop: who they were kept for has told
 /// the leader by then how far it is.
 #[derive(Debug)]
-pub(crate) struct Hold {
-    held: Held,
+pub(crate) struct Retention {
+    held: RetainedEntries,
     ticket: u64,
 }
 
-impl Held {
-    pub(crate) fn behind(&self, index: u64) -> Hold {
+impl RetainedEntries {
+    pub(crate) fn behind(&self, index: u64) -> Retention {
         let mut holds = self.0.lock();
         holds.tickets += 1;
         let ticket = holds.tickets;
         holds.places.insert(ticket, (index, false));
         drop(holds);
         let held = self.clone();
-        Hold { held, ticket }
+        Retention { held, ticket }
     }
 
     /// Index of the last entry that nobody is held for. Once a flush.
@@ -44,7 +44,7 @@ impl Held {
     }
 }
 
-impl Drop for Hold {
+impl Drop for Retention {
     /// Were it left out, the log would grow to its bound and no further.
     fn drop(&mut self) {
         if let Some((_, released)) = self.held.0.lock().places.get_mut(&self.ticket) {
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_place_is_held_until_the_flush_after_its_release() {
-        let held = Held::default();
+        let held = RetainedEntries::default();
         assert_eq!(held.lowest(), None);
         let (seven, five) = (held.behind(7), held.behind(5));
         assert_eq!(held.lowest(), Some(5));

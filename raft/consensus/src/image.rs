@@ -6,17 +6,17 @@ use std::collections::VecDeque;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crc32fast::Hasher;
 
-use tollbook_storage::{Row, View};
+use tollbook_storage::{StateView, StoredRow};
 
-use crate::codec::{self, CHECK_BYTES, CodecError, Mark};
-use crate::fatal::Failure;
+use crate::codec::{self, AppliedMark, CHECK_BYTES, StoredBytesError};
+use crate::fatal::FatalFailure;
 
 /// Bytes of a row beside those of key and value.
 const ROW_BYTES: u64 = 8;
 
 /// The state of one moment, in pieces of one length but for the last.
 pub(crate) struct Pages<'a> {
-    view: Box<dyn View + 'a>,
+    view: Box<dyn StateView + 'a>,
     piece_bytes: usize,
     /// What comes before the rows.
     begin: Vec<u8>,
@@ -24,12 +24,12 @@ pub(crate) struct Pages<'a> {
     bytes: u64,
     /// The piece that was given last, and where it begins.
     last: (u64, Bytes),
-    next: Next,
+    next: NextPage,
 }
 
 /// Where the pages go on.
 #[derive(Default)]
-struct Next {
+struct NextPage {
     /// Key of the last row that was read; none before the first.
     after: Option<Vec<u8>>,
     /// Bytes that go to the next piece.
@@ -42,10 +42,10 @@ struct Next {
 impl<'a> Pages<'a> {
     /// Reads all rows once, since their number stands before them.
     pub(crate) fn new(
-        view: Box<dyn View + 'a>,
-        mark: &Mark,
+        view: Box<dyn StateView + 'a>,
+        mark: &AppliedMark,
         piece_bytes: usize,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, FatalFailure> {
         let (mut count, mut bytes) = (0_u64, 0_u64);
         let mut after: Option<Vec<u8>> = None;
         loop {
@@ -66,7 +66,7 @@ impl<'a> Pages<'a> {
             begin,
             bytes: frame + count * ROW_BYTES + bytes,
             last: (0, Bytes::new()),
-            next: Next::default(),
+            next: NextPage::default(),
         };
         pages.restart();
         Ok(pages)
@@ -78,7 +78,7 @@ impl<'a> Pages<'a> {
 
     /// The bytes from `at` to the end of their piece. Who asks for one after the other, or for the
     /// same again, is answered at once; for what came before, all is read from the beginning.
-    pub(crate) fn read(&mut self, at: u64) -> Result<Bytes, Failure> {
+    pub(crate) fn read(&mut self, at: u64) -> Result<Bytes, FatalFailure> {
         if at < self.last.0 {
             self.restart();
         }
@@ -100,12 +100,12 @@ impl<'a> Pages<'a> {
 
     fn restart(&mut self) {
         self.last = (0, Bytes::new());
-        self.next = Next::default();
+        self.next = NextPage::default();
         self.next.check.update(&self.begin);
         self.next.ready.extend_from_slice(&self.begin);
     }
 
-    fn piece(&mut self) -> Result<Bytes, Failure> {
+    fn piece(&mut self) -> Result<Bytes, FatalFailure> {
         let next = &mut self.next;
         while next.ready.len() < self.piece_bytes && !next.whole {
             let rows = self.view.rows(next.after.as_deref(), self.piece_bytes)?;
@@ -130,18 +130,20 @@ impl<'a> Pages<'a> {
 
 /// The rows of an image that came in pieces, whose memory goes as they are read.
 #[derive(Debug)]
-pub(crate) struct Rows {
+pub(crate) struct ImageRows {
     pieces: VecDeque<Bytes>,
     /// Rows that must still come.
     count: u64,
     last: Option<Vec<u8>>,
 }
 
-impl Rows {
+impl ImageRows {
     /// Reads what stands before the rows, after the check over all of it.
-    pub(crate) fn open(pieces: Vec<Bytes>) -> Result<(Mark, Self), CodecError> {
+    pub(crate) fn open(pieces: Vec<Bytes>) -> Result<(AppliedMark, Self), StoredBytesError> {
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
-        let mut left = bytes.checked_sub(CHECK_BYTES).ok_or(CodecError::Damaged)?;
+        let mut left = bytes
+            .checked_sub(CHECK_BYTES)
+            .ok_or(StoredBytesError::Damaged)?;
         let (mut check, mut said) = (Hasher::new(), Vec::new());
         for piece in &pieces {
             let (checked, rest) = piece.split_at(left.min(piece.len()));
@@ -150,7 +152,7 @@ impl Rows {
             left -= checked.len();
         }
         if check.finalize().to_be_bytes() != said.as_slice() {
-            return Err(CodecError::Damaged);
+            return Err(StoredBytesError::Damaged);
         }
         let mut rows = Self {
             pieces: pieces.into(),
@@ -164,39 +166,39 @@ impl Rows {
     }
 
     /// All rows came, and nothing else.
-    pub(crate) fn close(&self) -> Result<(), CodecError> {
+    pub(crate) fn close(&self) -> Result<(), StoredBytesError> {
         let left: usize = self.pieces.iter().map(Bytes::len).sum();
         if self.count == 0 && left == CHECK_BYTES {
             Ok(())
         } else {
-            Err(CodecError::Malformed)
+            Err(StoredBytesError::Malformed)
         }
     }
 
-    fn row(&mut self) -> Result<Row, CodecError> {
+    fn row(&mut self) -> Result<StoredRow, StoredBytesError> {
         let key = self.bytes()?;
         if self.last.as_ref().is_some_and(|last| *last >= key) {
-            return Err(CodecError::Malformed);
+            return Err(StoredBytesError::Malformed);
         }
         self.last = Some(key.clone());
         Ok((key, self.bytes()?))
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], CodecError> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], StoredBytesError> {
         let taken = self.some(N)?;
-        taken.try_into().map_err(|_| CodecError::Malformed)
+        taken.try_into().map_err(|_| StoredBytesError::Malformed)
     }
 
-    fn bytes(&mut self) -> Result<Vec<u8>, CodecError> {
+    fn bytes(&mut self) -> Result<Vec<u8>, StoredBytesError> {
         let length = u32::from_be_bytes(self.array()?);
         self.some(usize::try_from(length).unwrap_or(usize::MAX))
     }
 
     /// So many bytes, from one piece or several.
-    fn some(&mut self, length: usize) -> Result<Vec<u8>, CodecError> {
+    fn some(&mut self, length: usize) -> Result<Vec<u8>, StoredBytesError> {
         let mut found = Vec::new();
         while found.len() < length {
-            let piece = self.pieces.front_mut().ok_or(CodecError::Malformed)?;
+            let piece = self.pieces.front_mut().ok_or(StoredBytesError::Malformed)?;
             let some = piece.len().min(length - found.len());
             found.extend_from_slice(piece.get(..some).unwrap_or_default());
             piece.advance(some);
@@ -208,8 +210,8 @@ impl Rows {
     }
 }
 
-impl Iterator for Rows {
-    type Item = Result<Row, CodecError>;
+impl Iterator for ImageRows {
+    type Item = Result<StoredRow, StoredBytesError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         self.count = self.count.checked_sub(1)?;
@@ -226,12 +228,12 @@ mod tests {
     use super::*;
     use crate::types::{LeaderId, LogId, StoredMembership};
 
-    fn mark() -> Mark {
+    fn mark() -> AppliedMark {
         let leader_id = LeaderId {
             term: 3,
             node_id: 7,
         };
-        Mark {
+        AppliedMark {
             applied: LogId {
                 leader_id,
                 index: 9,
@@ -240,7 +242,7 @@ mod tests {
         }
     }
 
-    fn engine(rows: &[Row]) -> Memory {
+    fn engine(rows: &[StoredRow]) -> Memory {
         let engine = Memory::open(&Disk::new()).unwrap();
         engine.replace_state(9, b"", rows).unwrap();
         engine
@@ -256,8 +258,8 @@ mod tests {
         pieces
     }
 
-    fn rows(pieces: Vec<Bytes>) -> Result<Vec<Row>, CodecError> {
-        let (_, mut rows) = Rows::open(pieces)?;
+    fn rows(pieces: Vec<Bytes>) -> Result<Vec<StoredRow>, StoredBytesError> {
+        let (_, mut rows) = ImageRows::open(pieces)?;
         let all = rows.by_ref().collect::<Result<_, _>>()?;
         rows.close()?;
         Ok(all)
@@ -294,7 +296,7 @@ mod tests {
         };
         assert_eq!(rows(image(&[1, 2, 5])).unwrap().len(), 3);
         for keys in [[1, 1, 2], [2, 1, 3]] {
-            assert_eq!(rows(image(&keys)), Err(CodecError::Malformed));
+            assert_eq!(rows(image(&keys)), Err(StoredBytesError::Malformed));
         }
     }
 
@@ -306,7 +308,7 @@ mod tests {
             at: prop::sample::Index,
             flip in 1_u8..,
         ) {
-            let state: Vec<Row> = state.into_iter().collect();
+            let state: Vec<StoredRow> = state.into_iter().collect();
             let engine = engine(&state);
             let view = || engine.view().unwrap();
             let mut pages = Pages::new(view(), &mark(), piece_bytes).unwrap();

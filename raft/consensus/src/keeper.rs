@@ -11,27 +11,27 @@ use tollbook_state::planted::{self, Bug};
 use tollbook_storage::Engine;
 
 use crate::fatal::Fatal;
-use crate::held::{Held, PurgeLine};
-use crate::state_machine::Node;
-use crate::stats::{Counters, add};
-use crate::wanted::{Seal, Wanted};
+use crate::held::{PurgeLine, RetainedEntries};
+use crate::state_machine::ConsensusCore;
+use crate::stats::{StatCounters, add};
+use crate::wanted::{PendingSeal, WantedCheckpoints};
 
 /// Where the keeper reports to.
 pub(crate) struct Keeper<E> {
     pub(crate) engine: Arc<E>,
-    pub(crate) wanted: watch::Receiver<Wanted>,
+    pub(crate) wanted: watch::Receiver<WantedCheckpoints>,
     /// Seals that may be signed.
     pub(crate) sealed: watch::Sender<Option<Sealed>>,
     /// Index up to which state and book are durable.
     pub(crate) flushed: watch::Sender<u64>,
-    pub(crate) counters: Arc<Counters>,
+    pub(crate) counters: Arc<StatCounters>,
     pub(crate) fatal: Fatal,
 }
 
 impl<E: Engine> Keeper<E> {
     /// Runs until the state machine is gone, then makes all durable a last time.
     pub(crate) async fn run(mut self) {
-        let mut done = Wanted::default();
+        let mut done = WantedCheckpoints::default();
         while self.wanted.changed().await.is_ok() {
             let wanted = self.wanted.borrow_and_update().clone();
             if self.keep(&done, &wanted).is_err() {
@@ -51,7 +51,7 @@ impl<E: Engine> Keeper<E> {
         }
     }
 
-    fn keep(&self, done: &Wanted, wanted: &Wanted) -> std::io::Result<()> {
+    fn keep(&self, done: &WantedCheckpoints, wanted: &WantedCheckpoints) -> std::io::Result<()> {
         self.fatal.check()?;
         let new_seal = wanted
             .seal
@@ -74,7 +74,7 @@ impl<E: Engine> Keeper<E> {
 
     /// Signed is only what a sync of our own log covers, whoever made it commit, and whose
     /// segments are on disk.
-    fn offer(&self, seal: &Seal) -> std::io::Result<()> {
+    fn offer(&self, seal: &PendingSeal) -> std::io::Result<()> {
         // Whatever was synced before: a log that was cut and written anew has entries of the same
         // numbers that no sync covers.
         if !planted::is(Bug::SignUnsynced) {
@@ -114,9 +114,9 @@ impl<E: Engine> Keeper<E> {
 /// can still go on by it. openraft purges only below a snapshot, so it is asked for one first; ours
 /// costs nothing.
 pub(crate) async fn purge<E: Engine>(
-    raft: Node<E>,
+    raft: ConsensusCore<E>,
     mut flushed: watch::Receiver<u64>,
-    held: Held,
+    held: RetainedEntries,
     mut line: PurgeLine,
 ) {
     while flushed.changed().await.is_ok() {
@@ -143,7 +143,7 @@ pub(crate) async fn purge<E: Engine>(
 
 /// Index of the last entry that no peer needs, as far as this node knows: who leads does. For one
 /// that lacks what has gone already nothing stays; it gets a snapshot.
-fn needless<E: Engine>(raft: &Node<E>, held: &Held) -> Option<u64> {
+fn needless<E: Engine>(raft: &ConsensusCore<E>, held: &RetainedEntries) -> Option<u64> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
     let purged = metrics.purged.map_or(0, |purged| purged.index);

@@ -50,7 +50,7 @@ mod workers;
 pub use self::batch::Committing;
 pub use self::certs::{
     AUTHORITIES_LIMIT, AUTHORITY_LIFE, Authority, CERTIFICATE_LIFE, CaCertificate, CertError,
-    Fingerprint, Identity, NodeKey, ProvedKey, known_by,
+    Fingerprint, PeerIdentity, PeerKey, ProvedKey, known_by,
 };
 pub use self::cluster::{Cluster, StartedHere, cluster_id};
 pub use self::cosign::{
@@ -58,14 +58,14 @@ pub use self::cosign::{
     NotebookError, PromiseError, Root, cosigner,
 };
 pub use self::error::{CommitError, StartError};
-pub use self::fatal::Failure;
-pub use self::members::{Member, Members, Status};
+pub use self::fatal::FatalFailure;
+pub use self::members::{Member, MemberStatus, Members};
 pub use self::old::OldSegments;
 pub use self::options::{
-    AskHook, Clock, ConnectHook, FrameHook, MaxSigned, Options, Replay, Timing,
+    AskHook, ClusterOptions, ConnectHook, FrameHook, MaxSigned, Replay, Timing, WallClock,
 };
 pub use self::peer_bytes::PeerBytes;
-pub use self::peers::Heard;
+pub use self::peers::LastContact;
 pub use self::quic::{
     FrameReader, FrameTooLong, JoinError, JoinHook, Joined, Quic, QuicError, QuicSettings,
     QuicStats, ask_to_join,
@@ -76,10 +76,10 @@ pub use self::state::Progress;
 pub use self::stats::{MICROS_BUCKETS, Stats};
 pub use self::survivor::Survivor;
 pub use self::transport::{
-    CHANNEL_MESSAGES, Channel, LinkError, NoPeers, Service, Target, Transport, Urgency,
+    Addressee, CHANNEL_MESSAGES, Channel, LinkError, NoPeers, PeerTransport, Service, Urgency,
 };
 pub use self::types::{NodeId, Peer};
-pub use self::wire::{Change, ChangeError};
+pub use self::wire::{ChangeError, MemberChange};
 
 /// Named limits of this crate.
 pub mod limits {

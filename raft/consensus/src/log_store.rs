@@ -22,11 +22,11 @@ use tokio::time::Instant;
 
 use tollbook_storage::{Engine, EngineError, MetaKey};
 
-use crate::codec::{self, CodecError};
-use crate::fatal::{Failure, Fatal};
+use crate::codec::{self, StoredBytesError};
+use crate::fatal::{Fatal, FatalFailure};
 use crate::flusher::{self, FlushRequest, Flusher};
 use crate::limits::{READ_BYTES_LIMIT, TAIL_BYTES_LIMIT};
-use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::types::{LogEntry, LogId, TypeConfig, Vote};
 
 /// Between two marks of what is committed.
 const MARK_COMMITTED_EVERY: Duration = Duration::from_secs(1);
@@ -41,26 +41,26 @@ pub(crate) struct LogStore<E> {
 
 /// Reads the log. Clones see the same log.
 pub(crate) struct LogReader<E> {
-    shared: Arc<Shared<E>>,
+    shared: Arc<LogShared<E>>,
 }
 
-struct Shared<E> {
+struct LogShared<E> {
     engine: Arc<E>,
     fatal: Fatal,
-    tail: Mutex<Tail>,
+    tail: Mutex<LogTail>,
 }
 
 /// The newest entries, without a gap up to the log's last.
 #[derive(Default)]
-struct Tail {
-    entries: VecDeque<Entry>,
+struct LogTail {
+    entries: VecDeque<LogEntry>,
     sizes: VecDeque<usize>,
     bytes: usize,
 }
 
 impl<E: Engine> LogStore<E> {
     pub(crate) fn new(engine: Arc<E>, flusher: Flusher<E>, fatal: Fatal) -> Self {
-        let shared = Shared {
+        let shared = LogShared {
             engine,
             fatal,
             tail: Mutex::default(),
@@ -76,7 +76,7 @@ impl<E: Engine> LogStore<E> {
 
     /// A write that must not fail: what the engine says of it ends the node.
     fn write(&self, write: impl FnOnce(&E) -> Result<(), EngineError>) -> io::Result<()> {
-        let Shared {
+        let LogShared {
             engine,
             fatal,
             tail: _,
@@ -95,23 +95,23 @@ impl<E> Clone for LogReader<E> {
 }
 
 impl<E: Engine> LogReader<E> {
-    fn tail(&self) -> MutexGuard<'_, Tail> {
+    fn tail(&self) -> MutexGuard<'_, LogTail> {
         self.shared.tail.lock()
     }
 
     /// What cannot be read back ends the node as well: it would apply something else.
-    fn failed(&self, failure: impl Into<Failure>) -> io::Error {
+    fn failed(&self, failure: impl Into<FatalFailure>) -> io::Error {
         self.shared.fatal.fail(failure)
     }
 
     /// Entries of the range from its start on, up to about `bytes_limit`.
-    fn entries(&self, range: Range<u64>, bytes_limit: usize) -> io::Result<Vec<Entry>> {
+    fn entries(&self, range: Range<u64>, bytes_limit: usize) -> io::Result<Vec<LogEntry>> {
         if let Some(entries) = self.tail().get(&range, bytes_limit) {
             return Ok(entries);
         }
         let rows = self.shared.engine.read_log(range, bytes_limit);
         let rows = rows.map_err(|error| self.failed(error))?;
-        let entries: Result<Vec<_>, CodecError> = rows
+        let entries: Result<Vec<_>, StoredBytesError> = rows
             .iter()
             .map(|(index, row)| codec::decode_entry(*index, row))
             .collect();
@@ -123,7 +123,7 @@ impl<E: Engine> LogReader<E> {
         if gapless {
             Ok(entries)
         } else {
-            Err(self.failed(Failure::Stored {
+            Err(self.failed(FatalFailure::Stored {
                 reason: "entries are missing in the middle of the log",
             }))
         }
@@ -155,9 +155,9 @@ impl<E: Engine> LogReader<E> {
     }
 }
 
-impl Tail {
+impl LogTail {
     /// Entries of the range, if its first is here.
-    fn get(&self, range: &Range<u64>, bytes_limit: usize) -> Option<Vec<Entry>> {
+    fn get(&self, range: &Range<u64>, bytes_limit: usize) -> Option<Vec<LogEntry>> {
         let first = self.entries.front()?.log_id.index;
         let skip = usize::try_from(range.start.checked_sub(first)?).ok()?;
         if skip >= self.entries.len() {
@@ -176,7 +176,7 @@ impl Tail {
         Some(found)
     }
 
-    fn push(&mut self, entry: Entry, size: usize) {
+    fn push(&mut self, entry: LogEntry, size: usize) {
         let last = self.entries.back().map(|last| last.log_id.index);
         if last.is_some_and(|last| last + 1 != entry.log_id.index) {
             *self = Self::default();
@@ -220,7 +220,7 @@ impl<E: Engine> RaftLogReader<TypeConfig> for LogReader<E> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, io::Error> {
+    ) -> Result<Vec<LogEntry>, io::Error> {
         self.entries(half_open(&range), usize::MAX)
     }
 
@@ -228,7 +228,7 @@ impl<E: Engine> RaftLogReader<TypeConfig> for LogReader<E> {
         &mut self,
         start: u64,
         end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
+    ) -> Result<Vec<LogEntry>, io::Error> {
         self.entries(start..end, READ_BYTES_LIMIT)
     }
 
@@ -236,7 +236,7 @@ impl<E: Engine> RaftLogReader<TypeConfig> for LogReader<E> {
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
-    ) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
+    ) -> impl Stream<Item = Result<LogEntry, io::Error>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
@@ -257,7 +257,7 @@ impl<E: Engine> RaftLogReader<TypeConfig> for LogReader<E> {
 fn pieces<E: Engine>(
     log: LogReader<E>,
     range: Range<u64>,
-) -> impl Stream<Item = Result<Entry, io::Error>> {
+) -> impl Stream<Item = Result<LogEntry, io::Error>> {
     let begin = (log, range, Vec::new().into_iter());
     stream::try_unfold(begin, |(log, mut range, mut piece)| async move {
         if let Some(entry) = piece.next() {
@@ -267,7 +267,7 @@ fn pieces<E: Engine>(
         let last = piece
             .as_slice()
             .last()
-            .map(|last: &Entry| last.log_id.index);
+            .map(|last: &LogEntry| last.log_id.index);
         range.start = last.map_or(range.end, |last| last + 1);
         Ok(piece.next().map(|entry| (entry, (log, range, piece))))
     })
@@ -326,10 +326,10 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
         callback: IOFlushed<TypeConfig>,
     ) -> Result<(), io::Error>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
+        I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: Vec<Entry> = entries.into_iter().collect();
+        let entries: Vec<LogEntry> = entries.into_iter().collect();
         let rows: Vec<Bytes> = entries.iter().map(codec::encode_entry).collect();
         let first = entries.first().map_or(0, |entry| entry.index());
         let last = entries.last().map_or(0, |entry| entry.index());

@@ -15,11 +15,11 @@ use tollbook_storage::Engine;
 use crate::change;
 use crate::error::CommitError;
 use crate::network::unexpected;
-use crate::peers::{Heard, Peers};
-use crate::state_machine::Node;
+use crate::peers::{LastContact, Peers};
+use crate::state_machine::ConsensusCore;
 use crate::transport::{Channel, LinkError, Urgency};
-use crate::types::{Metrics, NodeId, Peer};
-use crate::wire::{Change, ChangeError, PeerAnswer, PeerRequest};
+use crate::types::{MetricsReceiver, NodeId, Peer};
+use crate::wire::{ChangeError, MemberChange, PeerAnswer, PeerRequest};
 
 /// How long a change of the members may look for the leader.
 const CHANGE_WITHIN: Duration = Duration::from_secs(15);
@@ -32,7 +32,7 @@ const LEADER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A node's place in the cluster, as it sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Status {
+pub struct MemberStatus {
     /// This node.
     pub node: NodeId,
     /// The newest term.
@@ -62,17 +62,25 @@ pub struct Member {
     /// Index of the last entry that it has, as the leader knows; none elsewhere.
     pub matched: Option<u64>,
     /// When this node last heard it; none of itself, and of one that it never heard.
-    pub heard: Option<Heard>,
+    pub heard: Option<LastContact>,
 }
 
 /// What is asked of the consensus core itself.
 pub(crate) trait Control: Send + Sync {
-    fn change(&self, peers: &Peers, change: Change) -> BoxFuture<'static, Result<(), ChangeError>>;
+    fn change(
+        &self,
+        peers: &Peers,
+        change: MemberChange,
+    ) -> BoxFuture<'static, Result<(), ChangeError>>;
     fn read_index(&self) -> BoxFuture<'static, Option<u64>>;
 }
 
-impl<E: Engine> Control for Node<E> {
-    fn change(&self, peers: &Peers, change: Change) -> BoxFuture<'static, Result<(), ChangeError>> {
+impl<E: Engine> Control for ConsensusCore<E> {
+    fn change(
+        &self,
+        peers: &Peers,
+        change: MemberChange,
+    ) -> BoxFuture<'static, Result<(), ChangeError>> {
         let (raft, peers) = (self.clone(), peers.clone());
         Box::pin(async move { change::apply(&raft, &peers, change).await })
     }
@@ -85,7 +93,7 @@ impl<E: Engine> Control for Node<E> {
 
 /// Where one must have applied to have seen all that was done before now; none while this node
 /// cannot say so for the cluster.
-pub(crate) async fn read_index<E: Engine>(raft: &Node<E>) -> Option<u64> {
+pub(crate) async fn read_index<E: Engine>(raft: &ConsensusCore<E>) -> Option<u64> {
     let read = raft.get_read_log_id(ReadPolicy::ReadIndex).await;
     read.ok().map(|(read, _)| read.log_id().index)
 }
@@ -93,7 +101,7 @@ pub(crate) async fn read_index<E: Engine>(raft: &Node<E>) -> Option<u64> {
 /// The members as this node sees them, and the way to the leader.
 #[derive(Clone)]
 pub struct Members {
-    pub(crate) metrics: Metrics,
+    pub(crate) metrics: MetricsReceiver,
     pub(crate) peers: Peers,
     pub(crate) control: std::sync::Arc<dyn Control>,
 }
@@ -105,7 +113,7 @@ impl std::fmt::Debug for Members {
 }
 
 impl Members {
-    pub(crate) fn new<E: Engine>(raft: &Node<E>, peers: Peers) -> Self {
+    pub(crate) fn new<E: Engine>(raft: &ConsensusCore<E>, peers: Peers) -> Self {
         Self {
             metrics: raft.metrics(),
             peers,
@@ -115,7 +123,7 @@ impl Members {
 
     /// This node's place among them.
     #[must_use]
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> MemberStatus {
         let heard = self.peers.heard();
         let metrics = self.metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -142,7 +150,7 @@ impl Members {
                 .and_then(|leader| heard.get(&leader))
                 .map(|heard| heard.ago)
         };
-        Status {
+        MemberStatus {
             node: metrics.id,
             term: metrics.current_term,
             leader,
@@ -188,8 +196,8 @@ impl Members {
         others.collect()
     }
 
-    /// Opens a stream to a member's program (its [`crate::Options::on_connect`]). An error: it was
-    /// not taken, and nothing was sent on it.
+    /// Opens a stream to a member's program (its [`crate::ClusterOptions::on_connect`]). An error:
+    /// it was not taken, and nothing was sent on it.
     pub async fn connect(&self, node: NodeId, within: Duration) -> Result<Channel, LinkError> {
         let peer = self.member(node)?;
         let opened = async {
@@ -213,7 +221,8 @@ impl Members {
         opened.unwrap_or(Err(LinkError::Late { node }))
     }
 
-    /// Asks a member's program (its [`crate::Options::on_ask`]). An error: it may have been asked.
+    /// Asks a member's program (its [`crate::ClusterOptions::on_ask`]). An error: it may have been
+    /// asked.
     pub async fn ask(
         &self,
         node: NodeId,
@@ -233,7 +242,7 @@ impl Members {
 
     /// Changes the members, at whoever leads. Returns when the change is committed; a hand-over of
     /// leadership, when it has begun. A change that is repeated does nothing more.
-    pub async fn change(&self, change: Change) -> Result<(), ChangeError> {
+    pub async fn change(&self, change: MemberChange) -> Result<(), ChangeError> {
         let end = Instant::now() + CHANGE_WITHIN;
         loop {
             let result = self.change_once(change.clone()).await;
@@ -251,7 +260,7 @@ impl Members {
         }
     }
 
-    async fn change_once(&self, change: Change) -> Result<(), ChangeError> {
+    async fn change_once(&self, change: MemberChange) -> Result<(), ChangeError> {
         let Some((leader, peer)) = self.leader() else {
             return Err(ChangeError::NoLeader);
         };

@@ -1,5 +1,5 @@
-//! openraft's network over a [`crate::Transport`]: appends pipelined on one ordered stream, a call
-//! for each other message.
+//! openraft's network over a [`crate::PeerTransport`]: appends pipelined on one ordered stream, a
+//! call for each other message.
 
 use std::future::Future;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::limits::SNAPSHOT_BYTES_PER_SECOND;
 use crate::peers::Peers;
-use crate::snapshot::{Image, Part, Snapshot, StateCopy};
+use crate::snapshot::{Image, Snapshot, SnapshotChunk, StateCopy};
 use crate::transport::{Channel, LinkError, Urgency};
 use crate::types::{NodeId, Peer, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{self, PeerAnswer, PeerRequest};
@@ -115,7 +115,7 @@ impl PeerNetwork {
         let Image::Copy(copy) = snapshot.snapshot else {
             return Err(broken(self.node, "the snapshot has no content"));
         };
-        let mut transfer = Transfer {
+        let mut transfer = SnapshotTransfer {
             vote,
             meta: snapshot.meta,
             copy,
@@ -147,10 +147,14 @@ impl PeerNetwork {
         }
     }
 
-    async fn transfer(&self, transfer: &mut Transfer, again: bool) -> Result<Vote, LinkError> {
+    async fn transfer(
+        &self,
+        transfer: &mut SnapshotTransfer,
+        again: bool,
+    ) -> Result<Vote, LinkError> {
         transfer.moves = false;
         let ends = || broken(self.node, "this node is stopping");
-        let Part { total, .. } = transfer.copy.read(0).await.ok_or_else(ends)?;
+        let SnapshotChunk { total, .. } = transfer.copy.read(0).await.ok_or_else(ends)?;
         let begin = PeerRequest::Snapshot {
             vote: transfer.vote,
             meta: transfer.meta.clone(),
@@ -193,7 +197,7 @@ impl PeerNetwork {
                 }
             }
             sleep_until(due).await;
-            let Part { bytes, .. } = transfer.copy.read(at).await.ok_or_else(ends)?;
+            let SnapshotChunk { bytes, .. } = transfer.copy.read(at).await.ok_or_else(ends)?;
             at += bytes.len() as u64;
             request = PeerRequest::SnapshotPiece(bytes);
         }
@@ -201,7 +205,7 @@ impl PeerNetwork {
 }
 
 /// A snapshot on its way.
-struct Transfer {
+struct SnapshotTransfer {
     vote: Vote,
     meta: SnapshotMeta,
     copy: StateCopy,

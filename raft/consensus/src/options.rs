@@ -12,11 +12,11 @@ use tollbook_state::command::Micros;
 
 use crate::fatal::FailureHook;
 use crate::limits::{FLUSH_STATE_BYTES, FLUSH_STATE_ENTRIES, LOG_HELD_FLUSHES, LOG_KEEP_ENTRIES};
-use crate::transport::{Channel, NoPeers, Transport};
+use crate::transport::{Channel, NoPeers, PeerTransport};
 use crate::types::{NodeId, Peer};
 
 /// The node's wall clock.
-pub type Clock = Arc<dyn Fn() -> Micros + Send + Sync>;
+pub type WallClock = Arc<dyn Fn() -> Micros + Send + Sync>;
 
 /// Told of the frames of each entry as it is applied, live and at replay: the entry's index, then
 /// its frames. Called on the consensus thread; it must not block.
@@ -86,7 +86,7 @@ impl Default for Replay {
 
 /// What a node is started with.
 #[derive(Clone)]
-pub struct Options {
+pub struct ClusterOptions {
     /// This node.
     pub node: u32,
     /// Random per start of the program.
@@ -101,13 +101,13 @@ pub struct Options {
     /// Whether an empty directory begins a cluster of one. Off for a node that joins another.
     pub begins: bool,
     /// The way to peers.
-    pub transport: Arc<dyn Transport>,
+    pub transport: Arc<dyn PeerTransport>,
     /// Answers what peers ask of the program.
     pub on_ask: AskHook,
     /// Takes streams that peers open to the program.
     pub on_connect: ConnectHook,
     /// Stamps entries while this node leads.
-    pub clock: Clock,
+    pub clock: WallClock,
     /// Raft's times.
     pub timing: Timing,
     /// How much a restart may have to do again.
@@ -120,9 +120,9 @@ pub struct Options {
     pub on_failure: FailureHook,
 }
 
-impl std::fmt::Debug for Options {
+impl std::fmt::Debug for ClusterOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Options")
+        f.debug_struct("ClusterOptions")
             .field("node", &self.node)
             .field("boot", &self.boot)
             .field("start", &self.start)
@@ -135,11 +135,11 @@ impl std::fmt::Debug for Options {
     }
 }
 
-impl Options {
+impl ClusterOptions {
     /// Options of a node that begins a cluster, with usual times, no hooks, and an end of the
     /// process on failure.
     #[must_use]
-    pub fn new(node: u32, boot: u64, clock: Clock) -> Self {
+    pub fn new(node: u32, boot: u64, clock: WallClock) -> Self {
         Self {
             node,
             boot,
@@ -196,8 +196,8 @@ mod tests {
 
     #[test]
     fn config_keeps_what_safety_rests_on() {
-        let clock: Clock = Arc::new(|| Micros(0));
-        let config = Options::new(1, 1, clock).config().unwrap();
+        let clock: WallClock = Arc::new(|| Micros(0));
+        let config = ClusterOptions::new(1, 1, clock).config().unwrap();
         assert_eq!(config.enable_leader_restore, Some(false));
         assert_eq!(config.enable_pre_vote, Some(true));
         assert_eq!(config.allow_log_reversion, Some(false));

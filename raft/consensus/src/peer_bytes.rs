@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 
-use tollbook_storage::{Disk, Engine, Memory, Row};
+use tollbook_storage::{Disk, Engine, Memory, StoredRow};
 
 use crate::backfill::messages::{SegmentsAnswer, SegmentsRequest};
-use crate::codec::{self, CodecError, Cursor};
+use crate::codec::{self, StoredBytes, StoredBytesError};
 use crate::cosign::wire::{CosignAnswer, CosignRequest};
-use crate::image::{Pages, Rows};
-use crate::snapshot::Staged;
+use crate::image::{ImageRows, Pages};
+use crate::snapshot::StagedSnapshot;
 use crate::wire::{PeerAnswer, PeerRequest};
 
 /// What bytes from a peer may be read as.
@@ -75,9 +75,9 @@ impl PeerBytes {
             Self::Snapshot => {
                 let engine = Memory::open(&Disk::new()).ok()?;
                 // What is done with its rows must not panic either.
-                drop(Staged::new(&engine, vec![checked()]));
-                let (mark, mut rows) = Rows::open(vec![checked()]).ok()?;
-                let read: Vec<Row> = rows.by_ref().collect::<Result<_, _>>().ok()?;
+                drop(StagedSnapshot::new(&engine, vec![checked()]));
+                let (mark, mut rows) = ImageRows::open(vec![checked()]).ok()?;
+                let read: Vec<StoredRow> = rows.by_ref().collect::<Result<_, _>>().ok()?;
                 rows.close().ok()?;
                 engine.replace_state(0, b"", &read).ok()?;
                 let mut pages = Pages::new(engine.view().ok()?, &mark, usize::MAX).ok()?;
@@ -88,8 +88,8 @@ impl PeerBytes {
 }
 
 /// The place that an entry says it has.
-fn index(row: &[u8]) -> Result<u64, CodecError> {
-    Ok(Cursor::open(row)?.log_id()?.index)
+fn index(row: &[u8]) -> Result<u64, StoredBytesError> {
+    Ok(StoredBytes::open(row)?.log_id()?.index)
 }
 
 fn unchecked(mut bytes: Bytes) -> Bytes {

@@ -10,12 +10,12 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::fatal::{Failure, Fatal};
-use crate::options::Clock;
+use crate::fatal::{Fatal, FatalFailure};
+use crate::options::WallClock;
 use crate::state::SharedState;
-use crate::transport::{Channel, LinkError, Target, Transport, Urgency};
+use crate::transport::{Addressee, Channel, LinkError, PeerTransport, Urgency};
 use crate::types::{NodeId, Peer};
-use crate::wire::{Header, PeerAnswer, PeerRequest, Refused};
+use crate::wire::{PeerAnswer, PeerHeader, PeerRefusal, PeerRequest};
 
 /// Who this node is, to its peers.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct ThisNode {
 
 /// What is known of one peer.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct PeerState {
     start: u64,
     boot: u64,
     heard: Instant,
@@ -38,7 +38,7 @@ struct Known {
 
 /// How a peer was last heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct LastContact {
     /// How long ago.
     pub ago: Duration,
     /// Its wall clock ahead of ours, in microseconds; a message's way is in it.
@@ -49,16 +49,16 @@ pub struct Heard {
 #[derive(Clone)]
 pub(crate) struct Peers {
     me: ThisNode,
-    clock: Clock,
-    transport: Arc<dyn Transport>,
+    clock: WallClock,
+    transport: Arc<dyn PeerTransport>,
     /// Says who was removed, and how often each has started; and ends a node that is told that its
     /// disk was rolled back.
     state: Arc<OnceLock<(SharedState, Fatal)>>,
-    known: Arc<Mutex<BTreeMap<NodeId, Known>>>,
+    known: Arc<Mutex<BTreeMap<NodeId, PeerState>>>,
 }
 
 impl Peers {
-    pub(crate) fn new(me: ThisNode, clock: Clock, transport: Arc<dyn Transport>) -> Self {
+    pub(crate) fn new(me: ThisNode, clock: WallClock, transport: Arc<dyn PeerTransport>) -> Self {
         Self {
             me,
             clock,
@@ -83,18 +83,18 @@ impl Peers {
         state.is_removed(node)
     }
 
-    pub(crate) fn transport(&self) -> &Arc<dyn Transport> {
+    pub(crate) fn transport(&self) -> &Arc<dyn PeerTransport> {
         &self.transport
     }
 
-    pub(crate) fn header(&self) -> Header {
+    pub(crate) fn header(&self) -> PeerHeader {
         let ThisNode {
             cluster,
             node,
             start,
             boot,
         } = self.me;
-        Header {
+        PeerHeader {
             cluster,
             from: node,
             start,
@@ -105,12 +105,12 @@ impl Peers {
 
     /// Whether a message with this header, from the peer that the transport has proved, may be
     /// looked at.
-    pub(crate) fn check(&self, from: NodeId, header: &Header) -> Result<(), Refused> {
+    pub(crate) fn check(&self, from: NodeId, header: &PeerHeader) -> Result<(), PeerRefusal> {
         if header.cluster != self.me.cluster {
-            return Err(Refused::OtherCluster);
+            return Err(PeerRefusal::OtherCluster);
         }
         if header.from != from {
-            return Err(Refused::OtherNode);
+            return Err(PeerRefusal::OtherNode);
         }
         self.check_state(header)?;
         let wall = (self.clock)().0;
@@ -118,10 +118,10 @@ impl Peers {
         if let Some(before) = known.get(&from) {
             let older = header.start < before.start;
             if older || is_copy(header, before.start, before.boot) {
-                return Err(Refused::RolledBack);
+                return Err(PeerRefusal::RolledBack);
             }
         }
-        let heard = Known {
+        let heard = PeerState {
             start: header.start,
             boot: header.boot,
             heard: Instant::now(),
@@ -132,24 +132,24 @@ impl Peers {
     }
 
     /// What the cluster has agreed on counts beside what this node has heard by itself.
-    fn check_state(&self, header: &Header) -> Result<(), Refused> {
+    fn check_state(&self, header: &PeerHeader) -> Result<(), PeerRefusal> {
         let (Some((state, _)), Ok(node)) = (self.state.get(), u32::try_from(header.from)) else {
             return Ok(());
         };
         let state = state.read();
         if state.is_removed(node) {
-            return Err(Refused::Removed);
+            return Err(PeerRefusal::Removed);
         }
         match state.starts(node) {
             Some((start, boot)) if header.start < start || is_copy(header, start, boot) => {
-                Err(Refused::RolledBack)
+                Err(PeerRefusal::RolledBack)
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    pub(crate) fn heard(&self) -> BTreeMap<NodeId, Heard> {
-        let as_heard = |known: &Known| Heard {
+    pub(crate) fn heard(&self) -> BTreeMap<NodeId, LastContact> {
+        let as_heard = |known: &PeerState| LastContact {
             ago: known.heard.elapsed(),
             ahead_us: known.ahead_us,
         };
@@ -172,7 +172,7 @@ impl Peers {
         let message = request.encode(&self.header());
         let answer = self
             .transport
-            .call(Target { node, peer }, message, urgency, within);
+            .call(Addressee { node, peer }, message, urgency, within);
         let peers = self.clone();
         Box::pin(async move { peers.read(node, &answer.await?) })
     }
@@ -184,7 +184,8 @@ impl Peers {
         urgency: Urgency,
         within: Duration,
     ) -> BoxFuture<'static, Result<Channel, LinkError>> {
-        self.transport.open(Target { node, peer }, urgency, within)
+        self.transport
+            .open(Addressee { node, peer }, urgency, within)
     }
 
     /// Reads an answer of `node`.
@@ -195,11 +196,11 @@ impl Peers {
         self.check(node, &header)
             .map_err(|refused| broken(refused.to_string()))?;
         if let PeerAnswer::Refused(refused) = answer {
-            if refused == Refused::RolledBack
+            if refused == PeerRefusal::RolledBack
                 && let Some((_, fatal)) = self.state.get()
             {
                 // What it would vote for, it may have forgotten. It must not try again.
-                drop(fatal.fail(Failure::RolledBack { by: node }));
+                drop(fatal.fail(FatalFailure::RolledBack { by: node }));
             }
             return Err(broken(format!("it refuses: {refused}")));
         }
@@ -208,7 +209,7 @@ impl Peers {
 }
 
 /// Two programs that count the same start of one directory.
-const fn is_copy(header: &Header, start: u64, boot: u64) -> bool {
+const fn is_copy(header: &PeerHeader, start: u64, boot: u64) -> bool {
     header.start == start && header.boot != boot
 }
 

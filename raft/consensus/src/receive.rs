@@ -13,13 +13,13 @@ use tokio::time::sleep;
 
 use tollbook_storage::Engine;
 
-use crate::backfill::{Backfill, FetchError, Ways};
+use crate::backfill::{Backfill, BackfillPeers, FetchError};
 use crate::fatal::Fatal;
 use crate::limits::{SNAPSHOT_BYTES_LIMIT, SNAPSHOT_PIECE_BYTES};
-use crate::snapshot::{Image, Snapshot, StageError, Staged};
-use crate::state_machine::Node;
+use crate::snapshot::{Image, Snapshot, StageError, StagedSnapshot};
+use crate::state_machine::ConsensusCore;
 use crate::types::{LogId, NodeId, SnapshotMeta, Vote};
-use crate::wire::{PeerAnswer, Refused};
+use crate::wire::{PeerAnswer, PeerRefusal};
 use crate::workers::Away;
 
 /// How long pieces are kept for a sender that does not come back.
@@ -27,14 +27,14 @@ const PIECES_KEPT_FOR: Duration = Duration::from_secs(60);
 
 /// The side of a snapshot's transfer that takes it. Clones are the same.
 pub(crate) struct Receiver<E: Engine> {
-    pub(crate) raft: Node<E>,
+    pub(crate) raft: ConsensusCore<E>,
     pub(crate) engine: Arc<E>,
     pub(crate) backfill: Arc<Backfill<E>>,
-    pub(crate) ways: Ways,
+    pub(crate) ways: BackfillPeers,
     pub(crate) away: Away,
     pub(crate) fatal: Fatal,
     /// What came of a snapshot whose transfer broke off.
-    pub(crate) kept: Arc<Mutex<Option<Gathered>>>,
+    pub(crate) kept: Arc<Mutex<Option<SnapshotPieces>>>,
     /// One state at a time is made and put in place.
     pub(crate) installs: Arc<tokio::sync::Mutex<()>>,
 }
@@ -56,7 +56,7 @@ impl<E: Engine> Clone for Receiver<E> {
 
 /// Which snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Name {
+struct SnapshotName {
     from: NodeId,
     place: LogId,
     bytes: u64,
@@ -64,14 +64,14 @@ struct Name {
 
 /// The pieces of a snapshot so far.
 #[derive(Debug)]
-pub(crate) struct Gathered {
-    name: Name,
+pub(crate) struct SnapshotPieces {
+    name: SnapshotName,
     pieces: Vec<Bytes>,
     /// How many bytes they are.
     pub(crate) bytes: u64,
 }
 
-impl Gathered {
+impl SnapshotPieces {
     pub(crate) const fn from(&self) -> NodeId {
         self.name.from
     }
@@ -80,10 +80,10 @@ impl Gathered {
         self.bytes == self.name.bytes
     }
 
-    pub(crate) fn add(&mut self, piece: &Bytes) -> Result<(), Refused> {
+    pub(crate) fn add(&mut self, piece: &Bytes) -> Result<(), PeerRefusal> {
         let left = self.name.bytes - self.bytes;
         if piece.is_empty() || piece.len() > SNAPSHOT_PIECE_BYTES || piece.len() as u64 > left {
-            return Err(Refused::Malformed);
+            return Err(PeerRefusal::Malformed);
         }
         self.bytes += piece.len() as u64;
         // What the transport has given counts as long as it is held.
@@ -102,16 +102,16 @@ impl<E: Engine> Receiver<E> {
         meta: &SnapshotMeta,
         bytes: u64,
         again: bool,
-    ) -> Result<Gathered, Refused> {
-        let place = place_of(vote, meta).ok_or(Refused::Malformed)?;
+    ) -> Result<SnapshotPieces, PeerRefusal> {
+        let place = place_of(vote, meta).ok_or(PeerRefusal::Malformed)?;
         if bytes == 0 || bytes > SNAPSHOT_BYTES_LIMIT {
-            return Err(Refused::Malformed);
+            return Err(PeerRefusal::Malformed);
         }
-        let name = Name { from, place, bytes };
+        let name = SnapshotName { from, place, bytes };
         let kept = self.kept.lock().take();
         Ok(match kept {
             Some(kept) if again && kept.name == name => kept,
-            Some(_) | None => Gathered {
+            Some(_) | None => SnapshotPieces {
                 name,
                 pieces: Vec::new(),
                 bytes: 0,
@@ -120,7 +120,7 @@ impl<E: Engine> Receiver<E> {
     }
 
     /// The transfer broke off. Returns when the pieces are not kept any longer.
-    pub(crate) async fn keep(&self, gathered: Gathered) {
+    pub(crate) async fn keep(&self, gathered: SnapshotPieces) {
         let name = gathered.name;
         drop(self.kept.lock().replace(gathered));
         sleep(PIECES_KEPT_FOR).await;
@@ -148,22 +148,22 @@ impl<E: Engine> Receiver<E> {
         &self,
         vote: Vote,
         meta: SnapshotMeta,
-        gathered: Gathered,
-    ) -> Result<PeerAnswer, Refused> {
+        gathered: SnapshotPieces,
+    ) -> Result<PeerAnswer, PeerRefusal> {
         let _one_at_a_time = self.installs.lock().await;
         if self.has(&meta) {
             return Ok(self.settled(vote));
         }
         let (from, engine) = (gathered.name.from, Arc::clone(&self.engine));
-        let staged = move || Staged::new(&*engine, gathered.pieces);
+        let staged = move || StagedSnapshot::new(&*engine, gathered.pieces);
         let staged = match self.away.run(staged).await {
             Some(Ok(staged)) => staged,
-            Some(Err(StageError::Unfit)) => return Err(Refused::Malformed),
+            Some(Err(StageError::Unfit)) => return Err(PeerRefusal::Malformed),
             Some(Err(StageError::Engine(error))) => {
                 drop(self.fatal.fail(error));
-                return Err(Refused::Stopping);
+                return Err(PeerRefusal::Stopping);
             }
-            None => return Err(Refused::Stopping),
+            None => return Err(PeerRefusal::Stopping),
         };
         self.fetch_head(from, &meta, &staged).await?;
         if let Some(head) = staged.state.head() {
@@ -175,7 +175,7 @@ impl<E: Engine> Receiver<E> {
         };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         self.backfill.wake();
-        let response = installed.map_err(|_| Refused::Stopping)?;
+        let response = installed.map_err(|_| PeerRefusal::Stopping)?;
         Ok(PeerAnswer::Snapshot(response.vote))
     }
 
@@ -185,8 +185,8 @@ impl<E: Engine> Receiver<E> {
         &self,
         from: NodeId,
         meta: &SnapshotMeta,
-        staged: &Staged,
-    ) -> Result<(), Refused> {
+        staged: &StagedSnapshot,
+    ) -> Result<(), PeerRefusal> {
         let Some(head) = staged.state.head() else {
             return Ok(());
         };
@@ -195,11 +195,11 @@ impl<E: Engine> Receiver<E> {
             Ok(()) => Ok(()),
             Err(FetchError::Engine(error)) => {
                 drop(self.fatal.fail(error));
-                Err(Refused::Stopping)
+                Err(PeerRefusal::Stopping)
             }
             Err(error @ FetchError::Nobody { .. }) => {
                 tracing::error!(from, %error, "a snapshot from the leader was not installed");
-                Err(Refused::Stopping)
+                Err(PeerRefusal::Stopping)
             }
         }
     }

@@ -13,11 +13,11 @@ use tollbook_storage::Engine;
 
 use crate::backfill::{head_place, is_held};
 use crate::error::StartError;
-use crate::fatal::{Failure, Fatal};
+use crate::fatal::{Fatal, FatalFailure};
 use crate::members::Members;
 use crate::options::MaxSigned;
 use crate::state::SharedState;
-use crate::state_machine::Node;
+use crate::state_machine::ConsensusCore;
 use crate::types::TypeConfig;
 
 /// Between two questions to the leader, while nobody leads.
@@ -47,7 +47,7 @@ pub(crate) fn check_loaded<E: Engine>(
             state: head.frames(),
         });
     }
-    if is_held(engine, &head_place(head)).map_err(Failure::from)? {
+    if is_held(engine, &head_place(head)).map_err(FatalFailure::from)? {
         Ok(())
     } else {
         Err(StartError::BookDiffers {
@@ -104,7 +104,12 @@ impl<E: Engine> Replayed<E> {
     /// Once all that the cluster has committed is applied here. A node with peers may have applied
     /// entries before its own log was synced, so a crash may have left its book ahead of its log;
     /// the leader sends those entries again, and the book must hold nothing else.
-    pub(crate) async fn when_recovered(self, raft: Node<E>, members: Members, fatal: Fatal) {
+    pub(crate) async fn when_recovered(
+        self,
+        raft: ConsensusCore<E>,
+        members: Members,
+        fatal: Fatal,
+    ) {
         if raft.wait_for_recovery(None).await.is_err() {
             return;
         }
@@ -129,7 +134,7 @@ impl<E: Engine> Replayed<E> {
             return;
         }
         if let Err(error) = self.check() {
-            drop(fatal.fail(Failure::Rewound {
+            drop(fatal.fail(FatalFailure::Rewound {
                 reason: error.to_string(),
             }));
         }

@@ -8,10 +8,10 @@ use tokio::sync::watch;
 use tollbook_state::State;
 use tollbook_state::command::{Command, Micros};
 
-use crate::batch::{Committing, Queue};
+use crate::batch::{CommandQueue, Committing};
 use crate::error::CommitError;
 use crate::members::Members;
-use crate::options::Clock;
+use crate::options::WallClock;
 use crate::state::{Progress, SharedState, look_at};
 
 /// For what the leader names to be applied here.
@@ -20,12 +20,12 @@ const CATCH_UP_WITHIN: Duration = Duration::from_secs(5);
 /// This node's copy of the state, and the way to change everybody's. Clones are the same.
 #[derive(Clone)]
 pub struct Replica {
-    queue: Queue,
+    queue: CommandQueue,
     state: SharedState,
     progress: watch::Receiver<Progress>,
     changes: watch::Receiver<u64>,
     pub(crate) members: Members,
-    clock: Clock,
+    clock: WallClock,
 }
 
 impl std::fmt::Debug for Replica {
@@ -38,11 +38,11 @@ impl std::fmt::Debug for Replica {
 
 impl Replica {
     pub(crate) fn new(
-        queue: Queue,
+        queue: CommandQueue,
         state: SharedState,
         (progress, changes): (watch::Receiver<Progress>, watch::Receiver<u64>),
         members: Members,
-        clock: Clock,
+        clock: WallClock,
     ) -> Self {
         Self {
             queue,

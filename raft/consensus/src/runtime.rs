@@ -24,9 +24,9 @@ pub fn seed_chance(seed: u64) {
 
 /// Chance for times: not for secrets.
 #[derive(Debug)]
-pub(crate) struct Chance(u64);
+pub(crate) struct TimerRandom(u64);
 
-impl Chance {
+impl TimerRandom {
     fn draw() -> Self {
         let seed = SEED.get();
         SEED.set(seed.map(|seed| Self(seed).next()));
@@ -43,7 +43,7 @@ impl Chance {
     }
 }
 
-impl TryRng for Chance {
+impl TryRng for TimerRandom {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -78,7 +78,7 @@ impl AsyncRuntime for Runtime {
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + Send> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = Chance;
+    type ThreadLocalRng = TimerRandom;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
     type Watch = <TokioRuntime as AsyncRuntime>::Watch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
@@ -118,8 +118,8 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::is_panic(join_error)
     }
 
-    fn thread_rng() -> Chance {
-        Chance::draw()
+    fn thread_rng() -> TimerRandom {
+        TimerRandom::draw()
     }
 
     fn new(threads: usize) -> Self {
@@ -142,7 +142,7 @@ mod tests {
     fn seeded_chance_repeats_and_unseeded_does_not() {
         let draws = |seed| {
             SEED.set(seed);
-            let draws = [Chance::draw().next(), Chance::draw().next()];
+            let draws = [TimerRandom::draw().next(), TimerRandom::draw().next()];
             SEED.set(None);
             draws
         };

@@ -19,20 +19,20 @@ use crate::backfill::Backfill;
 use crate::change;
 use crate::forward;
 use crate::members::read_index;
-use crate::options::{AskHook, Clock, ConnectHook};
+use crate::options::{AskHook, ConnectHook, WallClock};
 use crate::peers::Peers;
-use crate::receive::{Gathered, Receiver};
-use crate::state_machine::Node;
+use crate::receive::{Receiver, SnapshotPieces};
+use crate::state_machine::ConsensusCore;
 use crate::transport::{Channel, Service};
 use crate::types::{NodeId, SnapshotMeta, TypeConfig, Vote};
-use crate::wire::{self, Header, PeerAnswer, PeerRequest, Refused};
+use crate::wire::{self, PeerAnswer, PeerHeader, PeerRefusal, PeerRequest};
 use crate::workers::Away;
 
 /// Answers peers for one node. Clones are the same.
 pub(crate) struct Served<E: Engine> {
-    pub(crate) raft: Node<E>,
+    pub(crate) raft: ConsensusCore<E>,
     pub(crate) peers: Peers,
-    pub(crate) clock: Clock,
+    pub(crate) clock: WallClock,
     pub(crate) on_ask: AskHook,
     pub(crate) on_connect: ConnectHook,
     pub(crate) backfill: Arc<Backfill<E>>,
@@ -83,15 +83,15 @@ impl<E: Engine> Service for Served<E> {
 
 impl<E: Engine> Served<E> {
     /// A message that may be acted on.
-    fn read(&self, from: NodeId, message: &Bytes) -> Result<PeerRequest, Refused> {
-        let (header, request): (Header, _) =
+    fn read(&self, from: NodeId, message: &Bytes) -> Result<PeerRequest, PeerRefusal> {
+        let (header, request): (PeerHeader, _) =
             PeerRequest::decode(message).map_err(wire::unreadable)?;
         let checked = self.peers.check(from, &header);
         checked.inspect_err(|refused| {
             tracing::warn!(from, %refused, "a peer's message was refused");
         })?;
         if request.is_for_members() && !self.is_member(from) {
-            return Err(Refused::Stranger);
+            return Err(PeerRefusal::Stranger);
         }
         Ok(request)
     }
@@ -125,20 +125,24 @@ impl<E: Engine> Served<E> {
             PeerRequest::Segments(message) => {
                 let backfill = Arc::clone(&self.backfill);
                 let answer = self.away.run(move || backfill.answer(&message)).await;
-                answer.map_or(PeerAnswer::Refused(Refused::Stopping), PeerAnswer::Segments)
+                answer.map_or(
+                    PeerAnswer::Refused(PeerRefusal::Stopping),
+                    PeerAnswer::Segments,
+                )
             }
             PeerRequest::ReadIndex => PeerAnswer::ReadIndex(read_index(&self.raft).await),
-            PeerRequest::Transfer(request) => self
-                .raft
-                .handle_transfer_leader(request)
-                .await
-                .map_or(PeerAnswer::Refused(Refused::Stopping), PeerAnswer::Transfer),
+            PeerRequest::Transfer(request) => {
+                self.raft.handle_transfer_leader(request).await.map_or(
+                    PeerAnswer::Refused(PeerRefusal::Stopping),
+                    PeerAnswer::Transfer,
+                )
+            }
             PeerRequest::Vote(request) => {
                 or_stopping(self.raft.vote(request).await, PeerAnswer::Vote)
             }
             // They come on streams.
             PeerRequest::Connect | PeerRequest::Snapshot { .. } | PeerRequest::SnapshotPiece(_) => {
-                PeerAnswer::Refused(Refused::Malformed)
+                PeerAnswer::Refused(PeerRefusal::Malformed)
             }
         }
     }
@@ -147,7 +151,7 @@ impl<E: Engine> Served<E> {
     async fn forwarded(&self, from: NodeId, batch: Bytes) -> PeerAnswer {
         // Nobody proposes in another's name.
         if !decode_place(&batch).is_ok_and(|place| NodeId::from(place.node) == from) {
-            return PeerAnswer::Refused(Refused::Malformed);
+            return PeerAnswer::Refused(PeerRefusal::Malformed);
         }
         PeerAnswer::Forwarded(forward::propose(&self.raft, &self.peers, &self.clock, batch).await)
     }
@@ -186,12 +190,12 @@ impl<E: Engine> Served<E> {
                 let answer = taken.unwrap_or_else(PeerAnswer::Refused);
                 drop(send.send(answer.encode(&self.peers.header())).await);
             }
-            Ok(_) => self.refuse(&send, Refused::Malformed).await,
+            Ok(_) => self.refuse(&send, PeerRefusal::Malformed).await,
             Err(refused) => self.refuse(&send, refused).await,
         }
     }
 
-    async fn refuse(&self, send: &mpsc::Sender<Bytes>, refused: Refused) {
+    async fn refuse(&self, send: &mpsc::Sender<Bytes>, refused: PeerRefusal) {
         let answer = PeerAnswer::Refused(refused).encode(&self.peers.header());
         drop(send.send(answer).await);
     }
@@ -206,8 +210,10 @@ impl<E: Engine> Served<E> {
         let input = stream::iter([first]).chain(self.clone().later_appends(from, receive));
         let mut output = std::pin::pin!(self.raft.stream_append(input));
         while let Some(result) = output.next().await {
-            let answer =
-                result.map_or(PeerAnswer::Refused(Refused::Stopping), PeerAnswer::Appended);
+            let answer = result.map_or(
+                PeerAnswer::Refused(PeerRefusal::Stopping),
+                PeerAnswer::Appended,
+            );
             if send
                 .send(answer.encode(&self.peers.header()))
                 .await
@@ -238,10 +244,10 @@ impl<E: Engine> Served<E> {
         &self,
         vote: Vote,
         meta: SnapshotMeta,
-        mut gathered: Gathered,
+        mut gathered: SnapshotPieces,
         pieces: Channel,
         again: bool,
-    ) -> Result<PeerAnswer, Refused> {
+    ) -> Result<PeerAnswer, PeerRefusal> {
         let Channel { send, mut receive } = pieces;
         let from = gathered.from();
         let mut taken = if again {
@@ -254,10 +260,10 @@ impl<E: Engine> Served<E> {
             let message = if sent { receive.recv().await } else { None };
             let Some(message) = message else {
                 self.receiver.keep(gathered).await;
-                return Err(Refused::Stopping);
+                return Err(PeerRefusal::Stopping);
             };
             let PeerRequest::SnapshotPiece(piece) = self.read(from, &message)? else {
-                return Err(Refused::Malformed);
+                return Err(PeerRefusal::Malformed);
             };
             gathered.add(&piece)?;
             taken = PeerAnswer::Piece;
@@ -278,5 +284,5 @@ fn or_stopping<T, A>(
 where
     A: std::fmt::Debug,
 {
-    result.map_or(PeerAnswer::Refused(Refused::Stopping), answer)
+    result.map_or(PeerAnswer::Refused(PeerRefusal::Stopping), answer)
 }

@@ -15,10 +15,10 @@ use tokio::sync::{mpsc, oneshot};
 use tollbook_state::State;
 use tollbook_storage::{Engine, EngineError};
 
-use crate::codec::{self, CodecError, Mark};
-use crate::fatal::{Failure, Fatal};
-use crate::held::Hold;
-use crate::image::{Pages, Rows};
+use crate::codec::{self, AppliedMark, StoredBytesError};
+use crate::fatal::{Fatal, FatalFailure};
+use crate::held::Retention;
+use crate::image::{ImageRows, Pages};
 use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::types::{SnapshotMeta, TypeConfig};
 use crate::workers::Away;
@@ -34,7 +34,7 @@ pub(crate) enum Image {
     /// None: only the place was asked for.
     Later,
     /// A peer's state, which waits beside this node's.
-    Staged(Box<Staged>),
+    Staged(Box<StagedSnapshot>),
 }
 
 /// Names the place of a snapshot.
@@ -60,18 +60,18 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 pub(crate) struct StateCopy {
     asks: mpsc::Sender<PartRequest>,
     /// The log stays from here on, so that who has the copy can go on by it.
-    _hold: Arc<Hold>,
+    _hold: Arc<Retention>,
 }
 
 #[derive(Debug)]
 struct PartRequest {
     at: u64,
-    reply: oneshot::Sender<Part>,
+    reply: oneshot::Sender<SnapshotChunk>,
 }
 
 /// Some bytes of a copy.
 #[derive(Clone, Debug)]
-pub(crate) struct Part {
+pub(crate) struct SnapshotChunk {
     /// Length of the whole copy.
     pub(crate) total: u64,
     pub(crate) bytes: Bytes,
@@ -84,8 +84,8 @@ impl StateCopy {
         engine: &Arc<E>,
         away: &Away,
         fatal: &Fatal,
-        hold: Hold,
-    ) -> io::Result<(Self, Mark)> {
+        hold: Retention,
+    ) -> io::Result<(Self, AppliedMark)> {
         let (asks, asked) = mpsc::channel(1);
         let (begun, begins) = oneshot::channel();
         let (engine, failed) = (Arc::clone(engine), fatal.clone());
@@ -101,7 +101,7 @@ impl StateCopy {
     }
 
     /// Bytes from `at` on; none at its end. Fails when the node does.
-    pub(crate) async fn read(&self, at: u64) -> Option<Part> {
+    pub(crate) async fn read(&self, at: u64) -> Option<SnapshotChunk> {
         let (reply, part) = oneshot::channel();
         self.asks.send(PartRequest { at, reply }).await.ok()?;
         part.await.ok()
@@ -111,7 +111,7 @@ impl StateCopy {
     pub(crate) async fn pieces(&self) -> Option<Vec<Bytes>> {
         let (mut pieces, mut at) = (Vec::new(), 0);
         loop {
-            let Part { total: _, bytes } = self.read(at).await?;
+            let SnapshotChunk { total: _, bytes } = self.read(at).await?;
             if bytes.is_empty() {
                 return Some(pieces);
             }
@@ -123,11 +123,11 @@ impl StateCopy {
 
 async fn read_out<E: Engine>(
     engine: &E,
-    begun: oneshot::Sender<Mark>,
+    begun: oneshot::Sender<AppliedMark>,
     mut asked: mpsc::Receiver<PartRequest>,
-) -> Result<(), Failure> {
+) -> Result<(), FatalFailure> {
     let view = engine.view()?;
-    let applied = view.applied().ok_or(Failure::Stored {
+    let applied = view.applied().ok_or(FatalFailure::Stored {
         reason: "the state does not say up to which entry it goes",
     })?;
     let mark = codec::decode_mark(&applied.mark)?;
@@ -139,7 +139,7 @@ async fn read_out<E: Engine>(
     };
     let mut pages = Pages::new(view, &mark, SNAPSHOT_PIECE_BYTES)?;
     loop {
-        let part = Part {
+        let part = SnapshotChunk {
             total: pages.bytes(),
             bytes: pages.read(ask.at)?,
         };
@@ -154,8 +154,8 @@ async fn read_out<E: Engine>(
 
 /// A peer's state: made and written, and not yet this node's.
 #[derive(Debug)]
-pub(crate) struct Staged {
-    pub(crate) mark: Mark,
+pub(crate) struct StagedSnapshot {
+    pub(crate) mark: AppliedMark,
     pub(crate) state: State,
     /// For [`Engine::adopt_state`].
     pub(crate) ticket: u64,
@@ -172,17 +172,17 @@ pub(crate) enum StageError {
     Unfit,
 }
 
-impl From<CodecError> for StageError {
-    fn from(_: CodecError) -> Self {
+impl From<StoredBytesError> for StageError {
+    fn from(_: StoredBytesError) -> Self {
         Self::Unfit
     }
 }
 
-impl Staged {
+impl StagedSnapshot {
     /// Makes the state of an image, and writes its rows beside those of the state that there is.
     /// Takes seconds for millions of rows.
     pub(crate) fn new<E: Engine>(engine: &E, pieces: Vec<Bytes>) -> Result<Self, StageError> {
-        let (mark, mut rows) = Rows::open(pieces)?;
+        let (mark, mut rows) = ImageRows::open(pieces)?;
         let (mut made, mut damaged) = (None, false);
         let stored = codec::encode_mark(&mark);
         let ticket = engine.stage_state(mark.applied.index, &stored, &mut |pen| {
@@ -211,7 +211,7 @@ impl Staged {
 }
 
 /// Whether the state is the one of the mark.
-pub(crate) fn is_at(state: &State, mark: &Mark) -> bool {
+pub(crate) fn is_at(state: &State, mark: &AppliedMark) -> bool {
     let of_state = state.applied();
     let of_state = of_state.map(|applied| (applied.term, applied.log_index));
     of_state == Some((mark.applied.leader_id.term, mark.applied.index))

@@ -13,25 +13,28 @@ use tokio::sync::watch;
 
 use tollbook_audit::frame::Frame;
 use tollbook_state::codec::{CodecError, decode_place};
-use tollbook_state::command::{Micros, Place, SPEAKS};
-use tollbook_state::{Effects, EntryMeta, Member, Members, Payload, Rejection, Role, State};
-use tollbook_storage::{Engine, MetaKey, Row, SegmentFrame, Wrote};
+use tollbook_state::command::{BatchId, Micros, SPEAKS};
+use tollbook_state::{
+    Effects, EntryMeta, Member, MemberRole, Membership, Payload, Rejection, State,
+};
+use tollbook_storage::{Engine, MetaKey, SegmentFrame, StoredRow, Wrote};
 
 use crate::backfill::{self, head_place};
-use crate::codec::{self, Mark};
+use crate::codec::{self, AppliedMark};
 use crate::error::StartError;
-use crate::fatal::{Failure, Fatal};
-use crate::held::Held;
+use crate::fatal::{Fatal, FatalFailure};
+use crate::held::RetainedEntries;
 use crate::limits::SYNC_SEGMENTS_BYTES;
 use crate::options::{FrameHook, Replay};
-use crate::snapshot::{Image, Snapshot, SnapshotBuilder, Staged, StateCopy, is_at};
+use crate::snapshot::{Image, Snapshot, SnapshotBuilder, StagedSnapshot, StateCopy, is_at};
 use crate::state::{Progress, SharedState};
-use crate::stats::{Counters, add};
+use crate::stats::{StatCounters, add};
 use crate::types::{
-    Done, Entry, EntryPayload, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig,
+    EntryApplied, EntryPayload, LogEntry, LogId, RaftMembership, SnapshotMeta, StoredMembership,
+    TypeConfig,
 };
 use crate::waiters::Waiters;
-use crate::wanted::{Seal, Wanted};
+use crate::wanted::{PendingSeal, WantedCheckpoints};
 use crate::workers::Away;
 
 /// What the state machine tells, and to whom.
@@ -40,24 +43,24 @@ pub(crate) struct Outlets {
     pub(crate) progress: watch::Sender<Progress>,
     /// Apart from the progress, so that who waits for a change is not woken by each call.
     pub(crate) changes: watch::Sender<u64>,
-    pub(crate) wanted: watch::Sender<Wanted>,
+    pub(crate) wanted: watch::Sender<WantedCheckpoints>,
     pub(crate) on_frames: Option<FrameHook>,
     pub(crate) replay: Replay,
     pub(crate) away: Away,
-    pub(crate) held: Held,
-    pub(crate) counters: Arc<Counters>,
+    pub(crate) held: RetainedEntries,
+    pub(crate) counters: Arc<StatCounters>,
     pub(crate) fatal: Fatal,
 }
 
 /// Consensus over the replicated state of an engine.
-pub(crate) type Node<E> = openraft::Raft<TypeConfig, StateMachine<E>>;
+pub(crate) type ConsensusCore<E> = openraft::Raft<TypeConfig, StateMachine<E>>;
 
 /// The replicated state on an engine.
 pub(crate) struct StateMachine<E> {
     engine: Arc<E>,
     state: SharedState,
     /// As stored with the state; none before the first entry.
-    mark: Option<Mark>,
+    mark: Option<AppliedMark>,
     /// The cluster's version that the directory is stamped with.
     version: u16,
     /// Openraft asked for a snapshot, here or in an installed one.
@@ -77,17 +80,17 @@ struct Unflushed {
 impl<E: Engine> StateMachine<E> {
     /// Loads what the engine holds.
     pub(crate) fn open(engine: Arc<E>, outlets: Outlets) -> Result<Self, StartError> {
-        let applied = engine.applied().map_err(Failure::from)?;
+        let applied = engine.applied().map_err(FatalFailure::from)?;
         let mark = applied
             .map(|applied| codec::decode_mark(&applied.mark))
             .transpose()
-            .map_err(Failure::from)?;
+            .map_err(FatalFailure::from)?;
         let mut rows = Vec::new();
         engine
             .each_row(&mut |key, value| rows.push((key.to_vec(), value.to_vec())))
-            .map_err(Failure::from)?;
+            .map_err(FatalFailure::from)?;
         let state = load(mark.as_ref(), rows)?;
-        backfill::settle_head(&*engine, state.head()).map_err(Failure::from)?;
+        backfill::settle_head(&*engine, state.head()).map_err(FatalFailure::from)?;
         if let Some(mark) = &mark {
             outlets.counters.flushed(mark.applied.index);
         }
@@ -109,14 +112,14 @@ impl<E: Engine> StateMachine<E> {
         Arc::clone(&self.state)
     }
 
-    fn apply_entry(&mut self, entry: &Entry) -> io::Result<()> {
+    fn apply_entry(&mut self, entry: &LogEntry) -> io::Result<()> {
         self.outlets.fatal.check()?;
         let place = place_of(&entry.payload);
         let index = entry.log_id.index;
         let (effects, version) = self.change_state(entry, place);
         self.reach(version, index)?;
         if let Some(Rejection::Undecodable(CodecError::UnknownVersion { .. })) = effects.rejected {
-            return Err(self.failed(Failure::Newer { index }));
+            return Err(self.failed(FatalFailure::Newer { index }));
         }
         // The book before the database: a state must never be durable ahead of its frames.
         let frame_bytes = self.write_frames(&effects.frames)?;
@@ -132,7 +135,7 @@ impl<E: Engine> StateMachine<E> {
     }
 
     /// Also the cluster's version after it.
-    fn change_state(&self, entry: &Entry, place: Option<Place>) -> (Effects, u16) {
+    fn change_state(&self, entry: &LogEntry, place: Option<BatchId>) -> (Effects, u16) {
         let leader = node_number(entry.log_id.leader_id.node_id);
         let node = place.map_or(leader, |place| place.node);
         let LogId { leader_id, index } = entry.log_id;
@@ -163,7 +166,7 @@ impl<E: Engine> StateMachine<E> {
             return Ok(());
         }
         if version > SPEAKS {
-            return Err(self.failed(Failure::Newer { index }));
+            return Err(self.failed(FatalFailure::Newer { index }));
         }
         let stamp = u32::from(version).to_be_bytes();
         let stamped = self.engine.put_meta(MetaKey::Format, &stamp);
@@ -194,9 +197,9 @@ impl<E: Engine> StateMachine<E> {
         Ok(written)
     }
 
-    fn advance(&mut self, entry: &Entry) -> &Mark {
+    fn advance(&mut self, entry: &LogEntry) -> &AppliedMark {
         let applied = entry.log_id;
-        let mark = self.mark.get_or_insert_with(|| Mark {
+        let mark = self.mark.get_or_insert_with(|| AppliedMark {
             applied,
             membership: StoredMembership::default(),
         });
@@ -208,7 +211,7 @@ impl<E: Engine> StateMachine<E> {
     }
 
     /// Asks the keeper for what is due.
-    fn count(&mut self, entry: &Entry, effects: &Effects, frame_bytes: u64) {
+    fn count(&mut self, entry: &LogEntry, effects: &Effects, frame_bytes: u64) {
         let index = entry.log_id.index;
         let rows = effects.writes.iter();
         let rows = rows.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
@@ -223,7 +226,10 @@ impl<E: Engine> StateMachine<E> {
         let replay = self.outlets.replay;
         let flush = unflushed.bytes > replay.bytes || unflushed.entries > replay.entries;
         let sync = unflushed.frame_bytes > SYNC_SEGMENTS_BYTES;
-        let seal = effects.sealed.clone().map(|sealed| Seal { index, sealed });
+        let seal = effects
+            .sealed
+            .clone()
+            .map(|sealed| PendingSeal { index, sealed });
         if flush {
             *unflushed = Unflushed::default();
         }
@@ -237,7 +243,7 @@ impl<E: Engine> StateMachine<E> {
         }
     }
 
-    fn tell(&self, entry: &Entry, place: Option<Place>, effects: Effects) {
+    fn tell(&self, entry: &LogEntry, place: Option<BatchId>, effects: Effects) {
         let Outlets {
             waiters,
             progress,
@@ -264,19 +270,22 @@ impl<E: Engine> StateMachine<E> {
         }
     }
 
-    fn failed(&self, failure: impl Into<Failure>) -> io::Error {
+    fn failed(&self, failure: impl Into<FatalFailure>) -> io::Error {
         self.outlets.fatal.fail(failure)
     }
 
     /// A copy that comes without the network is taken apart and made a state here.
-    async fn staged(&self, image: Image) -> io::Result<Staged> {
+    async fn staged(&self, image: Image) -> io::Result<StagedSnapshot> {
         match image {
             Image::Staged(staged) => Ok(*staged),
             Image::Copy(copy) => {
                 let pieces = copy.pieces().await;
                 let pieces = pieces.ok_or_else(|| io::Error::other("the copy ended"))?;
                 let engine = Arc::clone(&self.engine);
-                let staged = self.outlets.away.run(move || Staged::new(&*engine, pieces));
+                let staged = self
+                    .outlets
+                    .away
+                    .run(move || StagedSnapshot::new(&*engine, pieces));
                 let staged = staged.await;
                 let staged = staged.ok_or_else(|| io::Error::other("the copy was not read"))?;
                 staged.map_err(io::Error::other)
@@ -316,10 +325,10 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
             // A panic would leave openraft, and all who wait, without an answer.
             let applied = catch_unwind(AssertUnwindSafe(|| self.apply_entry(&entry)));
             let index = entry.log_id.index;
-            applied.unwrap_or_else(|_| Err(self.failed(Failure::Apply { index })))?;
+            applied.unwrap_or_else(|_| Err(self.failed(FatalFailure::Apply { index })))?;
             // After the receipts: the proposer takes the end of its batch for the end of waiting.
             if let Some(responder) = responder {
-                responder.send(Done);
+                responder.send(EntryApplied);
             }
         }
         Ok(())
@@ -338,7 +347,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         image: Image,
     ) -> Result<(), io::Error> {
         self.outlets.fatal.check()?;
-        let Staged {
+        let StagedSnapshot {
             mark,
             state,
             ticket,
@@ -398,7 +407,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
 }
 
 /// The state of these rows, which must be the one of the mark.
-pub(crate) fn load(mark: Option<&Mark>, rows: Vec<Row>) -> Result<State, StartError> {
+pub(crate) fn load(mark: Option<&AppliedMark>, rows: Vec<StoredRow>) -> Result<State, StartError> {
     let state = State::load(rows.into_iter()).map_err(|source| StartError::Load {
         source: Box::new(source),
     })?;
@@ -409,29 +418,29 @@ pub(crate) fn load(mark: Option<&Mark>, rows: Vec<Row>) -> Result<State, StartEr
     if fits {
         Ok(state)
     } else {
-        Err(StartError::Failure(Failure::Stored {
+        Err(StartError::Failure(FatalFailure::Stored {
             reason: "the rows of the state are not of the entry that it names",
         }))
     }
 }
 
-fn place_of(payload: &EntryPayload) -> Option<Place> {
+fn place_of(payload: &EntryPayload) -> Option<BatchId> {
     match payload {
         EntryPayload::Normal(proposal) => decode_place(&proposal.batch).ok(),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     }
 }
 
-fn members(membership: &Membership) -> Members {
+fn members(membership: &RaftMembership) -> Membership {
     let voters: std::collections::BTreeSet<u64> = membership.voter_ids().collect();
     let role = |id| {
         if voters.contains(id) {
-            Role::Voter
+            MemberRole::Voter
         } else {
-            Role::Learner
+            MemberRole::Learner
         }
     };
-    Members {
+    Membership {
         nodes: membership
             .nodes()
             .map(|(id, peer)| Member {

@@ -41,7 +41,7 @@ pub struct Stats {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Counters {
+pub(crate) struct StatCounters {
     synced_index: AtomicU64,
     applied_index: AtomicU64,
     flushed_index: AtomicU64,
@@ -58,7 +58,7 @@ pub(crate) struct Counters {
     pub(crate) state_flushes: AtomicU64,
 }
 
-impl Counters {
+impl StatCounters {
     pub(crate) fn synced(&self, writes: usize, took: Duration, last: Option<u64>) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let bits = usize::try_from(u64::BITS - micros.leading_zeros()).unwrap_or(MICROS_BUCKETS);

@@ -11,12 +11,12 @@ use tollbook_audit::Head;
 use tollbook_state::command::Micros;
 use tollbook_storage::{Engine, MetaKey};
 
-use crate::codec::{self, Mark};
+use crate::codec::{self, AppliedMark};
 use crate::error::StartError;
-use crate::fatal::Failure;
+use crate::fatal::FatalFailure;
 use crate::limits::READ_BYTES_LIMIT;
 use crate::state_machine::load;
-use crate::types::{Entry, EntryPayload, LeaderId, LogId, Membership, NodeId, Peer, Vote};
+use crate::types::{EntryPayload, LeaderId, LogEntry, LogId, NodeId, Peer, RaftMembership, Vote};
 
 /// What the disk of a node without its cluster holds. Looking changes nothing.
 #[derive(Debug)]
@@ -29,31 +29,31 @@ pub struct Survivor {
     pub last: Micros,
     node: NodeId,
     me: Peer,
-    log: LogEnd,
+    log: SurvivorLogEnd,
 }
 
 /// The newest that the log says.
 #[derive(Debug, Default)]
-struct LogEnd {
+struct SurvivorLogEnd {
     last: Option<LogId>,
-    membership: Option<Membership>,
+    membership: Option<RaftMembership>,
     term: u64,
 }
 
 impl Survivor {
     /// Looks at a node's disk. Refused where it holds no log, or another node's.
     pub fn of<E: Engine>(engine: &E, node: u32) -> Result<Self, StartError> {
-        let mark = engine.applied().map_err(Failure::from)?;
+        let mark = engine.applied().map_err(FatalFailure::from)?;
         let mark = mark.map(|applied| codec::decode_mark(&applied.mark));
-        let mark = mark.transpose().map_err(Failure::from)?;
+        let mark = mark.transpose().map_err(FatalFailure::from)?;
         let mut rows = Vec::new();
         engine
             .each_row(&mut |key, value| rows.push((key.to_vec(), value.to_vec())))
-            .map_err(Failure::from)?;
+            .map_err(FatalFailure::from)?;
         let state = load(mark.as_ref(), rows)?;
-        let log = LogEnd::read(engine, mark)?;
+        let log = SurvivorLogEnd::read(engine, mark)?;
         let node = NodeId::from(node);
-        let members = log.membership.iter().flat_map(Membership::nodes);
+        let members = log.membership.iter().flat_map(RaftMembership::nodes);
         let mut others = BTreeMap::new();
         let mut me = None;
         for (id, peer) in members {
@@ -84,12 +84,12 @@ impl Survivor {
             node_id: node,
         };
         let nodes = BTreeMap::from([(node, me)]);
-        let membership = Membership::new(vec![BTreeSet::from([node])], nodes);
+        let membership = RaftMembership::new(vec![BTreeSet::from([node])], nodes);
         let membership = membership.map_err(|error| StartError::Consensus {
             source: Box::new(error),
         })?;
         let index = log.last.map_or(0, |last| last.index.saturating_add(1));
-        let entry = Entry {
+        let entry = LogEntry {
             log_id: LogId { leader_id, index },
             payload: EntryPayload::Membership(membership),
         };
@@ -102,16 +102,16 @@ impl Survivor {
             .put_meta(MetaKey::Vote, &codec::encode_vote(&vote))
             .and_then(|()| engine.append_log(index, &[codec::encode_entry(&entry)]))
             .and_then(|()| engine.sync())
-            .map_err(Failure::from)?;
+            .map_err(FatalFailure::from)?;
         Ok(())
     }
 }
 
-impl LogEnd {
+impl SurvivorLogEnd {
     /// Reads the log once, from the applied state on and beyond.
-    fn read<E: Engine>(engine: &E, mark: Option<Mark>) -> Result<Self, StartError> {
+    fn read<E: Engine>(engine: &E, mark: Option<AppliedMark>) -> Result<Self, StartError> {
         let mut end = Self::default();
-        if let Some(Mark {
+        if let Some(AppliedMark {
             applied,
             membership,
         }) = mark
@@ -119,16 +119,16 @@ impl LogEnd {
             end.last = Some(applied);
             end.membership = Some(membership.membership().clone());
         }
-        let vote = engine.meta(MetaKey::Vote).map_err(Failure::from)?;
+        let vote = engine.meta(MetaKey::Vote).map_err(FatalFailure::from)?;
         if let Some(vote) = vote {
             end.term = codec::decode_vote(&vote)
-                .map_err(Failure::from)?
+                .map_err(FatalFailure::from)?
                 .leader_id
                 .term;
         }
-        let purged = engine.meta(MetaKey::Purged).map_err(Failure::from)?;
+        let purged = engine.meta(MetaKey::Purged).map_err(FatalFailure::from)?;
         if let Some(purged) = purged {
-            let purged = codec::decode_log_id(&purged).map_err(Failure::from)?;
+            let purged = codec::decode_log_id(&purged).map_err(FatalFailure::from)?;
             end.last = end.last.max(purged);
         }
         let Some((first, last)) = engine.log_range() else {
@@ -137,9 +137,9 @@ impl LogEnd {
         let mut next = first;
         while next <= last {
             let rows = engine.read_log(next..last.saturating_add(1), READ_BYTES_LIMIT);
-            for (index, row) in rows.map_err(Failure::from)? {
-                let Entry { log_id, payload } =
-                    codec::decode_entry(index, &row).map_err(Failure::from)?;
+            for (index, row) in rows.map_err(FatalFailure::from)? {
+                let LogEntry { log_id, payload } =
+                    codec::decode_entry(index, &row).map_err(FatalFailure::from)?;
                 end.last = end.last.max(Some(log_id));
                 if let EntryPayload::Membership(membership) = payload {
                     end.membership = Some(membership);

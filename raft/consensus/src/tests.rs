@@ -15,15 +15,15 @@ use tollbook_storage::{Disk, Engine, FORMAT, Memory};
 
 use crate::fatal::Fatal;
 use crate::flusher;
-use crate::held::Held;
+use crate::held::RetainedEntries;
 use crate::log_store::LogStore;
 use crate::options::Replay;
 use crate::state::Progress;
 use crate::state_machine::{Outlets, StateMachine};
-use crate::stats::Counters;
+use crate::stats::StatCounters;
 use crate::types::TypeConfig;
 use crate::waiters::Waiters;
-use crate::wanted::Wanted;
+use crate::wanted::WantedCheckpoints;
 use crate::workers::Workers;
 
 /// Time passes when all wait, so the suite's pauses cost nothing.
@@ -48,7 +48,7 @@ pub(crate) type Stores<E> = (LogStore<E>, StateMachine<E>);
 pub(crate) fn stores<E: Engine>(engine: E) -> Stores<E> {
     let engine = Arc::new(engine);
     let fatal = Fatal::new(Arc::new(|failure| panic!("{failure}")));
-    let counters = Arc::new(Counters::default());
+    let counters = Arc::new(StatCounters::default());
     let counted = Arc::clone(&counters);
     let (flusher, syncing) = flusher::start((Arc::clone(&engine), false), fatal.clone(), counted);
     drop(TaskTracker::new().spawn(syncing));
@@ -56,11 +56,11 @@ pub(crate) fn stores<E: Engine>(engine: E) -> Stores<E> {
         waiters: Waiters::new(1, 1),
         progress: watch::channel(Progress::default()).0,
         changes: watch::channel(0).0,
-        wanted: watch::channel(Wanted::default()).0,
+        wanted: watch::channel(WantedCheckpoints::default()).0,
         on_frames: None,
         replay: Replay::default(),
         away: Workers::as_tasks().away(),
-        held: Held::default(),
+        held: RetainedEntries::default(),
         counters,
         fatal: fatal.clone(),
     };
@@ -119,7 +119,7 @@ fn votes_and_entries_survive_a_power_loss_after_their_flush() {
     use openraft::type_config::TypeConfigExt;
     use tollbook_storage::Crash;
 
-    use crate::types::{Entry, LeaderId, LogId, Vote};
+    use crate::types::{LeaderId, LogEntry, LogId, Vote};
 
     let disk = Disk::new();
     let vote = Vote {
@@ -138,7 +138,7 @@ fn votes_and_entries_survive_a_power_loss_after_their_flush() {
         log.save_vote(&vote).await.unwrap();
         let (tx, rx) = TypeConfig::oneshot::<Result<(), io::Error>>();
         let entries: Vec<_> = (1..4)
-            .map(|index| Entry::new_blank(log_id(index)))
+            .map(|index| LogEntry::new_blank(log_id(index)))
             .collect();
         log.append(entries, IOFlushed::signal(tx)).await.unwrap();
         rx.await.unwrap()
@@ -158,15 +158,15 @@ fn votes_and_entries_survive_a_power_loss_after_their_flush() {
 }
 
 /// Entries that begin a log and seal it.
-fn first_entries() -> Vec<crate::types::Entry> {
+fn first_entries() -> Vec<crate::types::LogEntry> {
     use openraft::entry::RaftEntry;
     use tollbook_state::codec::encode_batch;
-    use tollbook_state::command::{Batch, Command, Genesis, Place};
+    use tollbook_state::command::{Batch, BatchId, Command, Genesis};
 
-    use crate::types::{Entry, LeaderId, LogId, Proposal};
+    use crate::types::{LeaderId, LogEntry, LogId, Proposal};
 
     let entry = |index: u64, commands: Vec<Command>| {
-        let place = Place {
+        let place = BatchId {
             node: 1,
             boot: 1,
             sequence: index,
@@ -179,7 +179,7 @@ fn first_entries() -> Vec<crate::types::Entry> {
             },
             index,
         };
-        Entry::new_normal(
+        LogEntry::new_normal(
             log_id,
             Proposal {
                 stamp: index * 1000,
@@ -213,7 +213,7 @@ fn an_installed_snapshot_is_the_state_it_was_made_of() {
     use tollbook_storage::Crash;
 
     use crate::backfill::tests::fetch_head;
-    use crate::snapshot::{Image, StageError, Staged};
+    use crate::snapshot::{Image, StageError, StagedSnapshot};
 
     let digest = |machine: &StateMachine<Memory>| machine.state().read().digest();
     let (disk, from_disk) = (Disk::new(), Disk::new());
@@ -235,7 +235,7 @@ fn an_installed_snapshot_is_the_state_it_was_made_of() {
         };
         let pieces = copy.pieces().await.unwrap();
         let image = |pieces| {
-            let staged = Staged::new(&Memory::open(&disk).unwrap(), pieces);
+            let staged = StagedSnapshot::new(&Memory::open(&disk).unwrap(), pieces);
             staged.map(|staged| Image::Staged(Box::new(staged)))
         };
         let cut = pieces.concat();

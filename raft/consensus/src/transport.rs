@@ -14,7 +14,7 @@ use crate::types::{NodeId, Peer};
 ///
 /// A message that fails may have arrived all the same. None is ever delivered twice by one call,
 /// and none to another node than the one that was meant: a transport proves who it speaks to.
-pub trait Transport: Send + Sync + 'static {
+pub trait PeerTransport: Send + Sync + 'static {
     /// From now on, hands messages and streams of peers to `service`, until it is called again or
     /// dropped with the transport. Called once, from the runtime that the node runs on.
     fn serve(&self, service: Arc<dyn Service>);
@@ -22,7 +22,7 @@ pub trait Transport: Send + Sync + 'static {
     /// One message, and its answer. Fails after `within` at the latest.
     fn call(
         &self,
-        to: Target,
+        to: Addressee,
         message: Bytes,
         urgency: Urgency,
         within: Duration,
@@ -32,7 +32,7 @@ pub trait Transport: Send + Sync + 'static {
     /// Fails after `within` if none can be had.
     fn open(
         &self,
-        to: Target,
+        to: Addressee,
         urgency: Urgency,
         within: Duration,
     ) -> BoxFuture<'static, Result<Channel, LinkError>>;
@@ -56,7 +56,7 @@ pub trait Service: Send + Sync + 'static {
 
 /// Whom a message is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
+pub struct Addressee {
     /// Its number, which its certificate must name.
     pub node: NodeId,
     /// Where it is.
@@ -120,12 +120,12 @@ pub enum LinkError {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoPeers;
 
-impl Transport for NoPeers {
+impl PeerTransport for NoPeers {
     fn serve(&self, _service: Arc<dyn Service>) {}
 
     fn call(
         &self,
-        to: Target,
+        to: Addressee,
         _message: Bytes,
         _urgency: Urgency,
         _within: Duration,
@@ -135,7 +135,7 @@ impl Transport for NoPeers {
 
     fn open(
         &self,
-        to: Target,
+        to: Addressee,
         _urgency: Urgency,
         _within: Duration,
     ) -> BoxFuture<'static, Result<Channel, LinkError>> {
@@ -147,7 +147,7 @@ impl Transport for NoPeers {
     }
 }
 
-fn unconfigured(to: Target) -> LinkError {
+fn unconfigured(to: Addressee) -> LinkError {
     LinkError::Unreachable {
         node: to.node,
         address: to.peer.peer_address,

@@ -51,9 +51,9 @@ impl fmt::Display for Proposal {
 /// What openraft hands back for an entry: that it is applied. Results travel through the receipts
 /// of the apply stream, at every node alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Done;
+pub(crate) struct EntryApplied;
 
-impl fmt::Display for Done {
+impl fmt::Display for EntryApplied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("applied")
     }
@@ -63,7 +63,7 @@ openraft::declare_raft_types!(
     /// openraft's parameters.
     pub(crate) TypeConfig:
         D = Proposal,
-        R = Done,
+        R = EntryApplied,
         NodeId = u64,
         Node = Peer,
         Term = u64,
@@ -71,13 +71,13 @@ openraft::declare_raft_types!(
         AsyncRuntime = Runtime,
 );
 
-pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;
+pub(crate) type LogEntry = openraft::alias::EntryOf<TypeConfig>;
 pub(crate) type EntryPayload = openraft::alias::PayloadOf<TypeConfig>;
 pub(crate) type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
-pub(crate) type Membership = openraft::Membership<u64, Peer>;
+pub(crate) type RaftMembership = openraft::Membership<u64, Peer>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
-pub(crate) type Metrics =
+pub(crate) type MetricsReceiver =
     openraft::alias::WatchReceiverOf<TypeConfig, openraft::RaftMetrics<TypeConfig>>;

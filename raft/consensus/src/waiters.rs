@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use tollbook_state::command::Place;
+use tollbook_state::command::BatchId;
 use tollbook_state::{CommandResult, Receipts};
 
 use crate::error::CommitError;
@@ -40,8 +40,8 @@ impl Waiters {
         }
     }
 
-    pub(crate) fn place(&self, sequence: u64) -> Place {
-        Place {
+    pub(crate) fn place(&self, sequence: u64) -> BatchId {
+        BatchId {
             node: self.node,
             boot: self.boot,
             sequence,
@@ -75,7 +75,7 @@ impl Waiters {
     }
 
     /// The batch is done, and left no results: it was applied before, or could not be read.
-    pub(crate) fn give_up(&self, place: Place) {
+    pub(crate) fn give_up(&self, place: BatchId) {
         let waiting = self.take(place);
         waiting
             .into_iter()
@@ -92,7 +92,7 @@ impl Waiters {
             .for_each(|answer| fail(answer, error));
     }
 
-    fn take(&self, place: Place) -> Option<Waiting> {
+    fn take(&self, place: BatchId) -> Option<Waiting> {
         let ours = (place.node, place.boot) == (self.node, self.boot);
         if ours {
             self.batches.lock().remove(&place.sequence)

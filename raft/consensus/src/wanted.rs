@@ -4,21 +4,21 @@ use tollbook_state::Sealed;
 
 /// A seal and the entry that made it.
 #[derive(Clone, Debug)]
-pub(crate) struct Seal {
+pub(crate) struct PendingSeal {
     pub(crate) index: u64,
     pub(crate) sealed: Sealed,
 }
 
 /// Counts, so that nothing is lost and nothing queues.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Wanted {
+pub(crate) struct WantedCheckpoints {
     pub(crate) flushes: u64,
     pub(crate) syncs: u64,
-    pub(crate) seal: Option<Seal>,
+    pub(crate) seal: Option<PendingSeal>,
 }
 
-impl Wanted {
-    pub(crate) fn add(&mut self, flush: bool, sync: bool, seal: Option<Seal>) {
+impl WantedCheckpoints {
+    pub(crate) fn add(&mut self, flush: bool, sync: bool, seal: Option<PendingSeal>) {
         self.flushes += u64::from(flush);
         self.syncs += u64::from(sync);
         if seal.is_some() {

@@ -11,7 +11,7 @@ use openraft::raft::{
     TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
-use crate::codec::{self, CodecError, Cursor, put_bytes, put_membership, put_option};
+use crate::codec::{self, StoredBytes, StoredBytesError, put_bytes, put_membership, put_option};
 use crate::types::{LogId, NodeId, Peer, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
 /// Version of all messages. Nodes of two versions refuse each other's.
@@ -22,7 +22,7 @@ const ENTRIES_LIMIT: u64 = 65_536;
 
 /// Whose message it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Header {
+pub(crate) struct PeerHeader {
     /// Which cluster's: the beginning of a hash of its origin.
     pub(crate) cluster: [u8; 16],
     /// Which node's.
@@ -43,7 +43,7 @@ pub(crate) enum PeerRequest {
     /// For the program above: consensus does not look into it.
     Ask(Bytes),
     /// A change of the members, for the leader.
-    Change(Change),
+    Change(MemberChange),
     /// Begins a stream for the program above: once it is taken, its bytes follow both ways.
     Connect,
     /// A batch for the leader to propose.
@@ -75,7 +75,7 @@ pub(crate) enum PeerRequest {
 
 /// A change of the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum MemberChange {
     /// Takes a node in that gets entries and has no vote, or changes what is known of a member.
     AddLearner {
         /// Its number, never used before by another.
@@ -112,11 +112,11 @@ pub(crate) enum PeerAnswer {
     /// The program above has taken the stream.
     Connected,
     /// What became of a batch.
-    Forwarded(Forwarded),
+    Forwarded(ForwardResult),
     /// So many bytes of a snapshot are there, from its beginning on.
     Gathered(u64),
     /// Nothing was done.
-    Refused(Refused),
+    Refused(PeerRefusal),
     /// Apply up to here, if anywhere.
     ReadIndex(Option<u64>),
     /// About segments of the book.
@@ -156,7 +156,7 @@ pub enum ChangeError {
 
 /// What became of a forwarded batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Forwarded {
+pub(crate) enum ForwardResult {
     /// Its entry is applied at the leader.
     Done,
     /// Not proposed.
@@ -170,7 +170,7 @@ pub(crate) enum Forwarded {
 
 /// Why a node does not take a peer's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum PeerRefusal {
     /// Not a message, or none that a peer of this version sends.
     #[error("the message cannot be read")]
     Malformed,
@@ -200,7 +200,7 @@ pub(crate) enum Refused {
     Stranger,
 }
 
-impl Header {
+impl PeerHeader {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_slice(&self.cluster);
         out.put_u64(self.from);
@@ -209,7 +209,7 @@ impl Header {
         out.put_u64(self.wall);
     }
 
-    fn take(cursor: &mut Cursor<'_>) -> Result<Self, CodecError> {
+    fn take(cursor: &mut StoredBytes<'_>) -> Result<Self, StoredBytesError> {
         Ok(Self {
             cluster: cursor.take()?,
             from: cursor.node_id()?,
@@ -240,7 +240,7 @@ impl PeerRequest {
         }
     }
 
-    pub(crate) fn encode(&self, header: &Header) -> Bytes {
+    pub(crate) fn encode(&self, header: &PeerHeader) -> Bytes {
         let mut out = codec::begin_as(WIRE, 96 + self.room());
         header.put(&mut out);
         match self {
@@ -323,9 +323,9 @@ impl PeerRequest {
     }
 
     /// Reads a message. Batches and pieces share its memory.
-    pub(crate) fn decode(message: &Bytes) -> Result<(Header, Self), CodecError> {
-        let mut cursor = Cursor::open_as(WIRE, message)?;
-        let header = Header::take(&mut cursor)?;
+    pub(crate) fn decode(message: &Bytes) -> Result<(PeerHeader, Self), StoredBytesError> {
+        let mut cursor = StoredBytes::open_as(WIRE, message)?;
+        let header = PeerHeader::take(&mut cursor)?;
         let kind = cursor.u8()?;
         let request = match kind {
             0 => Self::Append(append(message, &mut cursor)?),
@@ -349,7 +349,7 @@ impl PeerRequest {
             9 => Self::Vote(vote_request(&mut cursor)?),
             10 => Self::Segments(message.slice_ref(cursor.rest())),
             11 => Self::Connect,
-            _ => return Err(CodecError::Malformed),
+            _ => return Err(StoredBytesError::Malformed),
         };
         cursor.close()?;
         Ok((header, request))
@@ -357,7 +357,7 @@ impl PeerRequest {
 }
 
 impl PeerAnswer {
-    pub(crate) fn encode(&self, header: &Header) -> Bytes {
+    pub(crate) fn encode(&self, header: &PeerHeader) -> Bytes {
         let room = match self {
             Self::Asked(bytes) | Self::Segments(bytes) => bytes.len(),
             Self::Appended(_)
@@ -413,9 +413,9 @@ impl PeerAnswer {
     }
 
     /// Reads an answer. What the program above said shares its memory.
-    pub(crate) fn decode(message: &Bytes) -> Result<(Header, Self), CodecError> {
-        let mut cursor = Cursor::open_as(WIRE, message)?;
-        let header = Header::take(&mut cursor)?;
+    pub(crate) fn decode(message: &Bytes) -> Result<(PeerHeader, Self), StoredBytesError> {
+        let mut cursor = StoredBytes::open_as(WIRE, message)?;
+        let header = PeerHeader::take(&mut cursor)?;
         let answer = match cursor.u8()? {
             0 => Self::Appended(Ok(cursor.option()?)),
             1 => Self::Appended(Err(StreamAppendError::Conflict(cursor.log_id()?))),
@@ -430,11 +430,11 @@ impl PeerAnswer {
                 leader: node(&mut cursor)?,
             })),
             11 => Self::Changed(Err(ChangeError::Busy)),
-            8 => Self::Forwarded(Forwarded::Done),
-            9 => Self::Forwarded(Forwarded::NotLeader {
+            8 => Self::Forwarded(ForwardResult::Done),
+            9 => Self::Forwarded(ForwardResult::NotLeader {
                 leader: node(&mut cursor)?,
             }),
-            10 => Self::Forwarded(Forwarded::Unknown),
+            10 => Self::Forwarded(ForwardResult::Unknown),
             14 => Self::Refused(refused(&mut cursor)?),
             15 => Self::ReadIndex(node(&mut cursor)?),
             16 => Self::Snapshot(vote(&mut cursor)?),
@@ -456,7 +456,7 @@ impl PeerAnswer {
             22 => Self::Segments(message.slice_ref(cursor.rest())),
             23 => Self::Connected,
             24 => Self::Gathered(cursor.u64()?),
-            _ => return Err(CodecError::Malformed),
+            _ => return Err(StoredBytesError::Malformed),
         };
         cursor.close()?;
         Ok((header, answer))
@@ -475,14 +475,14 @@ fn put_append(out: &mut Vec<u8>, append: &AppendEntriesRequest<TypeConfig>) {
 
 fn append(
     message: &Bytes,
-    cursor: &mut Cursor<'_>,
-) -> Result<AppendEntriesRequest<TypeConfig>, CodecError> {
+    cursor: &mut StoredBytes<'_>,
+) -> Result<AppendEntriesRequest<TypeConfig>, StoredBytesError> {
     let vote = vote(cursor)?;
     let prev_log_id = cursor.option()?;
     let leader_commit = cursor.option()?;
     let count = cursor.u64()?;
     if count > ENTRIES_LIMIT {
-        return Err(CodecError::Malformed);
+        return Err(StoredBytesError::Malformed);
     }
     let mut entries = Vec::new();
     let mut at = prev_log_id;
@@ -492,7 +492,7 @@ fn append(
         let entry = codec::decode_entry(index, &row)?;
         // Raft's terms never go back along a log.
         if at.is_some_and(|at| entry.log_id <= at) {
-            return Err(CodecError::Malformed);
+            return Err(StoredBytesError::Malformed);
         }
         at = Some(entry.log_id);
         entries.push(entry);
@@ -538,43 +538,43 @@ fn put_changed(out: &mut Vec<u8>, result: &Result<(), ChangeError>) {
     }
 }
 
-fn put_forwarded(out: &mut Vec<u8>, forwarded: Forwarded) {
+fn put_forwarded(out: &mut Vec<u8>, forwarded: ForwardResult) {
     match forwarded {
-        Forwarded::Done => out.put_u8(8),
-        Forwarded::NotLeader { leader } => {
+        ForwardResult::Done => out.put_u8(8),
+        ForwardResult::NotLeader { leader } => {
             out.put_u8(9);
             put_node(out, leader);
         }
-        Forwarded::Unknown => out.put_u8(10),
+        ForwardResult::Unknown => out.put_u8(10),
     }
 }
 
-fn put_refused(out: &mut Vec<u8>, refused: Refused) {
+fn put_refused(out: &mut Vec<u8>, refused: PeerRefusal) {
     out.put_u8(14);
     let (kind, version) = match refused {
-        Refused::Malformed => (0, 0),
-        Refused::Version { version } => (1, version),
-        Refused::OtherCluster => (2, 0),
-        Refused::OtherNode => (3, 0),
-        Refused::Removed => (4, 0),
-        Refused::RolledBack => (5, 0),
-        Refused::Stopping => (6, 0),
-        Refused::Stranger => (7, 0),
+        PeerRefusal::Malformed => (0, 0),
+        PeerRefusal::Version { version } => (1, version),
+        PeerRefusal::OtherCluster => (2, 0),
+        PeerRefusal::OtherNode => (3, 0),
+        PeerRefusal::Removed => (4, 0),
+        PeerRefusal::RolledBack => (5, 0),
+        PeerRefusal::Stopping => (6, 0),
+        PeerRefusal::Stranger => (7, 0),
     };
     out.put_slice(&[kind, version]);
 }
 
-fn refused(cursor: &mut Cursor<'_>) -> Result<Refused, CodecError> {
+fn refused(cursor: &mut StoredBytes<'_>) -> Result<PeerRefusal, StoredBytesError> {
     Ok(match cursor.take::<2>()? {
-        [0, 0] => Refused::Malformed,
-        [1, version] => Refused::Version { version },
-        [2, 0] => Refused::OtherCluster,
-        [3, 0] => Refused::OtherNode,
-        [4, 0] => Refused::Removed,
-        [5, 0] => Refused::RolledBack,
-        [6, 0] => Refused::Stopping,
-        [7, 0] => Refused::Stranger,
-        _ => return Err(CodecError::Malformed),
+        [0, 0] => PeerRefusal::Malformed,
+        [1, version] => PeerRefusal::Version { version },
+        [2, 0] => PeerRefusal::OtherCluster,
+        [3, 0] => PeerRefusal::OtherNode,
+        [4, 0] => PeerRefusal::Removed,
+        [5, 0] => PeerRefusal::RolledBack,
+        [6, 0] => PeerRefusal::Stopping,
+        [7, 0] => PeerRefusal::Stranger,
+        _ => return Err(StoredBytesError::Malformed),
     })
 }
 
@@ -594,40 +594,40 @@ fn put_transfer(out: &mut Vec<u8>, result: &TransferLeaderResponse<TypeConfig>) 
     }
 }
 
-fn put_change(out: &mut Vec<u8>, change: &Change) {
+fn put_change(out: &mut Vec<u8>, change: &MemberChange) {
     match change {
-        Change::AddLearner { node, peer } => {
+        MemberChange::AddLearner { node, peer } => {
             out.put_u8(0);
             out.put_u64(*node);
             codec::put_peer(out, peer);
         }
-        Change::Promote { node } => {
+        MemberChange::Promote { node } => {
             out.put_u8(1);
             out.put_u64(*node);
         }
-        Change::Remove { node } => {
+        MemberChange::Remove { node } => {
             out.put_u8(2);
             out.put_u64(*node);
         }
-        Change::Transfer { node } => {
+        MemberChange::Transfer { node } => {
             out.put_u8(3);
             out.put_u64(*node);
         }
     }
 }
 
-fn change(cursor: &mut Cursor<'_>) -> Result<Change, CodecError> {
+fn change(cursor: &mut StoredBytes<'_>) -> Result<MemberChange, StoredBytesError> {
     let kind = cursor.u8()?;
     let node = cursor.node_id()?;
     Ok(match kind {
-        0 => Change::AddLearner {
+        0 => MemberChange::AddLearner {
             node,
             peer: cursor.peer()?,
         },
-        1 => Change::Promote { node },
-        2 => Change::Remove { node },
-        3 => Change::Transfer { node },
-        _ => return Err(CodecError::Malformed),
+        1 => MemberChange::Promote { node },
+        2 => MemberChange::Remove { node },
+        3 => MemberChange::Transfer { node },
+        _ => return Err(StoredBytesError::Malformed),
     })
 }
 
@@ -637,7 +637,7 @@ fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
     out.put_u8(u8::from(vote.committed));
 }
 
-fn vote(cursor: &mut Cursor<'_>) -> Result<Vote, CodecError> {
+fn vote(cursor: &mut StoredBytes<'_>) -> Result<Vote, StoredBytesError> {
     Ok(Vote {
         leader_id: cursor.leader_id()?,
         committed: cursor.bool()?,
@@ -650,13 +650,13 @@ fn put_vote_request(out: &mut Vec<u8>, request: &VoteRequest<TypeConfig>) {
     out.put_u8(u8::from(request.leadership_transfer));
 }
 
-fn vote_request(cursor: &mut Cursor<'_>) -> Result<VoteRequest<TypeConfig>, CodecError> {
+fn vote_request(cursor: &mut StoredBytes<'_>) -> Result<VoteRequest<TypeConfig>, StoredBytesError> {
     let mut request = VoteRequest::new(vote(cursor)?, cursor.option()?);
     request.leadership_transfer = cursor.bool()?;
     Ok(request)
 }
 
-fn snapshot_meta(cursor: &mut Cursor<'_>) -> Result<SnapshotMeta, CodecError> {
+fn snapshot_meta(cursor: &mut StoredBytes<'_>) -> Result<SnapshotMeta, StoredBytesError> {
     let last_log_id = cursor.option()?;
     let membership_log_id = cursor.option()?;
     Ok(SnapshotMeta {
@@ -672,7 +672,7 @@ fn put_node(out: &mut Vec<u8>, node: Option<u64>) {
     }
 }
 
-fn node(cursor: &mut Cursor<'_>) -> Result<Option<u64>, CodecError> {
+fn node(cursor: &mut StoredBytes<'_>) -> Result<Option<u64>, StoredBytesError> {
     if cursor.bool()? {
         cursor.u64().map(Some)
     } else {
@@ -681,12 +681,12 @@ fn node(cursor: &mut Cursor<'_>) -> Result<Option<u64>, CodecError> {
 }
 
 /// What a peer that sent this is told.
-pub(crate) const fn unreadable(error: CodecError) -> Refused {
+pub(crate) const fn unreadable(error: StoredBytesError) -> PeerRefusal {
     match error {
-        CodecError::Version { version, known: _ } => Refused::Version { version },
-        CodecError::Damaged | CodecError::Malformed | CodecError::WrongPlace { .. } => {
-            Refused::Malformed
-        }
+        StoredBytesError::Version { version, known: _ } => PeerRefusal::Version { version },
+        StoredBytesError::Damaged
+        | StoredBytesError::Malformed
+        | StoredBytesError::WrongPlace { .. } => PeerRefusal::Malformed,
     }
 }
 

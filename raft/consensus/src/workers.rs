@@ -8,7 +8,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio_util::task::TaskTracker;
 
 use crate::error::StartError;
-use crate::fatal::{Failure, Fatal};
+use crate::fatal::{Fatal, FatalFailure};
 
 /// Where work goes that would hold up consensus: to threads of its own, or into tasks where nothing
 /// blocks. Clones are the same.
@@ -103,7 +103,7 @@ impl Workers {
             };
             match catch_unwind(AssertUnwindSafe(run)) {
                 Ok(Ok(())) => {}
-                Ok(Err(_)) | Err(_) => drop(fatal.fail(Failure::Thread { name })),
+                Ok(Err(_)) | Err(_) => drop(fatal.fail(FatalFailure::Thread { name })),
             }
         })?);
         Ok(())

@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use tollbook_audit::head::{EntryMeta, Head};
+use tollbook_audit::head::{FrameOrigin, Head};
 use tollbook_audit::record::Micros;
 use tollbook_audit::{Frame, next_frame};
 use tollbook_raft::backfill::{Backfill, Fetch, FetchError, Reach, answer, limits};
@@ -41,7 +41,7 @@ struct Log(Vec<(Frame, Head)>);
 impl Log {
     fn new(seed: u64, segments: usize) -> Self {
         let mut picks = Picks(seed);
-        let mut entry = EntryMeta {
+        let mut entry = FrameOrigin {
             term: 1,
             log_index: 1,
             config_epoch: 0,
@@ -476,7 +476,7 @@ fn a_frame_of_ours_that_differs_ends_the_node() {
 
 #[test]
 fn a_head_that_differs_in_the_open_segment_is_refused_and_nothing_replaced() {
-    let entry = |log_index| EntryMeta {
+    let entry = |log_index| FrameOrigin {
         term: 1,
         log_index,
         config_epoch: 0,

@@ -26,8 +26,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use tollbook_raft::{
-    Change, Clock, Cluster, ClusterView, CosignOptions, Cosigner, Divergence, Options, Peer,
-    cosigner,
+    Cluster, ClusterOptions, ClusterView, CosignOptions, Cosigner, Divergence, MemberChange, Peer,
+    WallClock, cosigner,
 };
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, DIGESTS, Genesis, Micros, SPEAKS};
@@ -77,8 +77,8 @@ impl Nodes {
             nodes.start(node).await;
             let (id, peer) = (node.into(), peer(node));
             for change in [
-                Change::AddLearner { node: id, peer },
-                Change::Promote { node: id },
+                MemberChange::AddLearner { node: id, peer },
+                MemberChange::Promote { node: id },
             ] {
                 nodes.at(1).change(change).await.unwrap();
             }
@@ -95,8 +95,8 @@ impl Nodes {
     async fn start(&mut self, node: u32) {
         self.starts += 1;
         let (disk, notebook) = self.disks.entry(node).or_default().clone();
-        let clock: Clock = Arc::new(|| Micros(1_700_000_000_000_000));
-        let mut options = Options::new(node, self.starts, Arc::clone(&clock));
+        let clock: WallClock = Arc::new(|| Micros(1_700_000_000_000_000));
+        let mut options = ClusterOptions::new(node, self.starts, Arc::clone(&clock));
         options.start = self.starts;
         options.cluster = ORIGIN.into();
         options.begins = node == 1;
@@ -182,7 +182,7 @@ impl Nodes {
     }
 
     async fn lead(&self, node: u32) {
-        let transfer = Change::Transfer { node: node.into() };
+        let transfer = MemberChange::Transfer { node: node.into() };
         while !self.at(node).status().leads {
             drop(self.at(node).change(transfer.clone()).await);
             sleep(Duration::from_millis(100)).await;

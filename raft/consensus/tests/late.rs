@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use tollbook_raft::{Change, ChangeError, Cluster, Options, Peer, Replay};
+use tollbook_raft::{ChangeError, Cluster, ClusterOptions, MemberChange, Peer, Replay};
 use tollbook_state::command::{Command, Genesis, Micros, PolicyDigest, PolicyPut};
 use tollbook_storage::{Crash, Disk, Memory};
 
@@ -70,7 +70,7 @@ impl Nodes {
         let disk = self.disks.entry(node).or_default();
         let clock = Arc::clone(&self.clock);
         let clock = Arc::new(move || Micros(clock.load(Ordering::Relaxed)));
-        let mut options = Options::new(node, self.starts, clock);
+        let mut options = ClusterOptions::new(node, self.starts, clock);
         options.start = self.starts;
         options.cluster = "test/tollbook/1".into();
         options.begins = node == 1;
@@ -115,13 +115,13 @@ impl Nodes {
         let leader = self.at(1).clone();
         let peer = peer(node);
         let node = node.into();
-        async move { leader.change(Change::AddLearner { node, peer }).await }
+        async move { leader.change(MemberChange::AddLearner { node, peer }).await }
     }
 
     /// A vote is for a node that has the state.
     async fn promote(&self, node: u32) {
         self.caught_up(node).await;
-        let promote = Change::Promote { node: node.into() };
+        let promote = MemberChange::Promote { node: node.into() };
         self.at(1).change(promote).await.unwrap();
     }
 
@@ -176,7 +176,7 @@ fn a_node_that_joins_late_gets_state_and_book() {
         // What a node was given it gives: the first is gone when the fourth comes.
         nodes
             .at(1)
-            .change(Change::Transfer { node: 2 })
+            .change(MemberChange::Transfer { node: 2 })
             .await
             .unwrap();
         nodes.work(3, 10).await;

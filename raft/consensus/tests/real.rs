@@ -17,7 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::{Builder, Runtime};
 
 use tollbook_audit::frame::next_frame;
-use tollbook_raft::{Cluster, CommitError, Options, Replay, StartError};
+use tollbook_raft::{Cluster, ClusterOptions, CommitError, Replay, StartError};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, Genesis, Micros};
 use tollbook_storage::{EngineError, Paths, Rocks};
@@ -39,10 +39,10 @@ fn paths(directory: &Path) -> Paths {
     }
 }
 
-fn options(boot: u64) -> Options {
+fn options(boot: u64) -> ClusterOptions {
     let start = std::sync::atomic::AtomicU64::new(1_700_000_000_000_000 + boot * 1_000_000_000);
     let tick = move || Micros(start.fetch_add(1000, std::sync::atomic::Ordering::Relaxed));
-    let mut options = Options::new(1, boot, Arc::new(tick));
+    let mut options = ClusterOptions::new(1, boot, Arc::new(tick));
     options.replay = Replay {
         bytes: u64::MAX,
         entries: 150,

@@ -11,7 +11,7 @@ mod common;
 
 use std::sync::{Arc, Mutex};
 
-use tollbook_raft::{Cluster, CommitError, Failure, MaxSigned, Options, StartError};
+use tollbook_raft::{Cluster, ClusterOptions, CommitError, FatalFailure, MaxSigned, StartError};
 use tollbook_state::command::{Command, Genesis, Micros};
 use tollbook_storage::{Crash, Disk, EngineError, Memory};
 
@@ -42,7 +42,7 @@ fn a_frame_that_the_replay_makes_otherwise_is_refused() {
     assert_eq!(other.live_until(step), Outcome::Died);
     machine.take_book_of(&other);
     let refused = machine.start_error(None);
-    let StartError::Failure(Failure::Engine(EngineError::FrameDiffers {
+    let StartError::Failure(FatalFailure::Engine(EngineError::FrameDiffers {
         segment: 0,
         frame_no: 0,
     })) = refused
@@ -120,7 +120,7 @@ fn a_disk_that_lost_its_log_is_refused() {
 #[test]
 fn a_panic_in_apply_ends_the_node_and_lets_all_go() {
     let told = Arc::new(Mutex::new(Vec::new()));
-    let mut options = Options::new(1, 1, Arc::new(|| Micros(1_700_000_000_000_000)));
+    let mut options = ClusterOptions::new(1, 1, Arc::new(|| Micros(1_700_000_000_000_000)));
     let tell = Arc::clone(&told);
     options.on_failure = Arc::new(move |failure| tell.lock().unwrap().push(failure.to_string()));
     options.on_frames = Some(Arc::new(|_, _| panic!("a bug")));

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use tollbook_audit::Head;
-use tollbook_raft::{Change, Cluster, CommitError, Options, Peer, Survivor};
+use tollbook_raft::{Cluster, ClusterOptions, CommitError, MemberChange, Peer, Survivor};
 use tollbook_state::command::{Command, Genesis, Micros, SPEAKS};
 use tollbook_state::{CommandResult, State};
 use tollbook_storage::{Crash, Disk, Engine, Memory, MetaKey};
@@ -69,13 +69,13 @@ impl Nodes {
         nodes.at(1).commit(&genesis).await.unwrap();
         for node in [2, 3] {
             nodes.start(node).await;
-            let learner = Change::AddLearner {
+            let learner = MemberChange::AddLearner {
                 node: node.into(),
                 peer: peer(node),
             };
             // The node that is asked does not lead, but for the first time.
             nodes.at(node - 1).change(learner).await.unwrap();
-            let promote = Change::Promote { node: node.into() };
+            let promote = MemberChange::Promote { node: node.into() };
             nodes.at(1).change(promote).await.unwrap();
         }
         nodes
@@ -86,7 +86,7 @@ impl Nodes {
         let disk = self.disks.entry(node).or_default();
         let ahead = Arc::clone(self.ahead.entry(node).or_default());
         let clock = Arc::new(move || Micros(NOW_US + ahead.load(Ordering::Relaxed)));
-        let mut options = Options::new(node, self.starts, clock);
+        let mut options = ClusterOptions::new(node, self.starts, clock);
         options.start = self.starts;
         options.cluster = "test/tollbook/1".into();
         options.begins = node == 1;
@@ -240,11 +240,11 @@ fn leadership_is_handed_over_and_members_come_and_go() {
         let mut nodes = Nodes::three().await;
         let old = nodes.leader(&[1, 2, 3]).await;
         let next = if old == 1 { 2 } else { 1 };
-        let transfer = Change::Transfer { node: next.into() };
+        let transfer = MemberChange::Transfer { node: next.into() };
         nodes.at(old).change(transfer).await.unwrap();
         assert_eq!(nodes.leader(&[next]).await, next);
         let gone = (1..=3).find(|node| ![old, next].contains(node)).unwrap();
-        let remove = Change::Remove { node: gone.into() };
+        let remove = MemberChange::Remove { node: gone.into() };
         nodes.at(old).change(remove).await.unwrap();
         nodes.stop(gone).await;
         nodes.at(old).commit(&command("two")).await.unwrap();
@@ -252,7 +252,7 @@ fn leadership_is_handed_over_and_members_come_and_go() {
         nodes.stop(old).await;
         let refused = nodes
             .at(next)
-            .change(Change::Remove { node: old.into() })
+            .change(MemberChange::Remove { node: old.into() })
             .await;
         assert!(refused.is_err(), "{refused:?}");
         nodes.start(old).await;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use tollbook_audit::note::LogKey;
 use tollbook_raft::{
-    Change, Clock, Cluster, ClusterView, CommitError, CosignOptions, Peer, cosigner,
+    Cluster, ClusterView, CommitError, CosignOptions, MemberChange, Peer, WallClock, cosigner,
 };
 use tollbook_state::command::{CallId, Command, GrantId, Micros, SPEAKS, VAULT};
 use tollbook_state::{CommandResult, Grant, Sealed, State};
@@ -85,7 +85,7 @@ pub(crate) struct Gateway {
 
 impl Gateway {
     /// Starts everything that runs as long as the node does.
-    pub(crate) fn run(&self, clients: u64, desk: Desk, clock: Clock, rng: &mut Rng) {
+    pub(crate) fn run(&self, clients: u64, desk: Desk, clock: WallClock, rng: &mut Rng) {
         let on = Handle::current();
         drop(on.spawn(self.clone().begin()));
         drop(on.spawn(self.clone().sign(desk, clock)));
@@ -180,8 +180,8 @@ impl Gateway {
         let votes = members.get(&node).map(|member| member.voter);
         let change = match votes {
             Some(true) => return true,
-            Some(false) => Change::Promote { node },
-            None => Change::AddLearner {
+            Some(false) => MemberChange::Promote { node },
+            None => MemberChange::AddLearner {
                 node,
                 peer: peer(node),
             },
@@ -191,7 +191,7 @@ impl Gateway {
     }
 
     /// Changes the members, and says what came of it.
-    pub(crate) async fn change(&self, change: Change) {
+    pub(crate) async fn change(&self, change: MemberChange) {
         let name = format!("{change:?}");
         match self.cluster.change(change).await {
             Ok(()) => self.trace.note(self.node, format_args!("{name}: done")),
@@ -231,7 +231,7 @@ impl Gateway {
     }
 
     /// Hands to the cosigner what may be signed.
-    async fn sign(self, desk: Desk, clock: Clock) {
+    async fn sign(self, desk: Desk, clock: WallClock) {
         let (offer, sealed) = watch::channel(None);
         let (cosigner, run) = cosigner(self.cosigning(sealed, clock));
         desk.open(cosigner);
@@ -248,7 +248,11 @@ impl Gateway {
         }
     }
 
-    fn cosigning(&self, sealed: watch::Receiver<Option<Sealed>>, clock: Clock) -> CosignOptions {
+    fn cosigning(
+        &self,
+        sealed: watch::Receiver<Option<Sealed>>,
+        clock: WallClock,
+    ) -> CosignOptions {
         let (viewed, asked) = (self.cluster.clone(), self.cluster.clone());
         let notes = self.signatures.notes();
         CosignOptions {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tollbook_raft::Change;
+use tollbook_raft::MemberChange;
 use tollbook_state::State;
 
 use crate::gateway::Gateway;
@@ -84,7 +84,7 @@ fn transfer(world: &mut World, node: u64) {
     if let Some(gateway) = world.rng.pick(&gateways).cloned() {
         world.trace.note(node, format_args!("is to lead"));
         world.spawn(gateway.node, async move {
-            gateway.change(Change::Transfer { node }).await;
+            gateway.change(MemberChange::Transfer { node }).await;
         });
     }
 }
@@ -114,7 +114,7 @@ fn remove(world: &mut World, node: u64) {
     machine.standing = Standing::Leaving;
     world.trace.note(node, format_args!("is to be removed"));
     world.spawn(gateway.node, async move {
-        gateway.change(Change::Remove { node }).await;
+        gateway.change(MemberChange::Remove { node }).await;
     });
 }
 

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use tollbook_raft::{
-    CHANNEL_MESSAGES, Channel, LinkError, NodeId, Service, Target, Transport, Urgency,
+    Addressee, CHANNEL_MESSAGES, Channel, LinkError, NodeId, PeerTransport, Service, Urgency,
 };
 
 use crate::rng::Rng;
@@ -143,7 +143,7 @@ impl Net {
     }
 
     /// The way of one process to the others.
-    pub(crate) fn transport(&self, node: NodeId) -> Arc<dyn Transport> {
+    pub(crate) fn transport(&self, node: NodeId) -> Arc<dyn PeerTransport> {
         Arc::new(Wire {
             node,
             net: self.clone(),
@@ -540,7 +540,7 @@ struct Wire {
     net: Net,
 }
 
-impl Transport for Wire {
+impl PeerTransport for Wire {
     fn serve(&self, service: Arc<dyn Service>) {
         let listener = Listener {
             service,
@@ -552,7 +552,7 @@ impl Transport for Wire {
 
     fn call(
         &self,
-        to: Target,
+        to: Addressee,
         message: Bytes,
         _urgency: Urgency,
         within: Duration,
@@ -583,7 +583,7 @@ impl Transport for Wire {
 
     fn open(
         &self,
-        to: Target,
+        to: Addressee,
         _urgency: Urgency,
         within: Duration,
     ) -> BoxFuture<'static, Result<Channel, LinkError>> {

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::runtime::{Builder, RngSeed, Runtime, UnhandledPanic};
 use tokio::time::{Instant, sleep_until};
 
-use tollbook_raft::Clock;
+use tollbook_raft::WallClock;
 use tollbook_state::command::Micros;
 
 use crate::gateway::Gateway;
@@ -124,8 +124,8 @@ impl Clocks {
         u64::try_from(local).unwrap_or(0)
     }
 
-    /// For [`tollbook_raft::Options`].
-    pub(crate) fn wall(&self) -> Clock {
+    /// For [`tollbook_raft::ClusterOptions`].
+    pub(crate) fn wall(&self) -> WallClock {
         let clocks = self.clone();
         Arc::new(move || {
             let slice = i64::try_from(clocks.slice_us.load(Ordering::Relaxed)).unwrap_or(i64::MAX);

@@ -2,10 +2,10 @@
 //! its digest, so that the oracle knows them without having seen them put.
 
 use tollbook_state::command::{
-    CallId, Cause, Charge, Command, Controls, CredentialId, CredentialPut, DataKey, Decision,
-    Element, Genesis, GrantId, GrantPut, GrantRotate, Intent, LimitRow, Micros, Outcome,
-    PolicyDigest, PolicyPut, Resealed, RuleRow, Scope, ServerId, ServerPut, Status, TokenHash,
-    Upstream, VaultCommand, VaultId, VaultKeyPut, Window,
+    CallId, Cause, Charge, Command, Controls, CredentialId, CredentialPut, Decision, Element,
+    Genesis, GrantId, GrantPut, GrantRotate, Intent, LimitRow, Micros, Outcome, PolicyDigest,
+    PolicyPut, Resealed, RuleRow, Scope, ServerId, ServerPut, Status, TokenHash, Upstream,
+    VaultCommand, VaultId, VaultKeyPut, Window, WrappedDataKey,
 };
 use tollbook_state::{Grant, State};
 
@@ -213,7 +213,7 @@ fn token(rng: &mut Rng) -> TokenHash {
 
 /// Something that may happen to credentials. The state cannot open them, so any bytes will do.
 pub(crate) fn vault(state: &State, rng: &mut Rng) -> VaultCommand {
-    let newest = state.vault().and_then(tollbook_state::Vault::newest);
+    let newest = state.vault().and_then(tollbook_state::VaultRow::newest);
     let sealed = |number: u32, rng: &mut Rng| {
         let mut sealed = vec![1, 1];
         sealed.extend_from_slice(&number.to_le_bytes());
@@ -227,7 +227,7 @@ pub(crate) fn vault(state: &State, rng: &mut Rng) -> VaultCommand {
         0..=1 => VaultCommand::KeyPut(VaultKeyPut {
             actor,
             vault: VaultId([7; 16]),
-            key: DataKey {
+            key: WrappedDataKey {
                 number: number + 1,
                 wrapped: sealed(number + 1, rng),
                 recoverable: Vec::new(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use tollbook_audit::note::LogKey;
-use tollbook_raft::{Clock, Options, Replay, seed_chance};
+use tollbook_raft::{ClusterOptions, Replay, WallClock, seed_chance};
 use tollbook_state::command::Command;
 use tollbook_state::planted::{self, Bug};
 use tollbook_storage::{Crash, Disk, Memory};
@@ -228,7 +228,7 @@ impl World {
         let desk = Desk::default();
         let options = {
             let boot = self.rng.next();
-            let mut options = Options::new(
+            let mut options = ClusterOptions::new(
                 u32::try_from(node).unwrap_or(0),
                 boot,
                 machine.clocks.wall(),
@@ -486,12 +486,12 @@ struct Parts {
     founds: Option<Command>,
     nodes: u64,
     desk: Desk,
-    clock: Clock,
+    clock: WallClock,
     rng: Rng,
 }
 
 /// A process from its start to its end.
-async fn live(options: Options, parts: Parts, watch: Watch) {
+async fn live(options: ClusterOptions, parts: Parts, watch: Watch) {
     let engine = match Memory::open(&parts.disk) {
         Ok(engine) => engine,
         Err(error) => return watch.set(Stage::Refused(chain(&error))),

@@ -11,7 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::{Entry, PolicyName, Proposer};
+use crate::book::{BatchProposer, Entry, PolicyName};
 use crate::command::{
     Cause, Clear, Controls, Decision, Element, GrantId, Intent, IntentFrom, List, PolicyDigest,
     Refused, Scope, ServerId, SignedIn, Window,
@@ -22,11 +22,11 @@ use crate::effects::{
 use crate::genesis::too_large;
 use crate::limits;
 use crate::planted::{self, Bug};
-use crate::quota::{Held, Spent, Tally, Why};
+use crate::quota::{Held, LimitFailure, Spent, Tally};
 use crate::rows::tools::ApprovalRequest;
 use crate::rows::{Grant, Hold, OpenCall, Policy, Row};
 use crate::text;
-use tollbook_audit::record::{Intent as IntentRecord, Reservation, Verdict};
+use tollbook_audit::record::{IntentRecord, Reservation, Verdict};
 use tollbook_audit::{self as audit, Record, hex};
 
 /// `source` of the `deny_auth` record of a grant that died between decision and commit: an intent
@@ -53,7 +53,7 @@ struct Parties<'a> {
 }
 
 /// One element, judged but not yet recorded.
-enum Judged {
+enum JudgedElement {
     /// With the approved request that it uses up.
     Allow(Held, Option<String>),
     Deny(Ruling),
@@ -74,7 +74,7 @@ impl State {
     pub(crate) fn intent(
         &mut self,
         entry: &mut Entry,
-        by: Proposer,
+        by: BatchProposer,
         asked: &IntentFrom,
         under: Option<SignedIn>,
         controls: &[Controls],
@@ -109,7 +109,7 @@ impl State {
         };
         if judged
             .iter()
-            .any(|judged| matches!(judged, Judged::Deny(_)))
+            .any(|judged| matches!(judged, JudgedElement::Deny(_)))
         {
             return self.record_denials(entry, (asked, under), judged);
         }
@@ -141,7 +141,7 @@ impl State {
         };
         let policy = policy.map(PolicyName::of);
         let gs = self.next_gs(entry, &list.grant);
-        let record = Record::List(audit::record::List {
+        let record = Record::List(audit::record::ListRecord {
             gs,
             grant: &text::grant(&list.grant),
             server: &text::server(&list.server),
@@ -167,7 +167,7 @@ impl State {
             if self.grants.contains_key(grant) {
                 let gs = self.next_gs(entry, grant);
                 let grant = &text::grant(grant);
-                let record = audit::record::Refused {
+                let record = audit::record::RefusedRecord {
                     gs,
                     grant,
                     reason,
@@ -262,16 +262,16 @@ impl State {
     fn record_admission(
         &mut self,
         entry: &mut Entry,
-        by: Proposer,
+        by: BatchProposer,
         (asked, under): (&IntentFrom, Option<SignedIn>),
-        judged: Vec<Judged>,
+        judged: Vec<JudgedElement>,
     ) -> CommandResult {
         let intent = &asked.intent;
         let mut calls = Vec::with_capacity(judged.len());
         for (element, judged) in intent.elements.iter().zip(judged) {
             let (Held { kept, new }, request) = match judged {
-                Judged::Allow(held, request) => (held, request),
-                Judged::Deny(_) => (Held::default(), None),
+                JudgedElement::Allow(held, request) => (held, request),
+                JudgedElement::Deny(_) => (Held::default(), None),
             };
             let verdict = (Verdict::Allow, request.as_deref());
             let index = self.intent_record(entry, (asked, under), element, verdict, &new);
@@ -306,17 +306,17 @@ impl State {
         &mut self,
         entry: &mut Entry,
         (asked, under): (&IntentFrom, Option<SignedIn>),
-        judged: Vec<Judged>,
+        judged: Vec<JudgedElement>,
     ) -> CommandResult {
         let mut results = Vec::with_capacity(judged.len());
         for (element, judged) in asked.intent.elements.iter().zip(judged) {
             let call = element.call;
             let ruling = match judged {
-                Judged::Allow(..) => {
+                JudgedElement::Allow(..) => {
                     results.push(ElementResult::NotRun(call));
                     continue;
                 }
-                Judged::Deny(ruling) => ruling,
+                JudgedElement::Deny(ruling) => ruling,
             };
             let verdict = Verdict::Deny {
                 rule: &ruling.rule,
@@ -524,7 +524,7 @@ fn judge(
     policy: Option<&Policy>,
     tally: &mut Tally<'_>,
     element: &Element,
-) -> Result<Judged, Rejection> {
+) -> Result<JudgedElement, Rejection> {
     match &element.decision {
         Decision::Allow { charges } => {
             // No policy denies all, whoever says otherwise.
@@ -534,11 +534,11 @@ fn judge(
                 .map(|charge| Ok((*charge, row(&policy.limits, charge.limit)?)))
                 .collect();
             match tally.reserve(rows?.into_iter()) {
-                Ok(held) => Ok(Judged::Allow(held, None)),
-                Err(spent) => spent_ruling(policy, spent).map(Judged::Deny),
+                Ok(held) => Ok(JudgedElement::Allow(held, None)),
+                Err(spent) => spent_ruling(policy, spent).map(JudgedElement::Deny),
             }
         }
-        Decision::Deny(cause) => cause_ruling(policy, element, *cause).map(Judged::Deny),
+        Decision::Deny(cause) => cause_ruling(policy, element, *cause).map(JudgedElement::Deny),
     }
 }
 
@@ -549,8 +549,8 @@ fn spent_ruling(policy: &Policy, spent: Spent) -> Result<Ruling, Rejection> {
         rule: limit.rule.clone(),
         pointer: Some(limit.pointer.clone()),
         reason: Some(match spent.why {
-            Why::Amount => "amount",
-            Why::Max => "limit",
+            LimitFailure::Amount => "amount",
+            LimitFailure::Max => "limit",
         }),
         message: limit.message.clone(),
         request: None,

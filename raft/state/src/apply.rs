@@ -3,16 +3,16 @@
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::{Entry, EntryMeta, Proposer};
+use crate::book::{BatchProposer, Entry, EntryMeta};
 use crate::codec;
 use crate::command::{Batch, Command, LASTING, Micros};
 use crate::effects::{CommandResult, Effects, Receipts, Rejection, Write};
 use crate::limits;
 use crate::outcome::Said;
 use crate::planted::{self, Bug};
-use crate::rows::{Applied, Members, Row};
+use crate::rows::{AppliedEntry, Membership, Row};
 use tollbook_audit::Record;
-use tollbook_audit::record::Clock;
+use tollbook_audit::record::ClockRecord;
 
 /// What an entry holds.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +22,7 @@ pub enum Payload<'a> {
     /// A batch of commands, as `codec::encode_batch` writes it.
     Batch(&'a [u8]),
     /// The members from here on.
-    Membership(&'a Members),
+    Membership(&'a Membership),
 }
 
 impl State {
@@ -36,7 +36,7 @@ impl State {
             assert!(meta.log_index > last.log_index, "an entry is applied once");
             assert!(meta.term >= last.term, "terms never go back");
         }
-        self.meta.applied = Some(Applied {
+        self.meta.applied = Some(AppliedEntry {
             term: meta.term,
             log_index: meta.log_index,
         });
@@ -85,7 +85,7 @@ impl State {
             self.write(
                 entry,
                 None,
-                &Record::Clock(Clock {
+                &Record::Clock(ClockRecord {
                     stamp,
                     accepted: false,
                 }),
@@ -133,7 +133,7 @@ impl State {
     }
 
     #[expect(clippy::too_many_lines, reason = "an arm for each command")]
-    fn command(&mut self, entry: &mut Entry, by: Proposer, command: Command) -> CommandResult {
+    fn command(&mut self, entry: &mut Entry, by: BatchProposer, command: Command) -> CommandResult {
         if self.origin.is_none() && !matches!(command, Command::Genesis(_)) {
             return CommandResult::Rejected(Rejection::NoGenesis);
         }
@@ -258,7 +258,7 @@ impl State {
         self.write(
             entry,
             None,
-            &Record::Clock(Clock {
+            &Record::Clock(ClockRecord {
                 stamp,
                 accepted: true,
             }),
@@ -310,7 +310,7 @@ mod tests {
     use super::{EntryMeta, Payload};
     use crate::State;
     use crate::codec::encode_batch;
-    use crate::command::{Batch, Command, Genesis, Micros, Place};
+    use crate::command::{Batch, BatchId, Command, Genesis, Micros};
     use crate::effects::{CommandResult, Rejection};
 
     fn apply(state: &mut State, log_index: u64, commands: Vec<Command>) -> crate::Effects {
@@ -320,7 +320,7 @@ mod tests {
             node: 1,
             stamp: Some(Micros(log_index)),
         };
-        let place = Place {
+        let place = BatchId {
             node: 1,
             boot: 1,
             sequence: 1,

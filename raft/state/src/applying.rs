@@ -4,7 +4,7 @@ use crate::State;
 use crate::book::Entry;
 use crate::effects::CommandResult;
 use crate::genesis::too_large;
-use crate::grants::Change;
+use crate::grants::AdminChange;
 
 /// A command's result; as an error, one that changed nothing.
 pub(crate) type Applying = Result<CommandResult, CommandResult>;
@@ -26,7 +26,7 @@ impl State {
         name: &str,
     ) -> CommandResult {
         let first = self.next_index(entry);
-        let change = Change {
+        let change = AdminChange {
             actor,
             action,
             target,

@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::command::{CallId, LASTING, Micros, Place, PolicyDigest};
+use crate::command::{BatchId, CallId, LASTING, Micros, PolicyDigest};
 use crate::effects::{Changed, CommandResult, ElementResult, Receipts, Rejection, Sealed};
 use crate::rows::{Policy, Row};
 use crate::text;
@@ -41,13 +41,13 @@ pub(crate) struct Entry {
 
 /// The commands of one batch see it: the entry and who proposed it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Proposer {
+pub(crate) struct BatchProposer {
     pub(crate) node: u32,
     pub(crate) boot: u64,
 }
 
-impl From<Place> for Proposer {
-    fn from(place: Place) -> Self {
+impl From<BatchId> for BatchProposer {
+    fn from(place: BatchId) -> Self {
         Self {
             node: place.node,
             boot: place.boot,
@@ -110,11 +110,11 @@ impl State {
     }
 
     /// Which form records have: programs of before could not read another.
-    fn records(&self) -> record::Version {
+    fn records(&self) -> record::RecordVersion {
         if self.version() >= LASTING {
-            record::Version::Two
+            record::RecordVersion::Two
         } else {
-            record::Version::One
+            record::RecordVersion::One
         }
     }
 
@@ -181,12 +181,12 @@ impl State {
             && self.next_index(entry) > sealed
         {
             let digest = &audit::hex(&digest);
-            self.write(entry, None, &Record::State(record::State { digest }));
+            self.write(entry, None, &Record::State(record::StateRecord { digest }));
         }
     }
 
-    fn frame_meta(&self, entry: &Entry) -> audit::EntryMeta {
-        audit::EntryMeta {
+    fn frame_meta(&self, entry: &Entry) -> audit::FrameOrigin {
+        audit::FrameOrigin {
             term: entry.meta.term,
             log_index: entry.meta.log_index,
             config_epoch: self.meta.epoch,

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-use crate::command::{Batch, Command, Place};
+use crate::command::{Batch, BatchId, Command};
 
 /// Version of every encoding in this crate.
 pub const VERSION: u8 = 1;
@@ -55,7 +55,7 @@ pub fn encode_command(command: &Command) -> Vec<u8> {
 /// The same bytes as `encode_batch`, from commands that are encoded already: a proposer encodes
 /// each command once, knows its size, and packs by size.
 #[must_use]
-pub fn encode_batch_of(place: Place, commands: &[Vec<u8>]) -> Vec<u8> {
+pub fn encode_batch_of(place: BatchId, commands: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = encode(&(place, commands.len()));
     for command in commands {
         bytes.extend_from_slice(command);
@@ -69,7 +69,7 @@ pub fn decode_batch(bytes: &[u8]) -> Result<Batch, CodecError> {
 }
 
 /// The place alone, readable even where the commands are not.
-pub fn decode_place(bytes: &[u8]) -> Result<Place, CodecError> {
+pub fn decode_place(bytes: &[u8]) -> Result<BatchId, CodecError> {
     let body = body(bytes)?;
     let (place, _) = postcard::take_from_bytes(body).map_err(|_| CodecError::Malformed)?;
     Ok(place)

@@ -45,12 +45,12 @@ pub use tools::{
     Staff, StaffRole, TaskOrigin, Tool, ToolCommand,
 };
 pub use vault::{
-    CredentialId, CredentialPut, DataKey, Resealed, VaultCommand, VaultId, VaultKeyPut,
+    CredentialId, CredentialPut, Resealed, VaultCommand, VaultId, VaultKeyPut, WrappedDataKey,
 };
 
 /// A command's place: which node proposed it, in which of its boots, as which of its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Place {
+pub struct BatchId {
     /// The proposer.
     pub node: u32,
     /// Random per start of the program.
@@ -63,7 +63,7 @@ pub struct Place {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Batch {
     /// Which batch this is.
-    pub place: Place,
+    pub place: BatchId,
     /// At most `limits::BATCH_COMMANDS`, applied in order.
     pub commands: Vec<Command>,
 }

@@ -7,7 +7,7 @@ use core::fmt;
 use thiserror::Error;
 
 use crate::codec::CodecError;
-use crate::command::{CallId, Cause, GrantId, Micros, Place, ServerId};
+use crate::command::{BatchId, CallId, Cause, GrantId, Micros, ServerId};
 use crate::limits;
 use tollbook_audit::frame::Frame;
 
@@ -40,7 +40,7 @@ pub struct Effects {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Receipts {
     /// Which batch.
-    pub place: Place,
+    pub place: BatchId,
     /// One for each command, in order.
     pub results: Vec<CommandResult>,
 }

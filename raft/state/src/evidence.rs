@@ -11,7 +11,7 @@ use crate::command::{DayKey, GrantId, Micros, Pruned, ServerId};
 use crate::effects::{Bound, CommandResult};
 use crate::genesis::too_large;
 use crate::limits;
-use crate::rows::{Census, Row};
+use crate::rows::{CensusProgress, Row};
 use crate::text;
 use tollbook_audit::tile::TILE_HASHES;
 use tollbook_audit::{Head, Record, hex, record};
@@ -62,7 +62,7 @@ impl State {
         }
         entry.touch(Row::DayKey(grant, day));
         let grant = text::grant(&grant);
-        let record = Record::Erase(record::Erase {
+        let record = Record::Erase(record::EraseRecord {
             actor,
             grant: &grant,
             day: Micros(u64::from(day).saturating_mul(DAY_US)),
@@ -144,7 +144,7 @@ impl State {
                 .map(|(grant, gs)| (text::grant(grant), *gs))
                 .collect();
             let grants: Vec<(&str, u64)> = names.iter().map(|(id, gs)| (&**id, *gs)).collect();
-            let record = record::Census { grants: &grants };
+            let record = record::CensusRecord { grants: &grants };
             self.write(entry, None, &Record::Census(record));
         }
         let today = day_of(entry.t);
@@ -153,7 +153,7 @@ impl State {
             .filter(|_| untold.len() == limits::CENSUS_GRANTS);
         let upto = rest.map(|(grant, _)| *grant);
         let day = today.saturating_sub(u32::from(upto.is_some()));
-        self.census = Some(Census { day, upto });
+        self.census = Some(CensusProgress { day, upto });
         entry.touch(Row::Census);
         for (grant, gs) in untold {
             self.counted.insert(grant, gs);
@@ -179,7 +179,7 @@ impl State {
             return CommandResult::NotFound;
         }
         let objects = hex(&self.objects_digest());
-        let record = Record::Prune(record::Prune {
+        let record = Record::Prune(record::PruneRecord {
             actor,
             before: pruned.before,
             objects: &objects,

@@ -9,7 +9,7 @@ use crate::State;
 use crate::book::Entry;
 use crate::command::{GrantId, Micros};
 use crate::evidence::day_of;
-use crate::grants::Change;
+use crate::grants::AdminChange;
 use crate::limits;
 use crate::rows::{Grant, Row, Sweep};
 use crate::text;
@@ -96,7 +96,7 @@ impl State {
         }
         self.change(
             entry,
-            &Change {
+            &AdminChange {
                 actor: "tollbook",
                 action: "grant_remove",
                 target: &text::grant(&id),

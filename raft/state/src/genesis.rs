@@ -7,7 +7,7 @@ use crate::book::Entry;
 use crate::command::Genesis;
 use crate::effects::{CommandResult, Rejection};
 use crate::limits;
-use crate::rows::{Origin, Row};
+use crate::rows::{BookOrigin, Row};
 use tollbook_audit::{self as audit, Record};
 
 impl State {
@@ -23,7 +23,7 @@ impl State {
             .iter()
             .map(|(node, key)| (*node, key.as_str()))
             .collect();
-        let record = Record::Genesis(audit::record::Genesis {
+        let record = Record::Genesis(audit::record::GenesisRecord {
             origin: &genesis.origin,
             log_key: &genesis.log_key,
             members: &members,
@@ -36,7 +36,7 @@ impl State {
         }
         self.cluster.log_key = Some(genesis.log_key.clone());
         entry.touch(Row::Cluster);
-        self.origin = Some(Origin {
+        self.origin = Some(BookOrigin {
             origin: genesis.origin,
             log_key: genesis.log_key,
             members: genesis.members,

@@ -9,10 +9,10 @@ use crate::limits;
 use crate::rows::{FormerToken, Grant, Row};
 use crate::text;
 use tollbook_audit::Record;
-use tollbook_audit::record::Admin;
+use tollbook_audit::record::AdminRecord;
 
 /// A change as the log tells it.
-pub(crate) struct Change<'a> {
+pub(crate) struct AdminChange<'a> {
     pub(crate) actor: &'a str,
     pub(crate) action: &'a str,
     pub(crate) target: &'a str,
@@ -190,7 +190,7 @@ impl State {
         let (target, name) = (&text::grant(&id), &name);
         self.change(
             entry,
-            &Change {
+            &AdminChange {
                 actor,
                 action,
                 target,
@@ -206,8 +206,8 @@ impl State {
         }
     }
 
-    pub(crate) fn change(&mut self, entry: &mut Entry, change: &Change<'_>) {
-        let Change {
+    pub(crate) fn change(&mut self, entry: &mut Entry, change: &AdminChange<'_>) {
+        let AdminChange {
             actor,
             action,
             target,
@@ -218,7 +218,7 @@ impl State {
         } = *change;
         let before = text::hex_option(before.as_ref());
         let after = text::hex_option(after.as_ref());
-        let record = Record::Admin(Admin {
+        let record = Record::Admin(AdminRecord {
             actor,
             action,
             target,
@@ -235,7 +235,7 @@ impl State {
         let (target, revision, before, after) = ("log", 0, None, None);
         self.change(
             entry,
-            &Change {
+            &AdminChange {
                 actor,
                 action,
                 target,

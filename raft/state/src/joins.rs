@@ -5,9 +5,9 @@ use crate::book::Entry;
 use crate::command::{Join, JoinTokenId, JoinTokenPut};
 use crate::effects::{Bound, CommandResult, JoinRefusal, Rejection};
 use crate::genesis::{line, too_large};
-use crate::grants::Change;
+use crate::grants::AdminChange;
 use crate::limits;
-use crate::rows::{JoinToken, Joined, Row};
+use crate::rows::{JoinToken, JoinedNode, Row};
 use crate::text;
 
 impl State {
@@ -50,7 +50,7 @@ impl State {
         let row = Row::JoinToken(put.id);
         let after = self.row_digest(&row);
         entry.touch(row);
-        let change = Change {
+        let change = AdminChange {
             actor: &put.actor,
             action: "join_token_put",
             target: &text::join_token(&put.id),
@@ -109,7 +109,7 @@ impl State {
         let row = Row::JoinToken(join.id);
         let before = self.row_digest(&row);
         let token = self.join_tokens.get_mut(&join.id);
-        token.expect("the caller has seen it").joined = Some(Joined {
+        token.expect("the caller has seen it").joined = Some(JoinedNode {
             node,
             name: join.name.clone(),
             verifier_key: join.verifier_key,
@@ -119,7 +119,7 @@ impl State {
         entry.touch(row);
         // The token's second revision: it is used.
         let (id, revision) = (&text::join_token(&join.id), 2);
-        let change = Change {
+        let change = AdminChange {
             actor: id,
             action: "join",
             target: &alloc::format!("node {node}"),
@@ -142,7 +142,7 @@ impl State {
         token.refusals = token.refusals.saturating_add(1);
         entry.touch(Row::JoinToken(join.id));
         let id = &text::join_token(&join.id);
-        let change = Change {
+        let change = AdminChange {
             actor: id,
             action: "join_refused",
             target: id,

@@ -60,16 +60,16 @@ pub use rows::console::{BrokenGlass, ChangeRequest};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
 pub use rows::tools::{ApprovalRequest, ApprovalStatus};
 pub use rows::{
-    Applied, Credential, FormerToken, Grant, Hold, JoinToken, Joined, Member, Members, OpenCall,
-    Origin, PastRevision, Policy, RenewalLease, Role, Server, SettledCall, SignIn, SignInRules,
-    Start, Vault,
+    AppliedEntry, BookOrigin, Credential, FormerToken, Grant, Hold, JoinToken, JoinedNode, Member,
+    MemberRole, Membership, NodeBoot, OpenCall, PastRevision, Policy, RenewalLease, Server,
+    SettledCall, SignIn, SignInRules, VaultRow,
 };
 pub use tools::inventory::ToolState;
 pub use vault::{SHARED, sealed_by};
 
 use command::{CallId, DayKey, GrantId, Handle, JoinTokenId, ServerId};
-use rows::{Census, Cluster, Meta, Round, Seen, Sweep};
-use vault::Credentials;
+use rows::{AppliedSequences, CensusProgress, ClusterRow, InputRound, StateMeta, Sweep};
+use vault::CredentialTables;
 
 /// A round by its grant and what the client names to go on.
 type RoundKey = (GrantId, Handle);
@@ -77,9 +77,9 @@ type RoundKey = (GrantId, Handle);
 /// All that the replicas agree on. Equal states have equal digests and the other way round.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
-    meta: Meta,
-    cluster: Cluster,
-    origin: Option<Origin>,
+    meta: StateMeta,
+    cluster: ClusterRow,
+    origin: Option<BookOrigin>,
     /// None until the entry of the genesis is done.
     head: Option<Head>,
     servers: BTreeMap<ServerId, Server>,
@@ -100,8 +100,8 @@ pub struct State {
     settled: BTreeMap<CallId, SettledCall>,
     /// Made from `settled`, by order.
     settled_order: BTreeMap<u64, CallId>,
-    seen: BTreeMap<(u32, u64), Seen>,
-    starts: BTreeMap<u32, Start>,
+    seen: BTreeMap<(u32, u64), AppliedSequences>,
+    starts: BTreeMap<u32, NodeBoot>,
     join_tokens: BTreeMap<JoinTokenId, JoinToken>,
     /// In the order in which they came.
     handles: BTreeMap<(GrantId, Handle), u64>,
@@ -113,17 +113,17 @@ pub struct State {
     manifests: BTreeMap<ServerId, [u8; 32]>,
     /// `gs` of each grant at the last census that told of it.
     counted: BTreeMap<GrantId, u64>,
-    census: Option<Census>,
+    census: Option<CensusProgress>,
     pruned: Option<Pruned>,
     /// Keys of days that are being removed.
     sweep: Option<Sweep>,
     /// By what the server asked back.
-    rounds: BTreeMap<RoundKey, Round>,
+    rounds: BTreeMap<RoundKey, InputRound>,
     /// Made from `rounds`, by when the server asked.
     round_order: BTreeSet<(Micros, RoundKey)>,
-    credentials: Credentials,
-    vault: Option<Vault>,
-    oauth: oauth::Tables,
+    credentials: CredentialTables,
+    vault: Option<VaultRow>,
+    oauth: oauth::OAuthTables,
     tools: tools::ToolTables,
     console: console::ConsoleTables,
     /// Digest of all that was written, from [`command::DIGESTS`] on.
@@ -139,7 +139,7 @@ impl State {
 
     /// The newest entry that was applied; replay goes on behind it.
     #[must_use]
-    pub fn applied(&self) -> Option<Applied> {
+    pub fn applied(&self) -> Option<AppliedEntry> {
         self.meta.applied
     }
 
@@ -151,7 +151,7 @@ impl State {
 
     /// The members, as the newest membership entry has them.
     #[must_use]
-    pub fn members(&self) -> &Members {
+    pub fn members(&self) -> &Membership {
         &self.cluster.members
     }
 
@@ -171,7 +171,7 @@ impl State {
 
     /// The same with all that the node said of itself.
     #[must_use]
-    pub fn started(&self, node: u32) -> Option<&Start> {
+    pub fn started(&self, node: u32) -> Option<&NodeBoot> {
         self.starts.get(&node)
     }
 
@@ -200,7 +200,7 @@ impl State {
 
     /// What the log says of itself; none before genesis.
     #[must_use]
-    pub fn genesis(&self) -> Option<&Origin> {
+    pub fn genesis(&self) -> Option<&BookOrigin> {
         self.origin.as_ref()
     }
 
@@ -284,7 +284,7 @@ impl State {
 
     /// The keys that seal them; none before the first.
     #[must_use]
-    pub fn vault(&self) -> Option<&Vault> {
+    pub fn vault(&self) -> Option<&VaultRow> {
         self.vault.as_ref()
     }
 

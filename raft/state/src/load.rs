@@ -13,8 +13,8 @@ use crate::codec::{self, CodecError};
 use crate::command::Counter;
 use crate::effects::Write;
 use crate::rows::{
-    self, Cluster, Credential, DayKeyRow, Grant, GsRow, HandleRow, JoinToken, ManifestRow, MetaRow,
-    OpenCall, Policy, Round, Row, Seen, Server, SettledCall, Start,
+    self, AppliedSequences, ClusterRow, Credential, DayKeyRow, Grant, GsRow, HandleRow, InputRound,
+    JoinToken, ManifestRow, MetaRow, NodeBoot, OpenCall, Policy, Row, Server, SettledCall,
 };
 use crate::text;
 use tollbook_audit::head::HeadError;
@@ -234,8 +234,8 @@ impl State {
     }
 
     /// None while it is as it was before the first entry, when nothing has written its row.
-    fn stored_cluster(&self) -> Option<&Cluster> {
-        Some(&self.cluster).filter(|cluster| **cluster != Cluster::default())
+    fn stored_cluster(&self) -> Option<&ClusterRow> {
+        Some(&self.cluster).filter(|cluster| **cluster != ClusterRow::default())
     }
 
     fn rows(&self) -> impl Iterator<Item = Row> {
@@ -336,7 +336,7 @@ impl State {
                 Row::Policy(name)
             }
             Some(rows::SEEN) => {
-                let seen: Seen = row.decode()?;
+                let seen: AppliedSequences = row.decode()?;
                 self.seen.insert((seen.node, seen.boot), seen);
                 Row::Seen(seen.node, seen.boot)
             }
@@ -405,7 +405,7 @@ impl State {
                 Row::JoinToken(id)
             }
             Some(rows::ROUND) => {
-                let round: Round = row.decode()?;
+                let round: InputRound = row.decode()?;
                 let key = (round.grant, round.asks);
                 self.round_insert(round);
                 Row::Round(key.0, key.1)
@@ -415,7 +415,7 @@ impl State {
                 Row::Sweep
             }
             Some(rows::START) => {
-                let start: Start = row.decode()?;
+                let start: NodeBoot = row.decode()?;
                 let node = start.node;
                 self.starts.insert(node, start);
                 Row::Start(node)

@@ -4,16 +4,16 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::{Entry, Proposer};
+use crate::book::{BatchProposer, Entry};
 use crate::effects::{CommandResult, Rejection};
 use crate::genesis::{line, too_large};
 use crate::limits;
-use crate::rows::{Lead, Members, Role, Row};
+use crate::rows::{Lead, MemberRole, Membership, Row};
 use tollbook_audit::Record;
-use tollbook_audit::record::{Config, Key, Member, Node};
+use tollbook_audit::record::{ConfigRecord, KeyRecord, Member, NodeRecord};
 
 impl State {
-    pub(crate) fn membership(&mut self, entry: &mut Entry, members: &Members) {
+    pub(crate) fn membership(&mut self, entry: &mut Entry, members: &Membership) {
         // A joint configuration and the uniform one behind it may name the same nodes.
         if self.cluster.members == *members {
             return;
@@ -31,13 +31,13 @@ impl State {
             .map(|member| Member {
                 node: member.node,
                 role: match member.role {
-                    Role::Learner => "learner",
-                    Role::Voter => "voter",
+                    MemberRole::Learner => "learner",
+                    MemberRole::Voter => "voter",
                 },
                 key: &member.key,
             })
             .collect();
-        let record = Record::Config(Config {
+        let record = Record::Config(ConfigRecord {
             epoch: self.begin_epoch(entry),
             members: &named,
         });
@@ -45,7 +45,7 @@ impl State {
     }
 
     /// Ids are given once: whoever was a member and is none stays outside.
-    fn remember_removed(&mut self, entry: &mut Entry, members: &Members) {
+    fn remember_removed(&mut self, entry: &mut Entry, members: &Membership) {
         let cluster = &mut self.cluster;
         let gone = cluster.members.nodes.iter().map(|member| member.node);
         for node in gone.filter(|node| !members.nodes.iter().any(|member| member.node == *node)) {
@@ -85,10 +85,10 @@ impl State {
         self.cluster.lead = lead;
         entry.touch(Row::Cluster);
         if self.head.is_some() {
-            let record = Record::Node(Node {
+            let record = Record::Node(NodeRecord {
                 event: "lead",
                 term: Some(entry.meta.term),
-                ..Node::default()
+                ..NodeRecord::default()
             });
             self.write(entry, None, &record);
         }
@@ -97,7 +97,7 @@ impl State {
     pub(crate) fn recover(
         &mut self,
         entry: &mut Entry,
-        by: Proposer,
+        by: BatchProposer,
         actor: &str,
         reason: &str,
     ) -> CommandResult {
@@ -109,11 +109,11 @@ impl State {
         }
         let epoch = self.begin_epoch(entry);
         let first = self.next_index(entry);
-        let record = Record::Node(Node {
+        let record = Record::Node(NodeRecord {
             event: "recovered",
             boot: Some(by.boot),
             epoch: Some(epoch),
-            ..Node::default()
+            ..NodeRecord::default()
         });
         self.write(entry, None, &record);
         self.admin_event(entry, actor, "recover", reason);
@@ -136,7 +136,7 @@ impl State {
             return CommandResult::Recorded { first, count: 0 };
         }
         let epoch = self.begin_epoch(entry);
-        let record = Record::Key(Key {
+        let record = Record::Key(KeyRecord {
             epoch,
             actor,
             former: &former,

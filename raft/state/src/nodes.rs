@@ -5,20 +5,20 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::{Entry, Proposer};
+use crate::book::{BatchProposer, Entry};
 use crate::command::DIGESTS;
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
-use crate::grants::Change;
+use crate::grants::AdminChange;
 use crate::limits;
-use crate::rows::{Row, Start};
+use crate::rows::{NodeBoot, Row};
 use tollbook_audit::Record;
-use tollbook_audit::record::Node;
+use tollbook_audit::record::NodeRecord;
 
-impl Proposer {
+impl BatchProposer {
     /// What it says of its start.
-    pub(crate) fn start(self, software: String, start: u64, speaks: u16) -> Start {
-        Start {
+    pub(crate) fn start(self, software: String, start: u64, speaks: u16) -> NodeBoot {
+        NodeBoot {
             node: self.node,
             start,
             boot: self.boot,
@@ -30,7 +30,7 @@ impl Proposer {
 }
 
 impl State {
-    pub(crate) fn node_start(&mut self, entry: &mut Entry, mut new: Start) -> CommandResult {
+    pub(crate) fn node_start(&mut self, entry: &mut Entry, mut new: NodeBoot) -> CommandResult {
         if let Err(rejection) = self.check_start(&new) {
             return CommandResult::Rejected(rejection);
         }
@@ -46,7 +46,7 @@ impl State {
         } else if !self.room_for_start(entry) {
             return CommandResult::Full(Bound::Nodes);
         }
-        let by = Proposer {
+        let by = BatchProposer {
             node: new.node,
             boot: new.boot,
         };
@@ -60,22 +60,22 @@ impl State {
     pub(crate) fn node_stop(
         &mut self,
         entry: &mut Entry,
-        by: Proposer,
+        by: BatchProposer,
         software: &str,
     ) -> CommandResult {
         let first = self.next_index(entry);
         self.close_boot(entry, by);
-        let record = Record::Node(Node {
+        let record = Record::Node(NodeRecord {
             event: "stop",
             boot: Some(by.boot),
             software: Some(software),
-            ..Node::default()
+            ..NodeRecord::default()
         });
         self.write(entry, None, &record);
         self.recorded_since(entry, first)
     }
 
-    fn check_start(&self, new: &Start) -> Result<(), Rejection> {
+    fn check_start(&self, new: &NodeBoot) -> Result<(), Rejection> {
         too_large("software", new.software.len(), limits::NAME_BYTES)?;
         if new.start == 0 {
             return Err(Rejection::Start);
@@ -88,7 +88,7 @@ impl State {
     }
 
     /// Once a boot: a node that tries again and again must not fill the log.
-    fn start_refused(&mut self, entry: &mut Entry, new: &Start) -> CommandResult {
+    fn start_refused(&mut self, entry: &mut Entry, new: &NodeBoot) -> CommandResult {
         let known = self.starts.get_mut(&new.node).expect("it is known, above");
         let (start, boot) = (known.start, known.boot);
         if !known.refused.contains(&new.boot) {
@@ -102,13 +102,13 @@ impl State {
         CommandResult::StartRefused { start, boot }
     }
 
-    fn start_record(&self, entry: &mut Entry, event: &str, new: &Start) {
-        let record = Record::Node(Node {
+    fn start_record(&self, entry: &mut Entry, event: &str, new: &NodeBoot) {
+        let record = Record::Node(NodeRecord {
             event,
             boot: Some(new.boot),
             software: Some(&new.software),
             start: Some(new.start),
-            ..Node::default()
+            ..NodeRecord::default()
         });
         self.write(entry, None, &record);
     }
@@ -131,7 +131,7 @@ impl State {
     pub(crate) fn raise_version(
         &mut self,
         entry: &mut Entry,
-        by: Proposer,
+        by: BatchProposer,
         version: u16,
     ) -> CommandResult {
         let current = self.version();
@@ -159,7 +159,7 @@ impl State {
         self.cluster.version = version;
         entry.touch(Row::Cluster);
         let revision = u64::from(version);
-        let change = Change {
+        let change = AdminChange {
             actor: &format!("node {}", by.node),
             action: "version",
             target: "log",

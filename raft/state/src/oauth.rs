@@ -24,7 +24,7 @@ pub const GATE_ACTOR: &str = "tollbook";
 
 /// All rows, and what is made from them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Tables {
+pub(crate) struct OAuthTables {
     rules: Option<SignInRules>,
     people: BTreeMap<String, Person>,
     groups_bytes: usize,
@@ -37,7 +37,7 @@ pub(crate) struct Tables {
     leases: BTreeMap<CredentialId, RenewalLease>,
 }
 
-impl Tables {
+impl OAuthTables {
     pub(crate) fn rows(&self) -> impl Iterator<Item = OAuthRow> {
         self.rules
             .iter()

@@ -2,27 +2,27 @@
 
 use crate::State;
 use crate::book::Entry;
-use crate::command::Place;
+use crate::command::BatchId;
 use crate::limits;
 use crate::planted::{self, Bug};
-use crate::rows::{Row, Seen};
+use crate::rows::{AppliedSequences, Row};
 
 impl State {
     /// Notes the batch. False: it was applied before, or is so far behind that nobody can tell;
     /// such a one was given up long ago by its proposer.
-    pub(crate) fn first_time(&mut self, entry: &mut Entry, place: Place) -> bool {
+    pub(crate) fn first_time(&mut self, entry: &mut Entry, place: BatchId) -> bool {
         let key = (place.node, place.boot);
         let Some(seen) = self.seen.get_mut(&key) else {
             self.forget_boots(entry, place.node);
             let first = entry.meta.log_index;
-            let Place {
+            let BatchId {
                 node,
                 boot,
                 sequence,
             } = place;
             self.seen.insert(
                 key,
-                Seen {
+                AppliedSequences {
                     node,
                     boot,
                     first,
@@ -58,7 +58,7 @@ impl State {
     }
 }
 
-impl Seen {
+impl AppliedSequences {
     /// True where `sequence` is new; it no longer is then.
     fn note(&mut self, sequence: u64) -> bool {
         if let Some(ahead) = sequence
@@ -91,7 +91,7 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::{Strategy, prop_oneof, proptest};
 
-    use super::Seen;
+    use super::AppliedSequences;
 
     fn steps() -> impl Strategy<Value = i64> {
         prop_oneof![8 => -3..5_i64, 2 => -70..-50_i64, 1 => 60..70_i64]
@@ -100,7 +100,7 @@ mod tests {
     proptest! {
         #[test]
         fn each_sequence_number_counts_once(steps in vec(steps(), 1..200)) {
-            let mut seen = Seen { node: 1, boot: 1, first: 0, highest: 100, mask: 1 };
+            let mut seen = AppliedSequences { node: 1, boot: 1, first: 0, highest: 100, mask: 1 };
             let mut done = BTreeSet::from([100_u64]);
             let mut at = 100_u64;
             for step in steps {

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use crate::State;
 use crate::admit::reservations;
-use crate::book::{Entry, Proposer};
+use crate::book::{BatchProposer, Entry};
 use crate::command::{
     CallId, GrantId, Handle, Inspected, Micros, Outcome, PROGRAMS, Removal, Status,
 };
@@ -28,7 +28,7 @@ enum Closer {
 }
 
 /// One outcome as it is recorded.
-struct Ending<'a> {
+struct OutcomeToRecord<'a> {
     call: CallId,
     grant: GrantId,
     status: Status,
@@ -79,7 +79,7 @@ impl State {
         if awaited || planted::is(Bug::TwoOutcomes) {
             self.remember_settled(entry, open.call, open.grant);
         }
-        let ending = Ending {
+        let ending = OutcomeToRecord {
             cause: said.cause,
             credentials: said.credentials,
             inspected: said.inspected,
@@ -122,7 +122,7 @@ impl State {
         let Some(settled) = self.forget_settled(entry, &outcome.call) else {
             return CommandResult::NotOpen;
         };
-        let late = Ending {
+        let late = OutcomeToRecord {
             late: true,
             cause: said.cause,
             credentials: said.credentials,
@@ -143,13 +143,13 @@ impl State {
     }
 
     /// Closes what earlier boots of this node left open.
-    pub(crate) fn close_earlier_boots(&mut self, entry: &mut Entry, by: Proposer) {
+    pub(crate) fn close_earlier_boots(&mut self, entry: &mut Entry, by: BatchProposer) {
         let calls = self.open_where(|open| open.node == by.node && open.boot != by.boot);
         self.close(entry, calls, Closer::NodeStart);
     }
 
     /// Closes what this boot still has open.
-    pub(crate) fn close_boot(&mut self, entry: &mut Entry, by: Proposer) {
+    pub(crate) fn close_boot(&mut self, entry: &mut Entry, by: BatchProposer) {
         let calls = self.open_where(|open| open.node == by.node && open.boot == by.boot);
         self.close(entry, calls, Closer::Shutdown);
     }
@@ -177,7 +177,7 @@ impl State {
                 .open_remove(entry, &call)
                 .expect("it was open when it was listed");
             self.remember_settled(entry, call, open.grant);
-            let ending = Ending {
+            let ending = OutcomeToRecord {
                 call,
                 grant: open.grant,
                 status: Status::Unknown,
@@ -194,7 +194,7 @@ impl State {
         }
     }
 
-    fn ending(&mut self, entry: &mut Entry, ending: &Ending<'_>) -> CommandResult {
+    fn ending(&mut self, entry: &mut Entry, ending: &OutcomeToRecord<'_>) -> CommandResult {
         let gs = self.next_gs(entry, &ending.grant);
         let (mut finds, mut seen) = (Vec::new(), Vec::new());
         if let Some(of) = ending.inspected {
@@ -211,7 +211,7 @@ impl State {
         let credentials = ending.credentials.iter();
         let credentials: Vec<_> = credentials.map(|(name, at)| (&**name, *at)).collect();
         let result_commitment = text::hex_option(ending.result_commitment.as_ref());
-        let record = Record::Outcome(audit::record::Outcome {
+        let record = Record::Outcome(audit::record::OutcomeRecord {
             gs,
             grant: &text::grant(&ending.grant),
             status: status_text(ending.status),
@@ -284,8 +284,8 @@ impl State {
     }
 }
 
-fn ending<'a>(outcome: &Outcome, grant: GrantId, refunds: &'a [Hold]) -> Ending<'a> {
-    Ending {
+fn ending<'a>(outcome: &Outcome, grant: GrantId, refunds: &'a [Hold]) -> OutcomeToRecord<'a> {
+    OutcomeToRecord {
         call: outcome.call,
         grant,
         status: outcome.status,

@@ -7,7 +7,7 @@ use crate::book::Entry;
 use crate::command::{LimitRow, PolicyPut, RuleRow};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
-use crate::grants::Change;
+use crate::grants::AdminChange;
 use crate::limits;
 use crate::rows::{PastRevision, Policy, Row};
 
@@ -55,7 +55,7 @@ impl State {
         }
         self.change(
             entry,
-            &Change {
+            &AdminChange {
                 actor: &put.actor,
                 action: "policy_put",
                 target: &put.name,
@@ -104,7 +104,7 @@ impl State {
         entry.touch(row);
         self.change(
             entry,
-            &Change {
+            &AdminChange {
                 actor,
                 action: "policy_remove",
                 target: &name,

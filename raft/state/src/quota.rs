@@ -38,12 +38,12 @@ pub(crate) struct Held {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Spent {
     pub(crate) row: u32,
-    pub(crate) why: Why,
+    pub(crate) why: LimitFailure,
 }
 
 /// What a limit does not pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum LimitFailure {
     /// An amount that could not be read, or that is over `limits::AMOUNT_MAX`.
     Amount,
     /// It would take the counter over its `max`.
@@ -89,9 +89,9 @@ impl<'a> Tally<'a> {
         charge: Charge,
         limit: &LimitRow,
         held: &mut Held,
-    ) -> Result<(), Why> {
+    ) -> Result<(), LimitFailure> {
         let amount = charge.amount.filter(|amount| *amount <= limits::AMOUNT_MAX);
-        let amount = amount.ok_or(Why::Amount)?;
+        let amount = amount.ok_or(LimitFailure::Amount)?;
         let key = self.key(limit);
         let kept = self.take_kept(&key, amount);
         let paid = kept.as_ref().map_or(0, |hold| hold.amount);
@@ -106,9 +106,9 @@ impl<'a> Tally<'a> {
             .checked_add(added)
             .and_then(|used| used.checked_add(amount));
         if total.is_none_or(|total| total > limit.max) {
-            return Err(Why::Max);
+            return Err(LimitFailure::Max);
         }
-        let added = added.checked_add(amount).ok_or(Why::Max)?;
+        let added = added.checked_add(amount).ok_or(LimitFailure::Max)?;
         self.added.insert(key.clone(), added);
         held.new.push(Hold { key, amount });
         Ok(())

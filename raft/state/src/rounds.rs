@@ -6,12 +6,12 @@ use alloc::vec::Vec;
 use crate::book::Entry;
 use crate::command::{GrantId, Handle, IntentFrom};
 use crate::limits;
-use crate::rows::{OpenCall, Round, Row};
+use crate::rows::{InputRound, OpenCall, Row};
 use crate::{RoundKey, State};
 
 impl State {
     /// The round before, if the intent goes on with one that is not over.
-    pub(crate) fn round(&self, asked: &IntentFrom) -> Option<&Round> {
+    pub(crate) fn round(&self, asked: &IntentFrom) -> Option<&InputRound> {
         let asks = asked.resumes?;
         self.rounds.get(&(asked.intent.grant, asks))
     }
@@ -35,7 +35,7 @@ impl State {
         {
             self.forget_round(entry, oldest);
         }
-        let round = Round {
+        let round = InputRound {
             grant: open.grant,
             asks,
             call: open.call,
@@ -46,7 +46,7 @@ impl State {
         entry.touch(Row::Round(key.0, key.1));
     }
 
-    pub(crate) fn round_insert(&mut self, round: Round) {
+    pub(crate) fn round_insert(&mut self, round: InputRound) {
         let key = (round.grant, round.asks);
         self.round_order.insert((round.asked, key));
         self.rounds.insert(key, round);

@@ -8,12 +8,12 @@
 //! | `d` | key of a grant's day | grant id, day (4 bytes, big endian) |
 //! | `e` | how far the census is | |
 //! | `f` | a grant's `gs` at the last census | grant id |
-//! | `g` | [`Origin`] of the log | |
+//! | `g` | [`BookOrigin`] of the log | |
 //! | `h` | what a server gave a grant to hand back | grant id, hash |
 //! | `i` | [`OpenCall`] | call id |
 //! | `j` | [`JoinToken`] | token id |
 //! | `k` | cluster: members, removed ids, version, leader, log key | |
-//! | `l` | [`Start`] of a node | node (4 bytes, big endian) |
+//! | `l` | [`NodeBoot`] of a node | node (4 bytes, big endian) |
 //! | `m` | meta: place in the Raft log, time, epoch, audit head | |
 //! | `n` | a grant's gapless record counter `gs` | grant id |
 //! | `o` | sequence numbers seen of one boot | node (4 bytes), boot (8 bytes), big endian |
@@ -25,7 +25,7 @@
 //! | `u` | [`SettledCall`] | call id |
 //! | `v` | which keys of days are being removed | |
 //! | `x` | [`Credential`] | its id |
-//! | `y` | [`Vault`] | |
+//! | `y` | [`VaultRow`] | |
 //! | `w` | digest of all that was written, from [`DIGESTS`] on | |
 //! | `A` | request for approval | its id |
 //! | `B` | what an owner has seen | postcard of the account |
@@ -58,8 +58,8 @@ use serde::{Deserialize, Serialize};
 use self::oauth::OAuthRow;
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
 use crate::command::{
-    Account, CallId, CounterKey, CredentialId, DataKey, DayKey, GrantId, Handle, JoinTokenId,
-    LimitRow, Micros, PolicyDigest, RuleRow, ServerId, TokenHash, Upstream, VaultId,
+    Account, CallId, CounterKey, CredentialId, DayKey, GrantId, Handle, JoinTokenId, LimitRow,
+    Micros, PolicyDigest, RuleRow, ServerId, TokenHash, Upstream, VaultId, WrappedDataKey,
 };
 #[cfg(doc)]
 use crate::command::{Counter, DIGESTS, Pruned};
@@ -207,18 +207,18 @@ impl Credential {
 
 /// The keys that seal credentials, as others wrap them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Vault {
+pub struct VaultRow {
     /// Drawn with the first key.
     pub id: VaultId,
     /// Oldest first; the last one seals. Two while values are sealed anew, else one.
-    pub keys: Vec<DataKey>,
+    pub keys: Vec<WrappedDataKey>,
     /// The recovery key, sealed by the newest data key.
     pub recovery: Vec<u8>,
     /// It was shown to somebody, and is to nobody else.
     pub shown: bool,
 }
 
-impl Vault {
+impl VaultRow {
     /// Number of the key that seals.
     #[must_use]
     pub fn newest(&self) -> Option<u32> {
@@ -268,7 +268,7 @@ pub struct SettledCall {
 
 /// What the log says of itself in its first record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
+pub struct BookOrigin {
     /// C2SP origin line.
     pub origin: String,
     /// C2SP verifier key of the log.
@@ -286,7 +286,7 @@ pub struct Origin {
 
 /// Part of a Raft membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Role {
+pub enum MemberRole {
     /// Catches up, does not vote.
     Learner,
     /// Votes.
@@ -295,7 +295,7 @@ pub enum Role {
 
 /// Who belongs to the cluster, ordered by node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Members {
+pub struct Membership {
     /// A node in both halves of a joint configuration stands here once.
     pub nodes: Vec<Member>,
 }
@@ -306,7 +306,7 @@ pub struct Member {
     /// Its id.
     pub node: u32,
     /// Whether it votes.
-    pub role: Role,
+    pub role: MemberRole,
     /// What people call it.
     pub name: String,
     /// C2SP verifier key of its cosigning key.
@@ -315,7 +315,7 @@ pub struct Member {
 
 /// The newest start of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Start {
+pub struct NodeBoot {
     /// Its id.
     pub node: u32,
     /// How often its directory was started.
@@ -341,14 +341,14 @@ pub struct JoinToken {
     #[serde(with = "micros")]
     pub expires: Micros,
     /// Who joined with it.
-    pub joined: Option<Joined>,
+    pub joined: Option<JoinedNode>,
     /// Uses that were refused since, as far as they were recorded.
     pub refusals: u32,
 }
 
 /// A node that joined with a token. Raft says whether it is a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Joined {
+pub struct JoinedNode {
     /// The id that it was given.
     pub node: u32,
     /// What people call it.
@@ -361,7 +361,7 @@ pub struct Joined {
 
 /// The newest entry that was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Applied {
+pub struct AppliedEntry {
     /// Its term.
     pub term: u64,
     /// Its index in the Raft log.
@@ -370,9 +370,9 @@ pub struct Applied {
 
 /// The row that every entry writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Meta {
+pub(crate) struct StateMeta {
     /// None before the first entry.
-    pub(crate) applied: Option<Applied>,
+    pub(crate) applied: Option<AppliedEntry>,
     /// The log's time. Never goes back.
     #[serde(with = "micros")]
     pub(crate) now: Micros,
@@ -386,8 +386,8 @@ pub(crate) struct Meta {
 
 /// What changes with the cluster, not with each entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Cluster {
-    pub(crate) members: Members,
+pub(crate) struct ClusterRow {
+    pub(crate) members: Membership,
     /// Were members and are none; none is below `removed_below`.
     pub(crate) removed: BTreeSet<u32>,
     /// Below it every id that is no member's counts as removed.
@@ -402,10 +402,10 @@ pub(crate) struct Cluster {
     pub(crate) log_key: Option<String>,
 }
 
-impl Default for Cluster {
+impl Default for ClusterRow {
     fn default() -> Self {
         Self {
-            members: Members::default(),
+            members: Membership::default(),
             removed: BTreeSet::new(),
             removed_below: 0,
             highest: 0,
@@ -426,7 +426,7 @@ pub(crate) struct Lead {
 /// Meta as it is stored: with the audit head, which has an encoding of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MetaRow {
-    pub(crate) meta: Meta,
+    pub(crate) meta: StateMeta,
     pub(crate) head: Option<Vec<u8>>,
 }
 
@@ -458,7 +458,7 @@ pub(crate) struct DayKeyRow {
 
 /// A call that the server asked back about, until the client goes on with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Round {
+pub(crate) struct InputRound {
     pub(crate) grant: GrantId,
     /// What the client names to go on.
     pub(crate) asks: Handle,
@@ -480,7 +480,7 @@ pub(crate) struct Sweep {
 
 /// How far the census is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Census {
+pub(crate) struct CensusProgress {
     /// Day of the last one that is done.
     pub(crate) day: u32,
     /// Of the one that is not done: the last grant that was told of.
@@ -496,7 +496,7 @@ pub(crate) struct ManifestRow {
 
 /// Which sequence numbers of one boot were applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Seen {
+pub(crate) struct AppliedSequences {
     pub(crate) node: u32,
     pub(crate) boot: u64,
     /// Raft index of the first entry of this boot: the order in which boots are forgotten.

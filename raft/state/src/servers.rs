@@ -5,7 +5,7 @@ use crate::book::Entry;
 use crate::command::{ServerId, ServerPut, Upstream};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
-use crate::grants::Change;
+use crate::grants::AdminChange;
 use crate::limits;
 use crate::rows::{Row, Server};
 use crate::text;
@@ -61,7 +61,7 @@ impl State {
         let name = &server.name.clone();
         self.server_names.insert(name.clone(), id);
         self.servers.insert(id, server);
-        let act = Act {
+        let act = AdminAction {
             actor: &actor,
             action: "server_put",
             name,
@@ -108,7 +108,7 @@ impl State {
         if self.manifests.remove(&id).is_some() {
             entry.touch(Row::Manifest(id));
         }
-        let act = Act {
+        let act = AdminAction {
             actor,
             action: "server_remove",
             name: &name,
@@ -126,7 +126,7 @@ impl State {
         entry: &mut Entry,
         id: ServerId,
         before: Option<[u8; 32]>,
-        act: Act<'_>,
+        act: AdminAction<'_>,
     ) {
         let row = Row::Server(id);
         let after = self.row_digest(&row);
@@ -134,7 +134,7 @@ impl State {
         if !entry.changed.servers.contains(&id) {
             entry.changed.servers.push(id);
         }
-        let Act {
+        let AdminAction {
             actor,
             action,
             name,
@@ -143,7 +143,7 @@ impl State {
         let target = &text::server(&id);
         self.change(
             entry,
-            &Change {
+            &AdminChange {
                 actor,
                 action,
                 target,
@@ -158,7 +158,7 @@ impl State {
 
 /// Who did what.
 #[derive(Clone, Copy)]
-struct Act<'a> {
+struct AdminAction<'a> {
     actor: &'a str,
     action: &'a str,
     name: &'a str,

@@ -9,16 +9,16 @@ use crate::book::Entry;
 use crate::command::{CredentialId, CredentialPut, GrantId, Resealed, VaultCommand, VaultKeyPut};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
-use crate::grants::Change;
+use crate::grants::AdminChange;
 use crate::limits;
 use crate::rows::oauth::is_oauth;
-use crate::rows::{Credential, Row, Vault};
+use crate::rows::{Credential, Row, VaultRow};
 
 /// Whose a credential without an owner is, as records say it: nobody has credentials by this name.
 pub const SHARED: &str = "shared";
 /// All credentials, and what is made from them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Credentials {
+pub(crate) struct CredentialTables {
     rows: BTreeMap<CredentialId, Credential>,
     /// By owner and name.
     names: BTreeMap<(Option<String>, String), CredentialId>,
@@ -35,7 +35,7 @@ struct Usage {
     bytes: usize,
 }
 
-impl Credentials {
+impl CredentialTables {
     pub(crate) fn get(&self, id: &CredentialId) -> Option<&Credential> {
         self.rows.get(id)
     }
@@ -172,7 +172,7 @@ impl State {
     /// Whether a value is within its limits, and sealed by the newest key.
     pub(crate) fn check_sealed(&self, put: &CredentialPut) -> Result<(), CommandResult> {
         check(put).map_err(CommandResult::Rejected)?;
-        let newest = self.vault.as_ref().and_then(Vault::newest);
+        let newest = self.vault.as_ref().and_then(VaultRow::newest);
         if newest.is_none() || newest != sealed_by(&put.sealed) {
             return Err(CommandResult::Stale);
         }
@@ -235,7 +235,7 @@ impl State {
         if let Err(rejection) = checked {
             return CommandResult::Rejected(rejection);
         }
-        let newest = self.vault.as_ref().and_then(Vault::newest).unwrap_or(0);
+        let newest = self.vault.as_ref().and_then(VaultRow::newest).unwrap_or(0);
         let revision = u64::from(newest);
         let keys = self.vault.as_ref().map_or(0, |vault| vault.keys.len());
         let is_same = self
@@ -245,7 +245,7 @@ impl State {
         if keys > 1 || !is_same || newest.checked_add(1) != Some(put.key.number) {
             return CommandResult::Conflict { revision };
         }
-        let vault = self.vault.get_or_insert_with(|| Vault {
+        let vault = self.vault.get_or_insert_with(|| VaultRow {
             id: put.vault,
             keys: Vec::new(),
             recovery: Vec::new(),
@@ -270,7 +270,7 @@ impl State {
         if let Err(rejection) = too_large("values", values.len(), limits::RESEALED) {
             return CommandResult::Rejected(rejection);
         }
-        let newest = self.vault.as_ref().and_then(Vault::newest);
+        let newest = self.vault.as_ref().and_then(VaultRow::newest);
         for value in values {
             let fits =
                 value.sealed.len() <= limits::SEALED_BYTES && sealed_by(&value.sealed) == newest;
@@ -299,7 +299,7 @@ impl State {
 
     /// Removes the data keys before the newest, if nothing is sealed by them any more.
     fn vault_forget(&mut self, entry: &mut Entry) -> CommandResult {
-        let Some(newest) = self.vault.as_ref().and_then(Vault::newest) else {
+        let Some(newest) = self.vault.as_ref().and_then(VaultRow::newest) else {
             return CommandResult::NotFound;
         };
         if self
@@ -356,7 +356,7 @@ impl State {
         let (target, before, after) = (owner.unwrap_or(SHARED), None, None);
         self.change(
             entry,
-            &Change {
+            &AdminChange {
                 actor,
                 action,
                 target,
@@ -379,7 +379,7 @@ impl State {
         let (target, before, after) = ("vault", None, None);
         self.change(
             entry,
-            &Change {
+            &AdminChange {
                 actor,
                 action,
                 target,

@@ -8,7 +8,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 
 use crate::check::Check;
-use crate::read::{Decided, Kind, Text, View};
+use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
 
 /// The calls of a log, as far as it was read.
 #[derive(Clone, Debug, Default)]
@@ -16,7 +16,7 @@ pub(crate) struct Calls {
     /// Highest `gs` of each grant.
     grants: BTreeMap<String, u64>,
     /// Allowed intents without an outcome.
-    open: BTreeMap<String, Open>,
+    open: BTreeMap<String, OpenIntent>,
     /// Grants of calls whose outcome is `unknown` or `detached`; one late outcome may still come.
     awaited: BTreeMap<String, String>,
     /// Records before the first are not there: counters may begin anywhere, and outcomes may be of
@@ -26,14 +26,14 @@ pub(crate) struct Calls {
 
 /// An allowed intent without an outcome.
 #[derive(Clone, Debug)]
-pub(crate) struct Open {
+pub(crate) struct OpenIntent {
     /// Its record.
     pub(crate) index: u64,
     grant: String,
 }
 
 impl Calls {
-    pub(crate) fn open(&self) -> impl ExactSizeIterator<Item = (&String, &Open)> {
+    pub(crate) fn open(&self) -> impl ExactSizeIterator<Item = (&String, &OpenIntent)> {
         self.open.iter()
     }
 
@@ -41,35 +41,35 @@ impl Calls {
         self.within = true;
     }
 
-    pub(crate) fn record(&mut self, index: u64, view: &View<'_>) -> Result<(), Check> {
+    pub(crate) fn record(&mut self, index: u64, view: &RecordView<'_>) -> Result<(), Check> {
         if let (Some(gs), Some(grant)) = (view.gs, view.grant) {
             self.sequence(gs, grant)?;
         }
         match view.kind {
-            Kind::Intent => self.intent(index, view),
-            Kind::Outcome => self.outcome(view),
-            Kind::Census => self.census(view),
-            Kind::Access
-            | Kind::Admin
-            | Kind::Approval
-            | Kind::Clock
-            | Kind::Config
-            | Kind::DenyAuth
-            | Kind::Erase
-            | Kind::Genesis
-            | Kind::Key
-            | Kind::List
-            | Kind::Manifest
-            | Kind::Newer
-            | Kind::Node
-            | Kind::Prune
-            | Kind::Refused
-            | Kind::Seal
-            | Kind::State => Ok(()),
+            RecordKind::Intent => self.intent(index, view),
+            RecordKind::Outcome => self.outcome(view),
+            RecordKind::Census => self.census(view),
+            RecordKind::Access
+            | RecordKind::Admin
+            | RecordKind::Approval
+            | RecordKind::Clock
+            | RecordKind::Config
+            | RecordKind::DenyAuth
+            | RecordKind::Erase
+            | RecordKind::Genesis
+            | RecordKind::Key
+            | RecordKind::List
+            | RecordKind::Manifest
+            | RecordKind::Newer
+            | RecordKind::Node
+            | RecordKind::Prune
+            | RecordKind::Refused
+            | RecordKind::Seal
+            | RecordKind::State => Ok(()),
         }
     }
 
-    fn sequence(&mut self, gs: u64, grant: Text<'_>) -> Result<(), Check> {
+    fn sequence(&mut self, gs: u64, grant: RecordText<'_>) -> Result<(), Check> {
         let last = self.grants.get_mut(grant.raw());
         let first = if self.within { gs } else { 1 };
         let expected = last.as_ref().map_or(first, |last| last.saturating_add(1));
@@ -86,8 +86,8 @@ impl Calls {
         Ok(())
     }
 
-    fn census(&self, view: &View<'_>) -> Result<(), Check> {
-        let is = |grant: Text<'_>| self.grants.get(grant.raw()).copied();
+    fn census(&self, view: &RecordView<'_>) -> Result<(), Check> {
+        let is = |grant: RecordText<'_>| self.grants.get(grant.raw()).copied();
         let agrees = |(grant, gs)| is(grant).map_or(self.within, |is| is == gs);
         if view.counted().all(agrees) {
             Ok(())
@@ -96,15 +96,15 @@ impl Calls {
         }
     }
 
-    fn intent(&mut self, index: u64, view: &View<'_>) -> Result<(), Check> {
+    fn intent(&mut self, index: u64, view: &RecordView<'_>) -> Result<(), Check> {
         let (Some(call), Some(grant)) = (view.call, view.grant) else {
             return Err(Check::CallMissing);
         };
         if self.open.contains_key(call.raw()) {
             return Err(Check::CallTwice);
         }
-        if view.verdict == Some(Decided::Allow) {
-            let open = Open {
+        if view.verdict == Some(IntentDecision::Allow) {
+            let open = OpenIntent {
                 index,
                 grant: grant.raw().into(),
             };
@@ -113,7 +113,7 @@ impl Calls {
         Ok(())
     }
 
-    fn outcome(&mut self, view: &View<'_>) -> Result<(), Check> {
+    fn outcome(&mut self, view: &RecordView<'_>) -> Result<(), Check> {
         let (Some(call), Some(grant), Some(status)) = (view.call, view.grant, view.status) else {
             return Err(Check::CallMissing);
         };

@@ -31,18 +31,21 @@ use crate::layout::{
     parse_segment_name, segment_name,
 };
 use crate::limits::{NOTE_BYTES_MAX, TRUST_BYTES_MAX};
-use crate::report::{Report, TrustOrigin, TrustSource, Verdict};
+use crate::report::{BookVerdict, Report, TrustOrigin, TrustSource};
 use crate::tree::{Tree, leaf_hash};
 use crate::trust::Trust;
-use crate::verify::{Depth, Extent, Holder, NoteFile, Opened, Seen, Stop, Verifier};
+use crate::verify::{
+    CheckpointHolder, ClientReceipt, Depth, NoteFile, Stop, VerifiedCheckpoint, Verifier,
+    VerifyExtent,
+};
 
-use self::read::{Reading, Source};
+use self::read::{ReadSettings, SegmentSource};
 use self::tiles::Tiles;
 
-pub use check_proof::{CheckError, Shown, check_disclosure, check_proof};
-pub use progress::{Progress, shown_on_terminal};
-pub use prove::{ProveError, Wanted, prove, prove_growth, prove_growth_from};
-pub use prune::{Edge, PruneError, Pruned, begins_at, edge, prune, time_at};
+pub use check_proof::{CheckError, CheckedProof, check_disclosure, check_proof};
+pub use progress::{CheckedBytes, shown_on_terminal};
+pub use prove::{ProveError, RecordToProve, prove, prove_growth, prove_growth_from};
+pub use prune::{DeletedFiles, Edge, PruneError, begins_at, edge, prune, time_at};
 pub use records::{Records, RecordsError, segments};
 pub use thin::{remove_lowest_tiles, thin_notes};
 pub use tiles::TileWriter;
@@ -58,7 +61,7 @@ const JOBS_MAX: usize = 8;
 
 /// What to verify against, and how deep.
 #[derive(Clone, Debug, Default)]
-pub struct Options {
+pub struct VerifyOptions {
     /// The trust file; `trust.policy` of the node's directory where none is named.
     pub trust: Option<PathBuf>,
     /// A signed checkpoint that the auditor kept.
@@ -73,12 +76,12 @@ pub struct Options {
     /// Nothing after the segment with the first checkpoint that counts and covers this record.
     pub to: Option<u64>,
     /// What a client was told of its call.
-    pub seen: Option<Seen>,
+    pub seen: Option<ClientReceipt>,
     /// Told now and then how far it has come.
-    pub progress: Option<fn(Progress)>,
+    pub progress: Option<fn(CheckedBytes)>,
 }
 
-impl Options {
+impl VerifyOptions {
     fn threads(&self) -> usize {
         let of_machine = || thread::available_parallelism().ok();
         // One thread in turn looks at what frames say together, so more do not help.
@@ -90,8 +93,8 @@ impl Options {
 /// Verifies the log in `dir`: a node's directory or the log directory in it. A directory that a
 /// node is writing to may be verified; what is above its newest checkpoint is then an exception.
 #[must_use]
-pub fn verify(dir: &Path, options: &Options) -> Report {
-    let by = |skipped| match Sources::find(dir, options, skipped) {
+pub fn verify(dir: &Path, options: &VerifyOptions) -> Report {
+    let by = |skipped| match VerifyInputs::find(dir, options, skipped) {
         Ok(sources) => sources.verify(options),
         Err(stop) => Report::of_stop(options.depth, stop),
     };
@@ -125,11 +128,11 @@ pub fn log_dir(dir: &Path) -> PathBuf {
 }
 
 /// All that is needed before the first segment is read.
-struct Sources {
+struct VerifyInputs {
     log: PathBuf,
     trust: Trust,
     trust_source: TrustSource,
-    held: Vec<Opened>,
+    held: Vec<VerifiedCheckpoint>,
     /// Sizes of the directory's checkpoints, ascending.
     sizes: Vec<u64>,
     signed_to: u64,
@@ -137,11 +140,11 @@ struct Sources {
     segments: Vec<u64>,
     /// Of the records before them.
     skipped: Option<Tree>,
-    extent: Extent,
+    extent: VerifyExtent,
 }
 
-impl Sources {
-    fn find(dir: &Path, options: &Options, by: Skipped) -> Result<Self, Stop> {
+impl VerifyInputs {
+    fn find(dir: &Path, options: &VerifyOptions, by: Skipped) -> Result<Self, Stop> {
         let log = log_dir(dir);
         // Reading the folder is the check: it must be there and be ours to read.
         let segments = log.join(SEGMENTS);
@@ -151,7 +154,7 @@ impl Sources {
         if let Some(known) = &options.known {
             let bytes = read_file(known, NOTE_BYTES_MAX)?;
             let name = known.display().to_string();
-            held.push(unnamed(name, bytes).open(&trust, Holder::Auditor)?);
+            held.push(unnamed(name, bytes).open(&trust, CheckpointHolder::Auditor)?);
         }
         // The newest checkpoint and the list of them before the segments: a node that goes on
         // writing meanwhile only makes the log longer than they say.
@@ -161,7 +164,10 @@ impl Sources {
             held.push(unnamed(name, bytes).open_own(&trust)?);
         }
         let mut sizes = names(&log.join(CHECKPOINTS), parse_note_name)?;
-        let of_file = held.iter().filter_map(Opened::size_in_directory).max();
+        let of_file = held
+            .iter()
+            .filter_map(VerifiedCheckpoint::size_in_directory)
+            .max();
         let signed_to = sizes.last().copied().max(of_file).unwrap_or(0);
         let mut segments = names(&segments, parse_segment_name)?;
         let seen = options.seen.as_ref().map(|seen| seen.index);
@@ -189,15 +195,16 @@ impl Sources {
         };
         let first = skipped.as_ref().map_or(0, Tree::size);
         let extent = match (end, options.from) {
-            (None, None) if first > 0 => Extent::Pruned,
-            (None, _) if first == 0 => Extent::Whole,
-            (_, _) => Extent::Part,
+            (None, None) if first > 0 => VerifyExtent::Pruned,
+            (None, _) if first == 0 => VerifyExtent::Whole,
+            (_, _) => VerifyExtent::Part,
         };
         // Of records that are not read: those that were brought along, and where the records are
         // gone, all.
         let passed = sizes.extract_if(.., |size| *size <= first);
-        let passed: Vec<u64> = passed.filter(|_| extent == Extent::Pruned).collect();
-        let kept: Vec<Opened> = held.extract_if(.., |held| held.size() <= first).collect();
+        let passed: Vec<u64> = passed.filter(|_| extent == VerifyExtent::Pruned).collect();
+        let kept: Vec<VerifiedCheckpoint> =
+            held.extract_if(.., |held| held.size() <= first).collect();
         if let Some(tree) = &skipped {
             prune::compare(&log, &trust, tree, (kept, passed))?;
         }
@@ -214,7 +221,7 @@ impl Sources {
         })
     }
 
-    fn verify(self, options: &Options) -> Report {
+    fn verify(self, options: &VerifyOptions) -> Report {
         let Self {
             log,
             trust,
@@ -241,12 +248,12 @@ impl Sources {
             fs::metadata(path).ok()
         });
         let total = lengths.map(|segment| segment.len()).sum();
-        let reading = Reading {
+        let reading = ReadSettings {
             depth: options.depth,
             jobs: options.threads(),
             progress: options.progress.map(|progress| (progress, total)),
         };
-        let source = Source::new(&log, segments);
+        let source = SegmentSource::new(&log, segments);
         let mut report = match Verifier::new(&trust, options.depth, held, notes, signed_to) {
             Err(stop) => Report::of_stop(options.depth, stop),
             Ok(mut verifier) => {
@@ -282,18 +289,18 @@ fn counts(log: &Path, size: u64, trust: &Trust) -> bool {
     let bytes = read_note(&log.join(CHECKPOINTS).join(&file));
     let opened = bytes.and_then(|bytes| {
         let size = Some(size);
-        NoteFile { file, size, bytes }.open(trust, Holder::Directory)
+        NoteFile { file, size, bytes }.open(trust, CheckpointHolder::Directory)
     });
     opened.map_or(true, |opened| opened.is_quorate())
 }
 
 /// Leaves out the segments that begin after the checkpoint at `until`, and after what the auditor
 /// brought along. Index of the first record that is left out.
-fn cut(segments: &mut Vec<u64>, until: u64, held: &[Opened]) -> Option<u64> {
+fn cut(segments: &mut Vec<u64>, until: u64, held: &[VerifiedCheckpoint]) -> Option<u64> {
     let known = held
         .iter()
         .filter(|held| held.size_in_directory().is_none());
-    let until = known.map(Opened::size).fold(until, u64::max);
+    let until = known.map(VerifiedCheckpoint::size).fold(until, u64::max);
     let kept = segments.partition_point(|first_index| *first_index < until);
     let end = segments.get(kept).copied();
     segments.truncate(kept);
@@ -356,7 +363,11 @@ fn read_some(file: &mut File, space: &mut [u8]) -> io::Result<usize> {
     }
 }
 
-pub(crate) fn trust_path(dir: &Path, log: &Path, options: &Options) -> (PathBuf, TrustOrigin) {
+pub(crate) fn trust_path(
+    dir: &Path,
+    log: &Path,
+    options: &VerifyOptions,
+) -> (PathBuf, TrustOrigin) {
     if let Some(path) = &options.trust {
         return (path.clone(), TrustOrigin::Given);
     }
@@ -373,7 +384,7 @@ pub(crate) fn trust_path(dir: &Path, log: &Path, options: &Options) -> (PathBuf,
 /// Where the trust file of a node's directory or a log directory is, if none is named.
 #[must_use]
 pub fn trust_beside(dir: &Path) -> PathBuf {
-    trust_path(dir, &log_dir(dir), &Options::default()).0
+    trust_path(dir, &log_dir(dir), &VerifyOptions::default()).0
 }
 
 /// The numbers in the names of a folder's files, ascending; other names are not ours. A folder that
@@ -418,7 +429,11 @@ fn read_from(file: File, limit: usize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn read_trust(dir: &Path, log: &Path, options: &Options) -> Result<(Trust, TrustSource), Stop> {
+fn read_trust(
+    dir: &Path,
+    log: &Path,
+    options: &VerifyOptions,
+) -> Result<(Trust, TrustSource), Stop> {
     let (path, origin) = trust_path(dir, log, options);
     let bytes = read_limited(&path, TRUST_BYTES_MAX).map_err(|error| {
         let unnamed = match origin {
@@ -429,7 +444,7 @@ fn read_trust(dir: &Path, log: &Path, options: &Options) -> Result<(Trust, Trust
     })?;
     let file = path.display().to_string();
     let trust = Trust::parse(&bytes)
-        .map_err(|error| Stop::at_file(Verdict::Unreadable, &file, Check::Trust(error)))?;
+        .map_err(|error| Stop::at_file(BookVerdict::Unreadable, &file, Check::Trust(error)))?;
     let source = TrustSource {
         file,
         sha256: hex(&Sha256::digest(&bytes)),
@@ -440,5 +455,5 @@ fn read_trust(dir: &Path, log: &Path, options: &Options) -> Result<(Trust, Trust
 
 fn unreadable(path: &Path, error: &io::Error) -> Stop {
     let file = path.display().to_string();
-    Stop::at_file(Verdict::Unreadable, &file, Check::Read).because(error.to_string())
+    Stop::at_file(BookVerdict::Unreadable, &file, Check::Read).because(error.to_string())
 }

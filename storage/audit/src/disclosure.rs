@@ -12,7 +12,7 @@ use crate::encode::is_escaped;
 use crate::hex;
 use crate::note::Checkpoint;
 use crate::proof::{Proof, ProofError};
-use crate::read::View;
+use crate::read::RecordView;
 use crate::trust::Trust;
 
 const HEADER: &str = "tollbook disclosure v1";
@@ -105,7 +105,7 @@ impl Disclosure {
     }
 
     fn committed(&self) -> Option<String> {
-        let view = View::parse(self.proof.record.as_bytes()).ok()?;
+        let view = RecordView::parse(self.proof.record.as_bytes()).ok()?;
         let found = if self.path == REPLY {
             view.reply_commitment
         } else if self.path == DELIVERED {

@@ -13,9 +13,10 @@ use crate::limits::{
     RECORD_BYTES_MAX, RESERVATIONS_MAX, TEXT_BYTES_MAX, WINDOW_BYTES_MAX,
 };
 use crate::record::{
-    Access, Admin, Approval, Census, Clock, Common, Config, DenyAuth, Erase, Genesis, Intent, Key,
-    List, Manifest, Member, Node, Outcome, PolicyRef, Prune, Record, Refused, Reservation, Seal,
-    State, Verdict, Version,
+    Access, AdminRecord, Approval, CensusRecord, ClockRecord, Common, ConfigRecord, DenyAuth,
+    EraseRecord, GenesisRecord, IntentRecord, KeyRecord, ListRecord, Manifest, Member, NodeRecord,
+    OutcomeRecord, PolicyRef, PruneRecord, Record, RecordVersion, RefusedRecord, Reservation,
+    SealRecord, StateRecord, Verdict,
 };
 
 /// Ends a string that was cut.
@@ -69,7 +70,7 @@ impl Record<'_> {
     /// Never: the limits of the fields add up to less, which the tests show for every kind.
     pub fn encode(&self, common: &Common<'_>, out: &mut Vec<u8>) {
         let start = out.len();
-        let mut writer = Writer { out };
+        let mut writer = RecordWriter { out };
         writer.begin(self.kind(), common);
         match self {
             Self::Access(record) => access(&mut writer, *record),
@@ -140,17 +141,17 @@ pub fn fits(text: &str, limit: usize) -> bool {
 /// `text` as a JSON string, escaped as in a record but never cut.
 pub(crate) fn quote(text: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len() + 2);
-    Writer { out: &mut out }.value_text(text, usize::MAX);
+    RecordWriter { out: &mut out }.value_text(text, usize::MAX);
     out
 }
 
-fn access(w: &mut Writer<'_>, record: Access<'_>) {
+fn access(w: &mut RecordWriter<'_>, record: Access<'_>) {
     w.text("actor", record.actor, NAME_BYTES_MAX);
     w.text("action", record.action, ID_BYTES_MAX);
     w.optional("query", record.query, TEXT_BYTES_MAX);
 }
 
-fn approval(w: &mut Writer<'_>, record: &Approval<'_>) {
+fn approval(w: &mut RecordWriter<'_>, record: &Approval<'_>) {
     w.text("grant", record.grant, ID_BYTES_MAX);
     w.text("request", record.request, WINDOW_BYTES_MAX);
     w.text("person", record.person, NAME_BYTES_MAX);
@@ -162,7 +163,7 @@ fn approval(w: &mut Writer<'_>, record: &Approval<'_>) {
 }
 
 /// A name of at most `BYTES` with a number.
-fn counted<const BYTES: usize>(w: &mut Writer<'_>, (name, number): &(&str, u64)) {
+fn counted<const BYTES: usize>(w: &mut RecordWriter<'_>, (name, number): &(&str, u64)) {
     w.out.push(b'[');
     w.value_text(name, BYTES);
     w.out.push(b',');
@@ -170,18 +171,18 @@ fn counted<const BYTES: usize>(w: &mut Writer<'_>, (name, number): &(&str, u64))
     w.out.push(b']');
 }
 
-fn census(w: &mut Writer<'_>, record: Census<'_>) {
+fn census(w: &mut RecordWriter<'_>, record: CensusRecord<'_>) {
     w.array("grants", record.grants, CENSUS_MAX, counted::<ID_BYTES_MAX>);
     w.more("grants_more", excess(record.grants.len(), CENSUS_MAX));
 }
 
-fn erase(w: &mut Writer<'_>, record: Erase<'_>) {
+fn erase(w: &mut RecordWriter<'_>, record: EraseRecord<'_>) {
     w.text("actor", record.actor, NAME_BYTES_MAX);
     w.text("grant", record.grant, ID_BYTES_MAX);
     w.integer("day", record.day.0);
 }
 
-fn manifest(w: &mut Writer<'_>, record: Manifest<'_>) {
+fn manifest(w: &mut RecordWriter<'_>, record: Manifest<'_>) {
     w.text("server", record.server, ID_BYTES_MAX);
     w.text("server_name", record.server_name, NAME_BYTES_MAX);
     w.integer("tools", u64::from(record.tools));
@@ -196,7 +197,7 @@ fn manifest(w: &mut Writer<'_>, record: Manifest<'_>) {
     }
 }
 
-fn admin(w: &mut Writer<'_>, record: &Admin<'_>) {
+fn admin(w: &mut RecordWriter<'_>, record: &AdminRecord<'_>) {
     w.text("actor", record.actor, NAME_BYTES_MAX);
     w.text("action", record.action, ID_BYTES_MAX);
     w.text("target", record.target, NAME_BYTES_MAX);
@@ -206,12 +207,12 @@ fn admin(w: &mut Writer<'_>, record: &Admin<'_>) {
     w.optional("after", record.after, ID_BYTES_MAX);
 }
 
-fn clock(w: &mut Writer<'_>, record: Clock) {
+fn clock(w: &mut RecordWriter<'_>, record: ClockRecord) {
     w.integer("stamp", record.stamp.0);
     w.boolean("accepted", record.accepted);
 }
 
-fn config(w: &mut Writer<'_>, record: &Config<'_>) {
+fn config(w: &mut RecordWriter<'_>, record: &ConfigRecord<'_>) {
     w.integer("epoch", u64::from(record.epoch));
     w.array("members", record.members, MEMBERS_MAX, |w, member| {
         let Member { node, role, key } = *member;
@@ -226,14 +227,14 @@ fn config(w: &mut Writer<'_>, record: &Config<'_>) {
     w.more("members_more", excess(record.members.len(), MEMBERS_MAX));
 }
 
-fn deny_auth(w: &mut Writer<'_>, record: &DenyAuth<'_>) {
+fn deny_auth(w: &mut RecordWriter<'_>, record: &DenyAuth<'_>) {
     w.text("source", record.source, ID_BYTES_MAX);
     w.text("reason", record.reason, ID_BYTES_MAX);
     w.optional("grant", record.grant, ID_BYTES_MAX);
     w.integer("count", record.count);
 }
 
-fn genesis(w: &mut Writer<'_>, record: &Genesis<'_>) {
+fn genesis(w: &mut RecordWriter<'_>, record: &GenesisRecord<'_>) {
     w.text("origin", record.origin, TEXT_BYTES_MAX);
     w.text("log_key", record.log_key, TEXT_BYTES_MAX);
     members(w, record.members);
@@ -241,7 +242,7 @@ fn genesis(w: &mut Writer<'_>, record: &Genesis<'_>) {
     w.optional("prior", record.prior, TEXT_BYTES_MAX);
 }
 
-fn intent(w: &mut Writer<'_>, record: &Intent<'_>) {
+fn intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
     w.integer("gs", record.gs);
     w.text("grant", record.grant, ID_BYTES_MAX);
     w.text("label", record.label, NAME_BYTES_MAX);
@@ -311,14 +312,14 @@ fn intent(w: &mut Writer<'_>, record: &Intent<'_>) {
     w.optional("request", record.request, WINDOW_BYTES_MAX);
 }
 
-fn key(w: &mut Writer<'_>, record: &Key<'_>) {
+fn key(w: &mut RecordWriter<'_>, record: &KeyRecord<'_>) {
     w.integer("epoch", u64::from(record.epoch));
     w.text("actor", record.actor, NAME_BYTES_MAX);
     w.text("former", record.former, TEXT_BYTES_MAX);
     w.text("log_key", record.log_key, TEXT_BYTES_MAX);
 }
 
-fn list(w: &mut Writer<'_>, record: &List<'_>) {
+fn list(w: &mut RecordWriter<'_>, record: &ListRecord<'_>) {
     w.integer("gs", record.gs);
     w.text("grant", record.grant, ID_BYTES_MAX);
     w.text("server", record.server, ID_BYTES_MAX);
@@ -329,7 +330,7 @@ fn list(w: &mut Writer<'_>, record: &List<'_>) {
     policy(w, record.policy);
 }
 
-fn node(w: &mut Writer<'_>, record: &Node<'_>) {
+fn node(w: &mut RecordWriter<'_>, record: &NodeRecord<'_>) {
     w.text("event", record.event, ID_BYTES_MAX);
     if let Some(boot) = record.boot {
         // A 64-bit id, not a quantity: always a string, so that no reader rounds it.
@@ -347,7 +348,7 @@ fn node(w: &mut Writer<'_>, record: &Node<'_>) {
     }
 }
 
-fn outcome(w: &mut Writer<'_>, record: &Outcome<'_>) {
+fn outcome(w: &mut RecordWriter<'_>, record: &OutcomeRecord<'_>) {
     w.integer("gs", record.gs);
     w.text("grant", record.grant, ID_BYTES_MAX);
     w.text("status", record.status, ID_BYTES_MAX);
@@ -383,20 +384,20 @@ fn outcome(w: &mut Writer<'_>, record: &Outcome<'_>) {
     w.array("seen", of.seen, FINDS_MAX, counted::<ID_BYTES_MAX>);
 }
 
-fn prune(w: &mut Writer<'_>, record: Prune<'_>) {
+fn prune(w: &mut RecordWriter<'_>, record: PruneRecord<'_>) {
     w.text("actor", record.actor, NAME_BYTES_MAX);
     w.integer("before", record.before);
     w.text("objects", record.objects, ID_BYTES_MAX);
 }
 
-fn refused(w: &mut Writer<'_>, record: &Refused<'_>) {
+fn refused(w: &mut RecordWriter<'_>, record: &RefusedRecord<'_>) {
     w.integer("gs", record.gs);
     w.text("grant", record.grant, ID_BYTES_MAX);
     w.text("reason", record.reason, ID_BYTES_MAX);
     w.integer("count", record.count);
 }
 
-fn seal(w: &mut Writer<'_>, record: &Seal<'_>) {
+fn seal(w: &mut RecordWriter<'_>, record: &SealRecord<'_>) {
     w.text("chain", record.chain, ID_BYTES_MAX);
     w.integer("index", record.index);
     w.integer("frame", record.frame);
@@ -407,11 +408,11 @@ fn seal(w: &mut Writer<'_>, record: &Seal<'_>) {
     w.optional("beacon", record.beacon, ID_BYTES_MAX);
 }
 
-fn state(w: &mut Writer<'_>, record: &State<'_>) {
+fn state(w: &mut RecordWriter<'_>, record: &StateRecord<'_>) {
     w.text("digest", record.digest, ID_BYTES_MAX);
 }
 
-fn policy(w: &mut Writer<'_>, policy: Option<PolicyRef<'_>>) {
+fn policy(w: &mut RecordWriter<'_>, policy: Option<PolicyRef<'_>>) {
     let Some(policy) = policy else { return };
     w.key("policy");
     w.out.extend_from_slice(b"{\"name\":");
@@ -421,7 +422,7 @@ fn policy(w: &mut Writer<'_>, policy: Option<PolicyRef<'_>>) {
     w.out.push(b'}');
 }
 
-fn members(w: &mut Writer<'_>, members: &[(u32, &str)]) {
+fn members(w: &mut RecordWriter<'_>, members: &[(u32, &str)]) {
     w.array("members", members, MEMBERS_MAX, |w, (node, text)| {
         w.out.push(b'[');
         w.value_integer(u64::from(*node));
@@ -432,7 +433,7 @@ fn members(w: &mut Writer<'_>, members: &[(u32, &str)]) {
     w.more("members_more", excess(members.len(), MEMBERS_MAX));
 }
 
-fn reservations(w: &mut Writer<'_>, name: &str, more: &str, items: &[Reservation<'_>]) {
+fn reservations(w: &mut RecordWriter<'_>, name: &str, more: &str, items: &[Reservation<'_>]) {
     w.array(name, items, RESERVATIONS_MAX, |w, item| {
         w.out.extend_from_slice(b"{\"counter\":");
         w.value_text(item.counter, ID_BYTES_MAX);
@@ -449,15 +450,15 @@ fn excess(count: usize, limit: usize) -> u64 {
     u64::try_from(count.saturating_sub(limit)).unwrap_or(u64::MAX)
 }
 
-struct Writer<'o> {
+struct RecordWriter<'o> {
     out: &'o mut Vec<u8>,
 }
 
-impl Writer<'_> {
+impl RecordWriter<'_> {
     fn begin(&mut self, kind: &str, common: &Common<'_>) {
         let version = match common.version {
-            Version::One => b'1',
-            Version::Two => b'2',
+            RecordVersion::One => b'1',
+            RecordVersion::Two => b'2',
         };
         self.out.extend_from_slice(b"{\"v\":");
         self.out.push(version);

@@ -30,14 +30,14 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
 
-use self::scope::Scope;
-use self::tally::Tally;
+use self::scope::EvidenceScope;
+use self::tally::EvidenceTotals;
 use crate::check::Check;
-use crate::dir::{self, Options, Records};
+use crate::dir::{self, Records, VerifyOptions};
 use crate::layout::SEGMENTS;
-use crate::read::View;
+use crate::read::RecordView;
 use crate::record::Micros;
-use crate::report::{Covered, Report, Verdict};
+use crate::report::{BookVerdict, Covered, Report};
 use crate::tree::{Hash, leaf_hash};
 use crate::verify::{Depth, Stop};
 
@@ -50,7 +50,7 @@ const CHANGED: &str = "the log changed while it was read";
 
 /// What a report is about: one grant or all, and from when until when.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct EvidenceQuery {
     grant: Option<String>,
     /// The first instant that counts.
     pub from: Option<Micros>,
@@ -78,7 +78,7 @@ impl fmt::Display for WantedError {
 
 impl core::error::Error for WantedError {}
 
-impl Wanted {
+impl EvidenceQuery {
     /// `grant`: id or label; all without one. `from` and `to`: see [`When`]. A date counts as a
     /// whole in both; the instant `to` itself does not.
     pub fn new(
@@ -141,17 +141,17 @@ impl Format {
 #[derive(Clone, Debug)]
 pub struct Evidence {
     dir: PathBuf,
-    wanted: Wanted,
+    wanted: EvidenceQuery,
     report: Report,
     /// Records that a signed checkpoint vouches for: the first so many.
     signed: u64,
-    scope: Scope,
-    tally: Tally,
+    scope: EvidenceScope,
+    tally: EvidenceTotals,
 }
 
 /// Verifies the log in `dir`, a node's directory or a log directory, and sums up what is wanted.
 #[must_use]
-pub fn report(dir: &Path, wanted: &Wanted, options: &Options) -> Evidence {
+pub fn report(dir: &Path, wanted: &EvidenceQuery, options: &VerifyOptions) -> Evidence {
     let mut report = dir::verify(dir, options);
     // Whoever gets the report has no use for the path, and the hash says which file it was.
     if let Some(trust) = &mut report.trust {
@@ -162,9 +162,9 @@ pub fn report(dir: &Path, wanted: &Wanted, options: &Options) -> Evidence {
     // all is shown that can be read.
     let is_sound = report.finding.is_none();
     let end = if is_sound { report.records } else { u64::MAX };
-    let scope = Scope::find(dir, wanted, end);
+    let scope = EvidenceScope::find(dir, wanted, end);
     let (mut signed, root) = signed(&report);
-    let mut tally = Tally::new(signed);
+    let mut tally = EvidenceTotals::new(signed);
     // The tree of what was pruned is what the verification began with.
     let mut tree = dir::tree_before(dir, report.first_record).unwrap_or_default();
     let read = each(dir, 0..end, |index, record| {
@@ -187,7 +187,7 @@ pub fn report(dir: &Path, wanted: &Wanted, options: &Options) -> Evidence {
         Err(error) => Some(error.to_string()),
     };
     if let Some(failure) = failure.filter(|_| is_sound) {
-        let stop = Stop::at_file(Verdict::Unreadable, SEGMENTS, Check::Read);
+        let stop = Stop::at_file(BookVerdict::Unreadable, SEGMENTS, Check::Read);
         report.stop(stop.because(failure));
     }
     Evidence {
@@ -205,7 +205,7 @@ pub fn report(dir: &Path, wanted: &Wanted, options: &Options) -> Evidence {
 /// two histories.
 const fn signed(report: &Report) -> (u64, Hash) {
     match (report.depth, report.verdict, report.covered) {
-        (Depth::Chain, _, _) | (_, Verdict::Diverged, _) => (0, [0; 32]),
+        (Depth::Chain, _, _) | (_, BookVerdict::Diverged, _) => (0, [0; 32]),
         (Depth::Full, _, Covered::To { size, root }) => (size, root),
         (Depth::Full, _, Covered::NoQuorum | Covered::Nothing) => (0, [0; 32]),
     }
@@ -235,30 +235,30 @@ impl Evidence {
     fn verdict(&self) -> &'static str {
         let check = self.report.finding.as_ref().map(|finding| finding.check);
         match self.report.verdict {
-            Verdict::Diverged => {
+            BookVerdict::Diverged => {
                 "NOT SOUND. The log contradicts a signed checkpoint that was kept apart from it."
             }
-            Verdict::Exceptions => {
+            BookVerdict::Exceptions => {
                 "The log is sound: nothing was changed since it was signed. The exceptions below \
                  want a look."
             }
-            Verdict::Incomplete if matches!(self.report.covered, Covered::To { .. }) => {
+            BookVerdict::Incomplete if matches!(self.report.covered, Covered::To { .. }) => {
                 "NOT PROVEN TO ITS END. Signatures that count vouch for a part of the log only; \
                  what it says above tells why."
             }
-            Verdict::Incomplete => {
+            BookVerdict::Incomplete => {
                 "NOT PROVEN. No signature that counts vouches for the records, so anybody could \
                  have written them."
             }
-            Verdict::Tampered => {
+            BookVerdict::Tampered => {
                 "NOT SOUND. The log was changed after it was written. Only lines that are marked \
                  as signed are as they were."
             }
-            Verdict::Unreadable if check == Some(Check::OtherLog) => {
+            BookVerdict::Unreadable if check == Some(Check::OtherLog) => {
                 "NOT VERIFIED. The trust file is another log's, so it says nothing about this one."
             }
-            Verdict::Unreadable => "NOT VERIFIED. The log could not be read to its end.",
-            Verdict::Valid => "The log is sound: nothing was changed since it was signed.",
+            BookVerdict::Unreadable => "NOT VERIFIED. The log could not be read to its end.",
+            BookVerdict::Valid => "The log is sound: nothing was changed since it was signed.",
         }
     }
 
@@ -306,9 +306,9 @@ fn each(
 }
 
 /// What is no record is passed over: the verification has named the first.
-fn parse(record: &[u8]) -> Option<(&str, View<'_>)> {
+fn parse(record: &[u8]) -> Option<(&str, RecordView<'_>)> {
     Some((
         core::str::from_utf8(record).ok()?,
-        View::parse(record).ok()?,
+        RecordView::parse(record).ok()?,
     ))
 }

@@ -3,8 +3,8 @@
 
 use alloc::vec::Vec;
 
-use crate::frame::{FrameError, FrameView, HASH_BYTES, Header, is_cut, next_frame};
-use crate::read::{RecordError, View};
+use crate::frame::{FrameError, FrameHeader, FrameView, HASH_BYTES, is_cut, next_frame};
+use crate::read::{RecordError, RecordView};
 use crate::tree::{Hash, leaf_hash};
 
 /// How much is checked.
@@ -19,7 +19,7 @@ pub enum Depth {
 
 /// A piece of a segment, its frames examined.
 #[derive(Debug)]
-pub struct Examined<'a> {
+pub struct ExaminedPiece<'a> {
     /// The whole frames at its beginning.
     pub(crate) frames: Vec<FrameFacts>,
     /// The records of all of them, in order; none where only the chain is checked.
@@ -35,7 +35,7 @@ pub struct Examined<'a> {
 /// What a frame says, its hash found right.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FrameFacts {
-    pub(crate) header: Header,
+    pub(crate) header: FrameHeader,
     pub(crate) hash: [u8; HASH_BYTES],
     pub(crate) length: usize,
 }
@@ -45,10 +45,10 @@ pub(crate) struct FrameFacts {
 pub(crate) struct RecordFacts<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) leaf: Hash,
-    pub(crate) view: Result<View<'a>, RecordError>,
+    pub(crate) view: Result<RecordView<'a>, RecordError>,
 }
 
-impl<'a> Examined<'a> {
+impl<'a> ExaminedPiece<'a> {
     /// Examines the frames at the beginning of `bytes`.
     #[must_use]
     pub fn new(bytes: &'a [u8], depth: Depth) -> Self {
@@ -84,7 +84,7 @@ impl<'a> Examined<'a> {
                 .extend(frame.records().map(|bytes| RecordFacts {
                     bytes,
                     leaf: leaf_hash(bytes),
-                    view: View::parse(bytes),
+                    view: RecordView::parse(bytes),
                 }));
         }
         self.rest = self.rest.get(frame.bytes.len()..).unwrap_or(&[]);

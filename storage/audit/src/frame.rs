@@ -47,7 +47,7 @@ pub struct Frame {
 
 /// A frame's header without its constants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Header {
+pub struct FrameHeader {
     /// Length of the body.
     pub body_len: u32,
     /// Number of records in the body.
@@ -128,7 +128,7 @@ impl core::error::Error for FrameError {}
 #[derive(Clone, Copy, Debug)]
 pub struct FrameView<'a> {
     /// The header.
-    pub header: Header,
+    pub header: FrameHeader,
     /// Hash over header and body.
     pub hash: [u8; 32],
     /// Header, body and hash.
@@ -139,18 +139,18 @@ pub struct FrameView<'a> {
 impl<'a> FrameView<'a> {
     /// The records, in order.
     #[must_use]
-    pub const fn records(&self) -> Records<'a> {
-        Records { rest: self.body }
+    pub const fn records(&self) -> FrameRecords<'a> {
+        FrameRecords { rest: self.body }
     }
 }
 
 /// Records of one frame.
 #[derive(Clone, Debug)]
-pub struct Records<'a> {
+pub struct FrameRecords<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Iterator for Records<'a> {
+impl<'a> Iterator for FrameRecords<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
@@ -165,7 +165,7 @@ impl<'a> Iterator for Records<'a> {
 ///
 /// `Ok(None)`: what is there can be the beginning of a frame, but it is not whole.
 pub fn next_frame(bytes: &[u8]) -> Result<Option<FrameView<'_>>, FrameError> {
-    let Some(header) = Header::parse(bytes)? else {
+    let Some(header) = FrameHeader::parse(bytes)? else {
         return Ok(None);
     };
     let hashed_len = header.hashed_len();
@@ -201,7 +201,7 @@ pub(crate) fn whole_frames(bytes: &[u8]) -> usize {
     let mut whole = 0;
     loop {
         let rest = bytes.get(whole..).unwrap_or(&[]);
-        let Ok(header) = Header::parse(rest) else {
+        let Ok(header) = FrameHeader::parse(rest) else {
             return bytes.len();
         };
         match header.map(|header| header.hashed_len() + HASH_BYTES) {
@@ -213,8 +213,8 @@ pub(crate) fn whole_frames(bytes: &[u8]) -> usize {
 
 /// Whether a frame begins here that is longer than what is there, by its own header.
 pub(crate) fn is_cut(bytes: &[u8]) -> bool {
-    let longer = |header: Header| header.hashed_len() + HASH_BYTES > bytes.len();
-    Header::parse(bytes).is_ok_and(|header| header.is_none_or(longer))
+    let longer = |header: FrameHeader| header.hashed_len() + HASH_BYTES > bytes.len();
+    FrameHeader::parse(bytes).is_ok_and(|header| header.is_none_or(longer))
 }
 
 /// Where the zeros begin that a crash of the machine left in place of a frame or its end; `None` if
@@ -226,7 +226,7 @@ pub(crate) fn unfinished(bytes: &[u8]) -> Option<usize> {
 }
 
 fn check_lengths(body: &[u8], count: u32) -> Result<(), FrameError> {
-    let mut rest = Records { rest: body };
+    let mut rest = FrameRecords { rest: body };
     for record in 0..count {
         match rest.next() {
             Some(bytes) if !bytes.is_empty() && bytes.len() <= RECORD_BYTES_MAX => {}
@@ -246,7 +246,7 @@ fn frame_hash(header_and_body: &[u8]) -> [u8; 32] {
         .as_bytes()
 }
 
-impl Header {
+impl FrameHeader {
     /// Reads a header; `Ok(None)` when the bytes end within it and agree so far.
     pub fn parse(bytes: &[u8]) -> Result<Option<Self>, FrameError> {
         let Some(header) = bytes.first_chunk() else {

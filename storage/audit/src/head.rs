@@ -7,13 +7,13 @@ use core::fmt;
 
 use sha2::{Digest, Sha256};
 
-use crate::frame::{Frame, Header};
+use crate::frame::{Frame, FrameHeader};
 use crate::hex;
 use crate::limits::{
     FRAME_BODY_BYTES_MAX, RECORD_BYTES_MAX, SEGMENT_BYTES_MAX, SEGMENT_SPAN_US_MAX,
 };
 use crate::note::Checkpoint;
-use crate::record::{Common, Micros, Record, Seal, Version};
+use crate::record::{Common, Micros, Record, RecordVersion, SealRecord};
 use crate::tree::{self, Tree};
 
 /// Of the head's own bytes.
@@ -21,7 +21,7 @@ const VERSION: u8 = 1;
 
 /// What a frame says of the Raft entry that it came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EntryMeta {
+pub struct FrameOrigin {
     /// Term of the entry.
     pub term: u64,
     /// Index of the entry.
@@ -48,7 +48,7 @@ pub struct Head {
     /// Over all records.
     tree: Tree,
     /// Of the last frame.
-    last: EntryMeta,
+    last: FrameOrigin,
     /// The open segment.
     segment: Segment,
     /// Size at the last seal; 0 before the first.
@@ -68,7 +68,7 @@ struct Segment {
 /// A seal and the checkpoint that it ends: what may be signed once it is committed, applied and
 /// synced.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sealed {
+pub struct SealedCheckpoint {
     /// The seal's own frame.
     pub frame: Frame,
     /// Origin, size and root with the seal as last leaf.
@@ -81,7 +81,7 @@ impl Head {
     /// # Panics
     /// When there is no record: the state makes a genesis record or does not call this.
     #[must_use]
-    pub fn begin(origin: &str, entry: &EntryMeta, records: &[Vec<u8>]) -> (Self, Vec<Frame>) {
+    pub fn begin(origin: &str, entry: &FrameOrigin, records: &[Vec<u8>]) -> (Self, Vec<Frame>) {
         let genesis = records.first().expect("the genesis record");
         let mut head = Self {
             origin: origin.into(),
@@ -108,7 +108,7 @@ impl Head {
     /// # Panics
     /// When `entry` is older than the last one, or a record is longer than the encoder makes them.
     /// The state's clock and Raft's order keep both true whatever an entry holds.
-    pub fn append(&mut self, entry: &EntryMeta, records: &[Vec<u8>]) -> Vec<Frame> {
+    pub fn append(&mut self, entry: &FrameOrigin, records: &[Vec<u8>]) -> Vec<Frame> {
         let mut frames = Vec::new();
         let mut rest = records;
         while !rest.is_empty() {
@@ -126,15 +126,15 @@ impl Head {
     /// As [`Head::append`].
     pub fn seal(
         &mut self,
-        entry: &EntryMeta,
-        version: Version,
+        entry: &FrameOrigin,
+        version: RecordVersion,
         beacon: Option<&str>,
-    ) -> Option<Sealed> {
+    ) -> Option<SealedCheckpoint> {
         if !self.seal_is_due() {
             return None;
         }
         let previous = self.previous.map(|hash| hex(&hash));
-        let seal = Record::Seal(Seal {
+        let seal = Record::Seal(SealRecord {
             chain: &hex(&self.chain),
             index: self.size(),
             frame: self.frame_no,
@@ -160,7 +160,7 @@ impl Head {
         };
         self.sealed_size = self.size();
         self.previous = Some(Sha256::digest(checkpoint.body()).into());
-        Some(Sealed { frame, checkpoint })
+        Some(SealedCheckpoint { frame, checkpoint })
     }
 
     /// Whether a record other than a seal has followed the last seal.
@@ -220,11 +220,11 @@ impl Head {
 
     /// The entry of the last frame.
     #[must_use]
-    pub const fn last(&self) -> &EntryMeta {
+    pub const fn last(&self) -> &FrameOrigin {
         &self.last
     }
 
-    fn frame(&mut self, entry: &EntryMeta, records: &[Vec<u8>]) -> Frame {
+    fn frame(&mut self, entry: &FrameOrigin, records: &[Vec<u8>]) -> Frame {
         assert!(
             entry.wall_us >= self.last.wall_us,
             "the log's clock never goes back"
@@ -235,7 +235,7 @@ impl Head {
             "entries are applied in order"
         );
         let first_index = self.size();
-        let mut header = Header {
+        let mut header = FrameHeader {
             body_len: 0,
             count: 0,
             first_index,
@@ -278,7 +278,7 @@ impl Head {
     }
 
     /// Decided from the log alone, so that every replica and every replay cuts it alike.
-    const fn segment_is_over(&self, entry: &EntryMeta, length: u64) -> bool {
+    const fn segment_is_over(&self, entry: &FrameOrigin, length: u64) -> bool {
         let age = entry.wall_us.0.saturating_sub(self.segment.since.0);
         self.segment.bytes > 0
             && (self.segment.bytes.saturating_add(length) > SEGMENT_BYTES_MAX
@@ -315,7 +315,7 @@ impl Head {
 
     /// Reads what [`Head::to_bytes`] wrote; anything else is refused.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, HeadError> {
-        let mut cursor = Cursor(bytes);
+        let mut cursor = HeadBytes(bytes);
         let [version] = cursor.take()?;
         if version != VERSION {
             return Err(HeadError::Version { version });
@@ -323,7 +323,7 @@ impl Head {
         let log_id = cursor.take()?;
         let frame_no = cursor.u64()?;
         let chain = cursor.take()?;
-        let last = EntryMeta {
+        let last = FrameOrigin {
             term: cursor.u64()?,
             log_index: cursor.u64()?,
             config_epoch: u32::from_le_bytes(cursor.take()?),
@@ -399,9 +399,9 @@ fn fitting(records: &[Vec<u8>]) -> usize {
     count
 }
 
-struct Cursor<'a>(&'a [u8]);
+struct HeadBytes<'a>(&'a [u8]);
 
-impl Cursor<'_> {
+impl HeadBytes<'_> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N], HeadError> {
         let (taken, rest) = self.0.split_first_chunk().ok_or(HeadError::Malformed)?;
         self.0 = rest;

@@ -6,24 +6,24 @@ use alloc::string::String;
 
 use crate::check::Check;
 use crate::encode::CUT;
-use crate::read::{ChangeView, Text, View};
+use crate::read::{ChangeView, RecordText, RecordView};
 
 /// What is in force, as far as the log was read: a row for each that ever was.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InForce {
-    grants: Rows,
-    servers: Rows,
-    policies: Rows,
+    grants: RevisionsInForce,
+    servers: RevisionsInForce,
+    policies: RevisionsInForce,
     /// Records before the first are not there, or are another log's that this one continues: what
     /// no record tells may have been told there.
     continues: bool,
 }
 
 /// By id or name; `None` is what was revoked or removed.
-type Rows = BTreeMap<String, Option<Row>>;
+type RevisionsInForce = BTreeMap<String, Option<RevisionInForce>>;
 
 #[derive(Clone, Debug)]
-struct Row {
+struct RevisionInForce {
     revision: u64,
     /// That of the first call that was decided under the revision, if it names one.
     digest: Option<String>,
@@ -34,7 +34,7 @@ impl InForce {
         self.continues = true;
     }
 
-    pub(crate) fn record(&mut self, view: &View<'_>) -> Result<(), Check> {
+    pub(crate) fn record(&mut self, view: &RecordView<'_>) -> Result<(), Check> {
         if let Some(change) = &view.change {
             self.change(change);
         }
@@ -66,7 +66,7 @@ impl InForce {
             "policy" => &mut self.policies,
             _ => return,
         };
-        let row = Row {
+        let row = RevisionInForce {
             revision: change.revision,
             digest: None,
         };
@@ -77,10 +77,10 @@ impl InForce {
 
 /// Whether what a call names is what is in force.
 fn holds(
-    rows: &mut Rows,
-    name: Text<'_>,
+    rows: &mut RevisionsInForce,
+    name: RecordText<'_>,
     revision: Option<u64>,
-    digest: Option<Text<'_>>,
+    digest: Option<RecordText<'_>>,
     continues: bool,
 ) -> bool {
     // Two long names can be cut to the same.

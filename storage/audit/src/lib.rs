@@ -40,7 +40,7 @@ use alloc::string::String;
 
 pub use encode::fits;
 pub use frame::{Frame, FrameError, FrameView, next_frame};
-pub use head::{EntryMeta, Head, Sealed};
+pub use head::{FrameOrigin, Head, SealedCheckpoint};
 pub use record::{Common, Micros, Record};
 
 /// Lower-case hex, as records write every digest.

@@ -9,7 +9,7 @@ pub const ROW_BYTES: usize = 24;
 
 /// One row: a segment that goes on where another ends. They stand in the order of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Follows {
+pub struct SegmentLink {
     /// Index of its first record.
     pub segment: u64,
     /// The segment before it.
@@ -18,7 +18,7 @@ pub struct Follows {
     pub below_bytes: u64,
 }
 
-impl Follows {
+impl SegmentLink {
     /// Three integers, little endian.
     #[must_use]
     pub fn to_bytes(self) -> [u8; ROW_BYTES] {

@@ -10,7 +10,7 @@ use core::fmt;
 
 use base64ct::{Base64, Encoding};
 
-pub use self::path::{Parts, is_consistent, root_of};
+pub use self::path::{SubtreeRoots, is_consistent, root_of};
 use crate::encode::is_escaped;
 use crate::limits::{NOTE_BYTES_MAX, RECORD_BYTES_MAX};
 use crate::note::{Checkpoint, Note, NoteError};

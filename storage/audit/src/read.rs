@@ -17,16 +17,16 @@ use crate::limits::{
 };
 use crate::record::Micros;
 
-use self::cursor::{Cursor, unescape};
+use self::cursor::{RecordCursor, unescape};
 use self::newer::Newer;
 
-pub use kind::Kind;
+pub use kind::RecordKind;
 
 /// A string of a record, still escaped. One text has one spelling, so equal texts are equal bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Text<'a>(pub(crate) &'a str);
+pub struct RecordText<'a>(pub(crate) &'a str);
 
-impl<'a> Text<'a> {
+impl<'a> RecordText<'a> {
     /// As it stands in the record, without quotes.
     #[must_use]
     pub const fn raw(self) -> &'a str {
@@ -53,7 +53,7 @@ impl<'a> Text<'a> {
     }
 }
 
-impl PartialEq<str> for Text<'_> {
+impl PartialEq<str> for RecordText<'_> {
     fn eq(&self, other: &str) -> bool {
         self.decode() == other
     }
@@ -61,7 +61,7 @@ impl PartialEq<str> for Text<'_> {
 
 /// What an intent decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Decided {
+pub enum IntentDecision {
     /// `allow`
     Allow,
     /// `deny`
@@ -70,11 +70,11 @@ pub enum Decided {
 
 /// The fields of a record that its checks need.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct View<'a> {
+pub struct RecordView<'a> {
     /// `k`
-    pub kind: Kind,
+    pub kind: RecordKind,
     /// `call`
-    pub call: Option<Text<'a>>,
+    pub call: Option<RecordText<'a>>,
     /// `t`
     pub t: Micros,
     /// `node`
@@ -82,17 +82,17 @@ pub struct View<'a> {
     /// `gs`
     pub gs: Option<u64>,
     /// `grant`
-    pub grant: Option<Text<'a>>,
+    pub grant: Option<RecordText<'a>>,
     /// `verdict`
-    pub verdict: Option<Decided>,
+    pub verdict: Option<IntentDecision>,
     /// `status` of an outcome.
-    pub status: Option<Text<'a>>,
+    pub status: Option<RecordText<'a>>,
     /// `late` of an outcome.
     pub late: bool,
     /// `result_commitment` of an outcome.
-    pub reply_commitment: Option<Text<'a>>,
+    pub reply_commitment: Option<RecordText<'a>>,
     /// `delivered_commitment` of an outcome.
-    pub delivered_commitment: Option<Text<'a>>,
+    pub delivered_commitment: Option<RecordText<'a>>,
     /// `commitments` of an intent or `grants` of a census, as they stand there.
     pairs: &'a str,
     /// What an intent or a list was decided under.
@@ -121,7 +121,7 @@ pub struct UnderView<'a> {
     /// `grant_revision` and `server_revision`; a list has none.
     pub revisions: Option<(u64, u64)>,
     /// `server`
-    pub server: Text<'a>,
+    pub server: RecordText<'a>,
     /// `policy`
     pub policy: Option<PolicyView<'a>>,
 }
@@ -130,20 +130,20 @@ pub struct UnderView<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PolicyView<'a> {
     /// `name`
-    pub name: Text<'a>,
+    pub name: RecordText<'a>,
     /// `revision`
     pub revision: u64,
     /// `digest`
-    pub digest: Text<'a>,
+    pub digest: RecordText<'a>,
 }
 
 /// What the verifier needs of an `admin` record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeView<'a> {
     /// `action`
-    pub action: Text<'a>,
+    pub action: RecordText<'a>,
     /// `target`
-    pub target: Text<'a>,
+    pub target: RecordText<'a>,
     /// `revision`
     pub revision: u64,
 }
@@ -152,27 +152,27 @@ pub struct ChangeView<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GenesisView<'a> {
     /// `origin`
-    pub origin: Text<'a>,
+    pub origin: RecordText<'a>,
     /// `log_key`
-    pub log_key: Text<'a>,
+    pub log_key: RecordText<'a>,
     /// `prior`
-    pub prior: Option<Text<'a>>,
+    pub prior: Option<RecordText<'a>>,
 }
 
 /// What the verifier needs of a `key` record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyView<'a> {
     /// `former`
-    pub former: Text<'a>,
+    pub former: RecordText<'a>,
     /// `log_key`
-    pub log_key: Text<'a>,
+    pub log_key: RecordText<'a>,
 }
 
 /// What the verifier needs of a seal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealView<'a> {
     /// `chain`
-    pub chain: Text<'a>,
+    pub chain: RecordText<'a>,
     /// `index`
     pub index: u64,
     /// `frame`
@@ -184,7 +184,7 @@ pub struct SealView<'a> {
     /// `config_epoch`
     pub config_epoch: u32,
     /// `previous`
-    pub previous: Option<Text<'a>>,
+    pub previous: Option<RecordText<'a>>,
 }
 
 /// Why bytes are not a record. Alphabetical.
@@ -237,37 +237,37 @@ impl fmt::Display for RecordError {
 
 impl core::error::Error for RecordError {}
 
-impl<'a> View<'a> {
+impl<'a> RecordView<'a> {
     /// Reads one record.
     pub fn parse(record: &'a [u8]) -> Result<Self, RecordError> {
         if record.len() > RECORD_BYTES_MAX {
             return Err(RecordError::Syntax);
         }
         let text = core::str::from_utf8(record).map_err(|_| RecordError::Syntax)?;
-        let mut c = Cursor::new(text);
+        let mut c = RecordCursor::new(text);
         let kind = kind(&mut c)?;
         let mut view = Self::common(kind, &mut c)?;
         match kind {
-            Kind::Access => access(&mut c)?,
-            Kind::Admin => admin(&mut c, &mut view)?,
-            Kind::Approval => approval(&mut c, &mut view)?,
-            Kind::Census => census(&mut c, &mut view)?,
-            Kind::Clock => clock(&mut c)?,
-            Kind::Config => config(&mut c, &mut view)?,
-            Kind::DenyAuth => deny_auth(&mut c, &mut view)?,
-            Kind::Erase => erase(&mut c, &mut view)?,
-            Kind::Genesis => genesis(&mut c, &mut view)?,
-            Kind::Intent => intent(&mut c, &mut view)?,
-            Kind::Key => key(&mut c, &mut view)?,
-            Kind::List => list(&mut c, &mut view)?,
-            Kind::Manifest => manifest(&mut c)?,
-            Kind::Newer => newer(&mut c, &mut view)?,
-            Kind::Node => node(&mut c, &mut view)?,
-            Kind::Outcome => outcome(&mut c, &mut view)?,
-            Kind::Prune => prune(&mut c, &mut view)?,
-            Kind::Refused => refused(&mut c, &mut view)?,
-            Kind::Seal => seal(&mut c, &mut view)?,
-            Kind::State => state(&mut c)?,
+            RecordKind::Access => access(&mut c)?,
+            RecordKind::Admin => admin(&mut c, &mut view)?,
+            RecordKind::Approval => approval(&mut c, &mut view)?,
+            RecordKind::Census => census(&mut c, &mut view)?,
+            RecordKind::Clock => clock(&mut c)?,
+            RecordKind::Config => config(&mut c, &mut view)?,
+            RecordKind::DenyAuth => deny_auth(&mut c, &mut view)?,
+            RecordKind::Erase => erase(&mut c, &mut view)?,
+            RecordKind::Genesis => genesis(&mut c, &mut view)?,
+            RecordKind::Intent => intent(&mut c, &mut view)?,
+            RecordKind::Key => key(&mut c, &mut view)?,
+            RecordKind::List => list(&mut c, &mut view)?,
+            RecordKind::Manifest => manifest(&mut c)?,
+            RecordKind::Newer => newer(&mut c, &mut view)?,
+            RecordKind::Node => node(&mut c, &mut view)?,
+            RecordKind::Outcome => outcome(&mut c, &mut view)?,
+            RecordKind::Prune => prune(&mut c, &mut view)?,
+            RecordKind::Refused => refused(&mut c, &mut view)?,
+            RecordKind::Seal => seal(&mut c, &mut view)?,
+            RecordKind::State => state(&mut c)?,
         }
         c.pass_over();
         view.newer = c.newer.map_or(0, |newer| newer.passed);
@@ -280,7 +280,7 @@ impl<'a> View<'a> {
 
     /// The commitment of an intent to what stood under this path.
     #[must_use]
-    pub fn commitment_to(&self, path: &str) -> Option<Text<'a>> {
+    pub fn commitment_to(&self, path: &str) -> Option<RecordText<'a>> {
         let mut commitments = self.list("commitments", pair);
         commitments
             .find(|(found, _)| *found == *path)
@@ -288,7 +288,7 @@ impl<'a> View<'a> {
     }
 
     /// The grants of a census, and what it says is the `gs` of each one's newest record.
-    pub fn counted(&self) -> impl Iterator<Item = (Text<'a>, u64)> {
+    pub fn counted(&self) -> impl Iterator<Item = (RecordText<'a>, u64)> {
         self.list("grants", counted)
     }
 
@@ -296,9 +296,9 @@ impl<'a> View<'a> {
     fn list<T>(
         &self,
         name: &str,
-        item: fn(&mut Cursor<'a>) -> Option<T>,
+        item: fn(&mut RecordCursor<'a>) -> Option<T>,
     ) -> impl Iterator<Item = T> {
-        let mut c = Cursor::new(self.pairs);
+        let mut c = RecordCursor::new(self.pairs);
         let mut goes_on = c.key(name) && c.literal("[");
         core::iter::from_fn(move || {
             let found = if goes_on { item(&mut c) } else { None };
@@ -307,7 +307,7 @@ impl<'a> View<'a> {
         })
     }
 
-    fn common(kind: Kind, c: &mut Cursor<'a>) -> Result<Self, RecordError> {
+    fn common(kind: RecordKind, c: &mut RecordCursor<'a>) -> Result<Self, RecordError> {
         Ok(Self {
             kind,
             call: c.optional("call")?,
@@ -334,7 +334,7 @@ impl<'a> View<'a> {
     }
 }
 
-fn kind(c: &mut Cursor<'_>) -> Result<Kind, RecordError> {
+fn kind(c: &mut RecordCursor<'_>) -> Result<RecordKind, RecordError> {
     if !c.literal("{\"v\":") {
         return Err(RecordError::Syntax);
     }
@@ -343,7 +343,7 @@ fn kind(c: &mut Cursor<'_>) -> Result<Kind, RecordError> {
         return Err(RecordError::Version);
     }
     let name = c.value_text().ok_or(RecordError::Kind)?.raw();
-    let kind = Kind::parse(name);
+    let kind = RecordKind::parse(name);
     if is_first {
         return kind.ok_or(RecordError::Kind);
     }
@@ -351,28 +351,28 @@ fn kind(c: &mut Cursor<'_>) -> Result<Kind, RecordError> {
     if name.is_empty() || !name.bytes().all(is_name) {
         return Err(RecordError::Kind);
     }
-    let kind = kind.unwrap_or(Kind::Newer);
+    let kind = kind.unwrap_or(RecordKind::Newer);
     c.newer = Some(Newer::of(kind));
     Ok(kind)
 }
 
 /// Of a kind that nobody here knows: what it counts under its grant, if it does.
-fn newer<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn newer<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     if c.key("gs") {
-        view.gs = Some(c.expect("gs", Cursor::value_integer)?);
+        view.gs = Some(c.expect("gs", RecordCursor::value_integer)?);
     }
     view.grant = c.optional("grant")?;
     Ok(())
 }
 
-fn access(c: &mut Cursor<'_>) -> Result<(), RecordError> {
+fn access(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
     c.text("actor")?;
     c.text("action")?;
     c.optional("query")?;
     Ok(())
 }
 
-fn approval<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn approval<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     view.grant = Some(c.text("grant")?);
     c.text("request")?;
     c.text("person")?;
@@ -384,7 +384,7 @@ fn approval<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordErr
     Ok(())
 }
 
-fn census<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn census<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     c.pass_over();
     let before = c.rest;
     c.array("grants", CENSUS_MAX, |c| counted(c).map(|_| ()))?;
@@ -393,7 +393,7 @@ fn census<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError
 }
 
 /// A name with a number: a grant and the `gs` of its newest record, a credential and its version.
-fn counted<'a>(c: &mut Cursor<'a>) -> Option<(Text<'a>, u64)> {
+fn counted<'a>(c: &mut RecordCursor<'a>) -> Option<(RecordText<'a>, u64)> {
     c.token("[")?;
     let grant = c.value_text()?;
     c.token(",")?;
@@ -402,14 +402,14 @@ fn counted<'a>(c: &mut Cursor<'a>) -> Option<(Text<'a>, u64)> {
     Some((grant, gs))
 }
 
-fn erase<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn erase<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     c.text("actor")?;
     view.grant = Some(c.text("grant")?);
     c.integer("day")?;
     Ok(())
 }
 
-fn manifest(c: &mut Cursor<'_>) -> Result<(), RecordError> {
+fn manifest(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
     c.text("server")?;
     c.text("server_name")?;
     c.small("tools")?;
@@ -423,7 +423,7 @@ fn manifest(c: &mut Cursor<'_>) -> Result<(), RecordError> {
     Ok(())
 }
 
-fn admin<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn admin<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     c.text("actor")?;
     let (action, target) = (c.text("action")?, c.text("target")?);
     c.text("name")?;
@@ -437,13 +437,13 @@ fn admin<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError>
     Ok(())
 }
 
-fn clock(c: &mut Cursor<'_>) -> Result<(), RecordError> {
+fn clock(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
     c.integer("stamp")?;
     c.boolean("accepted")?;
     Ok(())
 }
 
-fn config(c: &mut Cursor<'_>, view: &mut View<'_>) -> Result<(), RecordError> {
+fn config(c: &mut RecordCursor<'_>, view: &mut RecordView<'_>) -> Result<(), RecordError> {
     view.epoch = Some(c.small("epoch")?);
     members(c, |c| {
         c.value_text()?;
@@ -452,7 +452,7 @@ fn config(c: &mut Cursor<'_>, view: &mut View<'_>) -> Result<(), RecordError> {
     })
 }
 
-fn deny_auth<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn deny_auth<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     c.text("source")?;
     c.text("reason")?;
     view.grant = c.optional("grant")?;
@@ -460,7 +460,7 @@ fn deny_auth<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordEr
     Ok(())
 }
 
-fn genesis<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn genesis<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     let origin = c.text("origin")?;
     let log_key = c.text("log_key")?;
     members(c, |c| c.value_text().map(|_| ()))?;
@@ -474,7 +474,7 @@ fn genesis<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordErro
     Ok(())
 }
 
-fn key<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn key<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     view.epoch = Some(c.small("epoch")?);
     c.text("actor")?;
     view.key = Some(KeyView {
@@ -484,7 +484,7 @@ fn key<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
     Ok(())
 }
 
-fn intent<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     view.gs = Some(c.integer("gs")?);
     view.grant = Some(c.text("grant")?);
     c.text("label")?;
@@ -526,11 +526,11 @@ fn intent<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError
 }
 
 /// A list of two texts each.
-fn pairs(c: &mut Cursor<'_>, name: &'static str, limit: usize) -> Result<(), RecordError> {
+fn pairs(c: &mut RecordCursor<'_>, name: &'static str, limit: usize) -> Result<(), RecordError> {
     c.array(name, limit, |c| pair(c).map(|_| ()))
 }
 
-fn pair<'a>(c: &mut Cursor<'a>) -> Option<(Text<'a>, Text<'a>)> {
+fn pair<'a>(c: &mut RecordCursor<'a>) -> Option<(RecordText<'a>, RecordText<'a>)> {
     c.token("[")?;
     let path = c.value_text()?;
     c.token(",")?;
@@ -539,17 +539,17 @@ fn pair<'a>(c: &mut Cursor<'a>) -> Option<(Text<'a>, Text<'a>)> {
     Some((path, value))
 }
 
-fn verdict(c: &mut Cursor<'_>) -> Result<Decided, RecordError> {
+fn verdict(c: &mut RecordCursor<'_>) -> Result<IntentDecision, RecordError> {
     let before = c.at();
     match c.text("verdict")?.raw() {
-        "allow" => Ok(Decided::Allow),
+        "allow" => Ok(IntentDecision::Allow),
         "deny" => {
             c.know("rule pointer reason message");
             c.text("rule")?;
             c.optional("pointer")?;
             c.optional("reason")?;
             c.optional("message")?;
-            Ok(Decided::Deny)
+            Ok(IntentDecision::Deny)
         }
         _ => Err(RecordError::Field {
             name: "verdict",
@@ -558,7 +558,7 @@ fn verdict(c: &mut Cursor<'_>) -> Result<Decided, RecordError> {
     }
 }
 
-fn list<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn list<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     view.gs = Some(c.integer("gs")?);
     view.grant = Some(c.text("grant")?);
     let server = c.text("server")?;
@@ -574,7 +574,7 @@ fn list<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> 
     Ok(())
 }
 
-fn node(c: &mut Cursor<'_>, view: &mut View<'_>) -> Result<(), RecordError> {
+fn node(c: &mut RecordCursor<'_>, view: &mut RecordView<'_>) -> Result<(), RecordError> {
     match c.text("event")?.raw() {
         "lead" => {
             c.know("term");
@@ -600,7 +600,7 @@ fn node(c: &mut Cursor<'_>, view: &mut View<'_>) -> Result<(), RecordError> {
     Ok(())
 }
 
-fn outcome<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn outcome<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     view.gs = Some(c.integer("gs")?);
     view.grant = Some(c.text("grant")?);
     view.status = Some(c.text("status")?);
@@ -624,14 +624,14 @@ fn outcome<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordErro
     Ok(())
 }
 
-fn prune(c: &mut Cursor<'_>, view: &mut View<'_>) -> Result<(), RecordError> {
+fn prune(c: &mut RecordCursor<'_>, view: &mut RecordView<'_>) -> Result<(), RecordError> {
     c.text("actor")?;
     view.pruned = Some(c.integer("before")?);
     c.text("objects")?;
     Ok(())
 }
 
-fn refused<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn refused<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     view.gs = Some(c.integer("gs")?);
     view.grant = Some(c.text("grant")?);
     c.text("reason")?;
@@ -639,7 +639,7 @@ fn refused<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordErro
     Ok(())
 }
 
-fn seal<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> {
+fn seal<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     view.seal = Some(SealView {
         chain: c.text("chain")?,
         index: c.integer("index")?,
@@ -653,12 +653,12 @@ fn seal<'a>(c: &mut Cursor<'a>, view: &mut View<'a>) -> Result<(), RecordError> 
     Ok(())
 }
 
-fn state(c: &mut Cursor<'_>) -> Result<(), RecordError> {
+fn state(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
     c.text("digest")?;
     Ok(())
 }
 
-fn policy<'a>(c: &mut Cursor<'a>) -> Result<Option<PolicyView<'a>>, RecordError> {
+fn policy<'a>(c: &mut RecordCursor<'a>) -> Result<Option<PolicyView<'a>>, RecordError> {
     if !c.key("policy") {
         return Ok(None);
     }
@@ -676,8 +676,8 @@ fn policy<'a>(c: &mut Cursor<'a>) -> Result<Option<PolicyView<'a>>, RecordError>
 }
 
 fn members(
-    c: &mut Cursor<'_>,
-    texts: fn(&mut Cursor<'_>) -> Option<()>,
+    c: &mut RecordCursor<'_>,
+    texts: fn(&mut RecordCursor<'_>) -> Option<()>,
 ) -> Result<(), RecordError> {
     c.array("members", MEMBERS_MAX, |c| {
         c.token("[")?;
@@ -690,7 +690,7 @@ fn members(
 }
 
 fn reservations(
-    c: &mut Cursor<'_>,
+    c: &mut RecordCursor<'_>,
     name: &'static str,
     more: &'static str,
 ) -> Result<(), RecordError> {

@@ -10,7 +10,7 @@ pub struct Micros(pub u64);
 
 /// Which form a record has: what a reader must know to read it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Version {
+pub enum RecordVersion {
     /// Exactly the fields that its kind had at first.
     #[default]
     One,
@@ -22,7 +22,7 @@ pub enum Version {
 #[derive(Clone, Copy, Debug)]
 pub struct Common<'a> {
     /// Its form.
-    pub version: Version,
+    pub version: RecordVersion,
     /// The call that this record is about, as UUID text; absent on records about no call.
     pub call: Option<&'a str>,
     /// The entry's time; equals `wall_us` of the frame.
@@ -42,46 +42,46 @@ pub enum Record<'a> {
     /// `access`
     Access(Access<'a>),
     /// `admin`
-    Admin(Admin<'a>),
+    Admin(AdminRecord<'a>),
     /// `approval`
     Approval(Approval<'a>),
     /// `census`
-    Census(Census<'a>),
+    Census(CensusRecord<'a>),
     /// `clock`
-    Clock(Clock),
+    Clock(ClockRecord),
     /// `config`
-    Config(Config<'a>),
+    Config(ConfigRecord<'a>),
     /// `deny_auth`
     DenyAuth(DenyAuth<'a>),
     /// `erase`
-    Erase(Erase<'a>),
+    Erase(EraseRecord<'a>),
     /// `genesis`
-    Genesis(Genesis<'a>),
+    Genesis(GenesisRecord<'a>),
     /// `intent`
-    Intent(Intent<'a>),
+    Intent(IntentRecord<'a>),
     /// `key`
-    Key(Key<'a>),
+    Key(KeyRecord<'a>),
     /// `list`
-    List(List<'a>),
+    List(ListRecord<'a>),
     /// `manifest`
     Manifest(Manifest<'a>),
     /// `node`
-    Node(Node<'a>),
+    Node(NodeRecord<'a>),
     /// `outcome`
-    Outcome(Outcome<'a>),
+    Outcome(OutcomeRecord<'a>),
     /// `prune`
-    Prune(Prune<'a>),
+    Prune(PruneRecord<'a>),
     /// `refused`
-    Refused(Refused<'a>),
+    Refused(RefusedRecord<'a>),
     /// `seal`; made by [`crate::Head::seal`] and nobody else.
-    Seal(Seal<'a>),
+    Seal(SealRecord<'a>),
     /// `state`
-    State(State<'a>),
+    State(StateRecord<'a>),
 }
 
 /// Leaf 0: which log this is.
 #[derive(Clone, Debug)]
-pub struct Genesis<'a> {
+pub struct GenesisRecord<'a> {
     /// C2SP origin line, `<name>/tollbook/<cluster uuid>`.
     pub origin: &'a str,
     /// C2SP verifier key of the log key (`name+hash+base64`).
@@ -96,7 +96,7 @@ pub struct Genesis<'a> {
 
 /// The decision on one call, made before the upstream hears of it (allow) or in its stead (deny).
 #[derive(Clone, Debug)]
-pub struct Intent<'a> {
+pub struct IntentRecord<'a> {
     /// The grant's own gapless counter over its `intent`, `outcome`, `list` and `refused` records:
     /// 1, 2, 3, …
     pub gs: u64,
@@ -199,8 +199,8 @@ pub struct Reservation<'a> {
 
 /// How an admitted call ended.
 #[derive(Clone, Debug)]
-pub struct Outcome<'a> {
-    /// As in [`Intent`].
+pub struct OutcomeRecord<'a> {
+    /// As in [`IntentRecord`].
     pub gs: u64,
     /// The grant of the intent.
     pub grant: &'a str,
@@ -272,8 +272,8 @@ pub struct ManifestTool<'a> {
 
 /// A `tools/list` reply that was filtered.
 #[derive(Clone, Debug)]
-pub struct List<'a> {
-    /// As in [`Intent`].
+pub struct ListRecord<'a> {
+    /// As in [`IntentRecord`].
     pub gs: u64,
     /// Public id of the grant.
     pub grant: &'a str,
@@ -293,8 +293,8 @@ pub struct List<'a> {
 
 /// Refusals of one grant and reason within one second, counted.
 #[derive(Clone, Debug)]
-pub struct Refused<'a> {
-    /// As in [`Intent`].
+pub struct RefusedRecord<'a> {
+    /// As in [`IntentRecord`].
     pub gs: u64,
     /// Public id of the grant.
     pub grant: &'a str,
@@ -319,7 +319,7 @@ pub struct DenyAuth<'a> {
 
 /// A change of a grant, policy, server or join token, or an administrator's act.
 #[derive(Clone, Debug)]
-pub struct Admin<'a> {
+pub struct AdminRecord<'a> {
     /// Who: the public id of the admin token, or `init`.
     pub actor: &'a str,
     /// `grant_put`, `grant_revoke`, `grant_rotate`, `join`, `policy_put`, `server_put`, …
@@ -349,14 +349,14 @@ pub struct Access<'a> {
 
 /// How many records grants have: those that have had one since the last census.
 #[derive(Clone, Copy, Debug)]
-pub struct Census<'a> {
+pub struct CensusRecord<'a> {
     /// (public id of the grant, `gs` of its newest record).
     pub grants: &'a [(&'a str, u64)],
 }
 
 /// The key of a grant's day was destroyed: its commitments say nothing to anybody any more.
 #[derive(Clone, Copy, Debug)]
-pub struct Erase<'a> {
+pub struct EraseRecord<'a> {
     /// Who: the public id of the admin token.
     pub actor: &'a str,
     /// Public id of the grant.
@@ -384,7 +384,7 @@ pub struct Manifest<'a> {
 
 /// Old records may be gone from here on: nodes delete them, and keep what vouches for them.
 #[derive(Clone, Copy, Debug)]
-pub struct Prune<'a> {
+pub struct PruneRecord<'a> {
     /// Who: the public id of the admin token.
     pub actor: &'a str,
     /// Index of the first record that stays.
@@ -395,7 +395,7 @@ pub struct Prune<'a> {
 
 /// Raft membership.
 #[derive(Clone, Debug)]
-pub struct Config<'a> {
+pub struct ConfigRecord<'a> {
     /// `config_epoch` of the frames from this one on.
     pub epoch: u32,
     /// The members from here on.
@@ -415,7 +415,7 @@ pub struct Member<'a> {
 
 /// The log's key changed. Notes above this record are signed by the other key.
 #[derive(Clone, Copy, Debug)]
-pub struct Key<'a> {
+pub struct KeyRecord<'a> {
     /// `config_epoch` of the frames from this one on.
     pub epoch: u32,
     /// Who: the public id of the admin token.
@@ -428,7 +428,7 @@ pub struct Key<'a> {
 
 /// What befell a node. Which fields stand beside the event, `FORMAT.md` says for each.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Node<'a> {
+pub struct NodeRecord<'a> {
     /// `start`, `stop`, `refused`, `lead` or `recovered`.
     pub event: &'a str,
     /// Random per start of the program; written as 16 hex digits.
@@ -446,7 +446,7 @@ pub struct Node<'a> {
 /// The log's clock was held above a stamp that lay more than a second behind it, or a jump was
 /// accepted by an operator.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock {
+pub struct ClockRecord {
     /// What the proposer's or leader's clock said.
     pub stamp: Micros,
     /// An operator accepted the jump; else the clock was held.
@@ -456,7 +456,7 @@ pub struct Clock {
 /// The last leaf of a checkpoint, alone in its frame. It puts the frame headers before it under
 /// the signed root.
 #[derive(Clone, Debug)]
-pub struct Seal<'a> {
+pub struct SealRecord<'a> {
     /// Hex of the chain head before this frame (its own `prev_frame_hash`).
     pub chain: &'a str,
     /// Its own index, which is `first_index`.
@@ -478,7 +478,7 @@ pub struct Seal<'a> {
 /// What the replicated state came to, right before a seal. A node whose state is another makes
 /// another root with it.
 #[derive(Clone, Debug)]
-pub struct State<'a> {
+pub struct StateRecord<'a> {
     /// Hex; only nodes can compute it.
     pub digest: &'a str,
 }

@@ -11,17 +11,17 @@ use core::fmt;
 use crate::check::Check;
 use crate::encode::quote;
 use crate::examine::Depth;
-use crate::frame::Header;
+use crate::frame::FrameHeader;
 use crate::hex;
 use crate::limits::OPEN_NAMED_MAX;
 use crate::note::Checkpoint;
-use crate::read::Kind;
+use crate::read::RecordKind;
 use crate::record::Micros;
 use crate::trust::Trust;
 
 /// The one word that a verification ends in. Alphabetical.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum BookVerdict {
     /// Contradicts a checkpoint that the auditor holds.
     Diverged,
     /// Sound, with something to look at: open intents, an unsealed tail, a clock that was held.
@@ -36,7 +36,7 @@ pub enum Verdict {
     Valid,
 }
 
-impl Verdict {
+impl BookVerdict {
     /// As reports spell it.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -63,7 +63,7 @@ pub enum Strictness {
 
 /// What is wrong, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct BookFinding {
     /// The file, as the log directory names it; empty for the log as a whole.
     pub file: String,
     /// Number of the frame.
@@ -76,7 +76,7 @@ pub struct Finding {
     pub detail: Option<String>,
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for BookFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.file.is_empty() {
             write!(f, "{}: ", shown(&self.file))?;
@@ -97,14 +97,14 @@ impl fmt::Display for Finding {
 
 /// The end of a verification that cannot go on.
 #[derive(Clone, Debug)]
-pub struct Stop(pub(crate) Box<(Verdict, Finding)>);
+pub struct Stop(pub(crate) Box<(BookVerdict, BookFinding)>);
 
 impl Stop {
     /// A finding about a file as a whole.
     #[must_use]
-    pub fn at_file(verdict: Verdict, file: &str, check: Check) -> Self {
+    pub fn at_file(verdict: BookVerdict, file: &str, check: Check) -> Self {
         let file = file.to_owned();
-        let finding = Finding {
+        let finding = BookFinding {
             file,
             frame: None,
             record: None,
@@ -121,7 +121,7 @@ impl Stop {
         self
     }
 
-    pub(crate) fn with(mut self, verdict: Verdict) -> Self {
+    pub(crate) fn with(mut self, verdict: BookVerdict) -> Self {
         self.0.0 = verdict;
         self
     }
@@ -145,18 +145,18 @@ pub enum Covered {
 
 /// Number of records of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Kinds([u64; Kind::ALL.len()]);
+pub struct KindCounts([u64; RecordKind::ALL.len()]);
 
-impl Kinds {
-    pub(crate) fn add(&mut self, kind: Kind) {
-        for (count, of) in self.0.iter_mut().zip(Kind::ALL) {
+impl KindCounts {
+    pub(crate) fn add(&mut self, kind: RecordKind) {
+        for (count, of) in self.0.iter_mut().zip(RecordKind::ALL) {
             *count += u64::from(of == kind);
         }
     }
 
     /// Each kind and how many there are.
-    pub fn iter(&self) -> impl Iterator<Item = (Kind, u64)> {
-        Kind::ALL.into_iter().zip(self.0)
+    pub fn iter(&self) -> impl Iterator<Item = (RecordKind, u64)> {
+        RecordKind::ALL.into_iter().zip(self.0)
     }
 }
 
@@ -184,9 +184,9 @@ pub enum TrustOrigin {
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The one word.
-    pub verdict: Verdict,
+    pub verdict: BookVerdict,
     /// What ended the verification; nothing for `valid` and `exceptions`.
-    pub finding: Option<Finding>,
+    pub finding: Option<BookFinding>,
     /// How much was checked.
     pub depth: Depth,
     /// The trust file.
@@ -228,7 +228,7 @@ pub struct Report {
     /// Size of the newest of them.
     uncounted_size: u64,
     /// Records of each kind.
-    pub kinds: Kinds,
+    pub kinds: KindCounts,
     /// Times that the log's clock was held or a jump was accepted.
     pub clock_records: u64,
     /// Admitted calls without an outcome: the first of them and where their intents are.
@@ -255,7 +255,7 @@ impl Report {
 
     pub(crate) fn empty(depth: Depth) -> Self {
         Self {
-            verdict: Verdict::Incomplete,
+            verdict: BookVerdict::Incomplete,
             finding: None,
             depth,
             trust: None,
@@ -275,7 +275,7 @@ impl Report {
             last_us: Micros(0),
             notes: 0,
             covered: Covered::Nothing,
-            kinds: Kinds::default(),
+            kinds: KindCounts::default(),
             clock_records: 0,
             open: Vec::new(),
             open_count: 0,
@@ -294,7 +294,7 @@ impl Report {
         report
     }
 
-    pub(crate) const fn begin_at(&mut self, header: &Header) {
+    pub(crate) const fn begin_at(&mut self, header: &FrameHeader) {
         self.first_us = header.wall_us;
         self.last_us = header.wall_us;
     }
@@ -329,9 +329,9 @@ impl Report {
         self.open = open.take(OPEN_NAMED_MAX).collect();
         let clean = self.exceptions().is_empty();
         self.verdict = if clean {
-            Verdict::Valid
+            BookVerdict::Valid
         } else {
-            Verdict::Exceptions
+            BookVerdict::Exceptions
         };
     }
 
@@ -348,10 +348,10 @@ impl Report {
     #[must_use]
     pub const fn exit_code(&self, strictness: Strictness) -> u8 {
         match (self.verdict, strictness) {
-            (Verdict::Valid, _) | (Verdict::Exceptions, Strictness::Lenient) => 0,
-            (Verdict::Diverged | Verdict::Tampered, _) => 3,
-            (Verdict::Exceptions, Strictness::Strict)
-            | (Verdict::Incomplete | Verdict::Unreadable, _) => 4,
+            (BookVerdict::Valid, _) | (BookVerdict::Exceptions, Strictness::Lenient) => 0,
+            (BookVerdict::Diverged | BookVerdict::Tampered, _) => 3,
+            (BookVerdict::Exceptions, Strictness::Strict)
+            | (BookVerdict::Incomplete | BookVerdict::Unreadable, _) => 4,
         }
     }
 
@@ -437,7 +437,7 @@ impl Report {
     /// One JSON object, a line.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let mut json = Json::default();
+        let mut json = ReportJson::default();
         json.integer("format", 1);
         json.text("verdict", self.verdict.name());
         if let Some(finding) = &self.finding {
@@ -484,7 +484,7 @@ impl Report {
         if self.finding.is_none() {
             json.integer("unsealed", self.unsealed());
         }
-        let mut kinds = Json::default();
+        let mut kinds = ReportJson::default();
         for (kind, count) in self.kinds.iter() {
             kinds.integer(kind.name(), count);
         }
@@ -494,7 +494,7 @@ impl Report {
         json.integer("clock_records", self.clock_records);
         json.integer("open_count", self.open_count);
         let open = self.open.iter().map(|(call, index)| {
-            let mut item = Json::default();
+            let mut item = ReportJson::default();
             // A call is as its record spells it, so already escaped.
             item.raw("call", &format!("\"{call}\""));
             item.integer("record", *index);
@@ -555,8 +555,8 @@ impl fmt::Display for Report {
     }
 }
 
-fn finding_json(finding: &Finding) -> String {
-    let mut json = Json::default();
+fn finding_json(finding: &BookFinding) -> String {
+    let mut json = ReportJson::default();
     json.text("check", finding.check.name());
     json.text("file", &finding.file);
     if let Some(frame) = finding.frame {
@@ -584,11 +584,11 @@ fn quoted(text: &str) -> String {
 }
 
 #[derive(Default)]
-pub(crate) struct Json {
+pub(crate) struct ReportJson {
     out: String,
 }
 
-impl Json {
+impl ReportJson {
     pub(crate) fn raw(&mut self, name: &str, value: &str) {
         self.out.push(if self.out.is_empty() { '{' } else { ',' });
         self.out.push_str(&quoted(name));

@@ -14,30 +14,30 @@ use crate::note::{Checkpoint, KeyKind, Note, NoteError, VerifierKey, is_key_name
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trust {
     logs: Vec<VerifierKey>,
-    witnesses: Vec<Witness>,
-    groups: Vec<Group>,
-    quorum: Option<Member>,
+    witnesses: Vec<TrustedWitness>,
+    groups: Vec<WitnessGroup>,
+    quorum: Option<GroupMember>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Witness {
+struct TrustedWitness {
     name: String,
     key: VerifierKey,
     grouped: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Group {
+struct WitnessGroup {
     name: String,
     threshold: usize,
-    members: Vec<Member>,
+    members: Vec<GroupMember>,
     grouped: bool,
 }
 
 /// Position in `witnesses` or `groups`. A group names earlier lines only, so following members
 /// comes to an end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Member {
+enum GroupMember {
     Group(usize),
     Witness(usize),
 }
@@ -151,7 +151,7 @@ impl Trust {
         }
         // The format treats bytes above ASCII as opaque; we want UTF-8, as it recommends.
         let text = core::str::from_utf8(bytes).map_err(|_| failed(1, TrustFault::Syntax))?;
-        let mut parser = Parser::default();
+        let mut parser = TrustParser::default();
         let mut lines = 0;
         for (at, line) in text.split('\n').enumerate() {
             lines = at + 1;
@@ -163,7 +163,7 @@ impl Trust {
         if parser.logs.is_empty() {
             return Err(failed(lines, TrustFault::NoLog));
         }
-        let Parser {
+        let TrustParser {
             logs,
             witnesses,
             groups,
@@ -240,7 +240,7 @@ impl Trust {
     }
 }
 
-impl Member {
+impl GroupMember {
     fn holds(self, cosigned: &[bool], met: &[bool]) -> bool {
         match self {
             Self::Group(at) => met.get(at) == Some(&true),
@@ -250,15 +250,15 @@ impl Member {
 }
 
 #[derive(Default)]
-struct Parser {
+struct TrustParser {
     logs: Vec<VerifierKey>,
-    witnesses: Vec<Witness>,
-    groups: Vec<Group>,
+    witnesses: Vec<TrustedWitness>,
+    groups: Vec<WitnessGroup>,
     /// The line, once there; in it `None` for `none`.
-    quorum: Option<Option<Member>>,
+    quorum: Option<Option<GroupMember>>,
 }
 
-impl Parser {
+impl TrustParser {
     fn line(&mut self, line: &str) -> Result<(), TrustFault> {
         if line.chars().any(|c| c != '\t' && c.is_ascii_control()) {
             return Err(TrustFault::Syntax);
@@ -290,14 +290,14 @@ impl Parser {
 
     fn witness(&mut self, name: &str, key: &str) -> Result<(), TrustFault> {
         let key = parse_key(key, KeyKind::Cosigner)?;
-        let same = |witness: &Witness| witness.key.public_bytes() == key.public_bytes();
+        let same = |witness: &TrustedWitness| witness.key.public_bytes() == key.public_bytes();
         if self.witnesses.iter().any(same) {
             return Err(TrustFault::Duplicate);
         }
         self.free_name(name)?;
         push(
             &mut self.witnesses,
-            Witness {
+            TrustedWitness {
                 name: name.to_owned(),
                 key,
                 grouped: false,
@@ -319,8 +319,8 @@ impl Parser {
         for name in names {
             let member = self.member(name)?;
             let grouped = match member {
-                Member::Group(at) => self.groups.get_mut(at).map(|group| &mut group.grouped),
-                Member::Witness(at) => self.witnesses.get_mut(at).map(|one| &mut one.grouped),
+                GroupMember::Group(at) => self.groups.get_mut(at).map(|group| &mut group.grouped),
+                GroupMember::Witness(at) => self.witnesses.get_mut(at).map(|one| &mut one.grouped),
             };
             let grouped = grouped.ok_or(TrustFault::UnknownName)?;
             if core::mem::replace(grouped, true) {
@@ -330,7 +330,7 @@ impl Parser {
         }
         push(
             &mut self.groups,
-            Group {
+            WitnessGroup {
                 name: name.to_owned(),
                 threshold,
                 members,
@@ -360,15 +360,15 @@ impl Parser {
         }
     }
 
-    fn member(&self, name: &str) -> Result<Member, TrustFault> {
+    fn member(&self, name: &str) -> Result<GroupMember, TrustFault> {
         let witness = self
             .witnesses
             .iter()
             .position(|witness| witness.name == name);
         let group = self.groups.iter().position(|group| group.name == name);
         witness
-            .map(Member::Witness)
-            .or_else(|| group.map(Member::Group))
+            .map(GroupMember::Witness)
+            .or_else(|| group.map(GroupMember::Group))
             .ok_or(TrustFault::UnknownName)
     }
 }

@@ -14,26 +14,26 @@ use sha2::{Digest, Sha256};
 
 use crate::calls::Calls;
 use crate::check::Check;
-use crate::examine::{Examined, FrameFacts, RecordFacts};
-use crate::frame::{FrameError, Header, next_frame, unfinished};
+use crate::examine::{ExaminedPiece, FrameFacts, RecordFacts};
+use crate::frame::{FrameError, FrameHeader, next_frame, unfinished};
 use crate::head;
 use crate::hex;
 use crate::in_force::InForce;
 use crate::layout::{SEGMENTS, segment_name};
 use crate::note::Checkpoint;
-use crate::read::{GenesisView, Kind, SealView, Text, View};
-use crate::report::{Covered, Finding, Report, Verdict};
+use crate::read::{GenesisView, RecordKind, RecordText, RecordView, SealView};
+use crate::report::{BookFinding, BookVerdict, Covered, Report};
 use crate::tree::Tree;
 use crate::trust::Trust;
 
-pub use self::checkpoints::{Holder, NoteFile, Opened};
-pub use self::seen::Seen;
+pub use self::checkpoints::{CheckpointHolder, NoteFile, VerifiedCheckpoint};
+pub use self::seen::ClientReceipt;
 pub use crate::examine::Depth;
 pub use crate::report::Stop;
 
 /// How much of a log is verified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Extent {
+pub enum VerifyExtent {
     /// Some segments are left out.
     Part,
     /// All but the records before the first, which are gone: a record must say that they may be.
@@ -52,18 +52,18 @@ pub struct Verifier<'t, N> {
     depth: Depth,
     /// Checkpoints of the directory, by size, opened one at a time.
     notes: N,
-    next_note: Option<Opened>,
+    next_note: Option<VerifiedCheckpoint>,
     /// Size of the last one that was opened.
     note_size: u64,
     /// Checkpoints that are held from the beginning: few.
-    held: Vec<Opened>,
+    held: Vec<VerifiedCheckpoint>,
     /// Size at which the next checkpoint is due.
     watch: u64,
     /// What is torn above this size may be what a crash left behind.
     signed_to: u64,
     origin: Option<String>,
     file: String,
-    last: Option<Header>,
+    last: Option<FrameHeader>,
     /// Number of the next frame.
     frame_no: u64,
     chain: [u8; 32],
@@ -79,8 +79,8 @@ pub struct Verifier<'t, N> {
     /// Why there is no frame any more, above every checkpoint: it may be what a crash left.
     torn: Option<FrameError>,
     /// Until its frame has come.
-    seen: Option<Seen>,
-    extent: Extent,
+    seen: Option<ClientReceipt>,
+    extent: VerifyExtent,
     /// `before` of the newest `prune` record; it counts once a checkpoint does that covers it.
     pruned: Option<u64>,
     /// The same, as far as any checkpoint covers it.
@@ -104,7 +104,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
     pub fn new(
         trust: &'t Trust,
         depth: Depth,
-        held: Vec<Opened>,
+        held: Vec<VerifiedCheckpoint>,
         notes: N,
         signed_to: u64,
     ) -> Result<Self, Stop> {
@@ -131,7 +131,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             last_is_seal: false,
             torn: None,
             seen: None,
-            extent: Extent::Whole,
+            extent: VerifyExtent::Whole,
             pruned: None,
             signed_pruned: None,
             epoch: 0,
@@ -159,12 +159,12 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
     }
 
     /// Compares with what a client kept. Before the first segment.
-    pub fn compare(&mut self, seen: Seen) {
+    pub fn compare(&mut self, seen: ClientReceipt) {
         self.seen = Some(seen);
     }
 
     /// Says how much of the log comes. Before the first segment.
-    pub const fn expect(&mut self, extent: Extent) {
+    pub const fn expect(&mut self, extent: VerifyExtent) {
         self.extent = extent;
     }
 
@@ -181,11 +181,11 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
     /// Checks the whole frames at the beginning of `bytes` and says how many bytes they are. The
     /// rest comes again, with more behind it, or goes to [`Verifier::end_segment`].
     pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, Stop> {
-        self.take(&Examined::new(bytes, self.depth))
+        self.take(&ExaminedPiece::new(bytes, self.depth))
     }
 
     /// As [`Verifier::feed`], of bytes that were examined before.
-    pub fn take(&mut self, examined: &Examined<'_>) -> Result<usize, Stop> {
+    pub fn take(&mut self, examined: &ExaminedPiece<'_>) -> Result<usize, Stop> {
         if self.torn.is_some() {
             return self.missing(examined.bytes, 0);
         }
@@ -274,8 +274,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
                 size: held.checkpoint.size,
             });
             return Err(match held.holder {
-                Holder::Auditor => stop.with(Verdict::Diverged),
-                Holder::Directory => stop,
+                CheckpointHolder::Auditor => stop.with(BookVerdict::Diverged),
+                CheckpointHolder::Directory => stop,
             });
         }
         if let Some(stop) = self.unexplained.take() {
@@ -287,7 +287,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             } else {
                 Check::SeenLater
             };
-            return Err(self.unseen(seen, check, Verdict::Incomplete));
+            return Err(self.unseen(seen, check, BookVerdict::Incomplete));
         }
         if let Some(stop) = self.unsupported.take() {
             return Err(stop);
@@ -299,7 +299,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         }
         self.is_trust_of_today()?;
         self.is_pruned_on_record()?;
-        if self.extent == Extent::Part {
+        if self.extent == VerifyExtent::Part {
             return Err(self.incomplete(Check::Part));
         }
         Ok(())
@@ -312,7 +312,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             return Ok(());
         }
         // What was pruned on record may need one of them.
-        let relies = self.extent == Extent::Pruned
+        let relies = self.extent == VerifyExtent::Pruned
             && self.report.pruned < Some(self.report.first_record)
             && self.signed_pruned >= Some(self.report.first_record);
         if relies || self.epoch != self.covered_epoch {
@@ -324,7 +324,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
     /// Records before the first may be gone if one says so that a checkpoint vouches for.
     fn is_pruned_on_record(&self) -> Result<(), Stop> {
         let first = self.report.first_record;
-        if self.extent != Extent::Pruned {
+        if self.extent != VerifyExtent::Pruned {
             return Ok(());
         }
         if self.depth == Depth::Chain {
@@ -335,7 +335,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             return Ok(());
         }
         let file = format!("{SEGMENTS}/{}", segment_name(first));
-        let mut stop = Stop::at_file(Verdict::Tampered, &file, Check::SegmentName);
+        let mut stop = Stop::at_file(BookVerdict::Tampered, &file, Check::SegmentName);
         stop.0.1.record = Some(first);
         if self.pruned >= Some(first) {
             let unsigned = "a record says that older ones may go, but no checkpoint that counts \
@@ -346,20 +346,20 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
     }
 
     /// The log does not have what a client was told, if that was of this log.
-    fn unseen(&self, seen: &Seen, check: Check, verdict: Verdict) -> Stop {
+    fn unseen(&self, seen: &ClientReceipt, check: Check, verdict: BookVerdict) -> Stop {
         if self.is_of_other(seen) {
-            self.tampered(Check::Origin).with(Verdict::Unreadable)
+            self.tampered(Check::Origin).with(BookVerdict::Unreadable)
         } else {
             self.tampered(check).with(verdict)
         }
     }
 
-    fn is_of_other(&self, seen: &Seen) -> bool {
+    fn is_of_other(&self, seen: &ClientReceipt) -> bool {
         self.origin.as_ref().is_some_and(|log| *log != seen.log)
     }
 
     fn incomplete(&self, check: Check) -> Stop {
-        Stop::at_file(Verdict::Incomplete, &self.file, check)
+        Stop::at_file(BookVerdict::Incomplete, &self.file, check)
     }
 
     fn frame<'r>(
@@ -386,7 +386,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         let here = header.first_index..records_now;
         let seen = self.seen.take_if(|seen| here.contains(&seen.index));
         if let Some(seen) = seen.filter(|seen| seen.frame != frame.hash || self.is_of_other(seen)) {
-            return Err(self.unseen(&seen, Check::Seen, Verdict::Diverged));
+            return Err(self.unseen(&seen, Check::Seen, BookVerdict::Diverged));
         }
         self.chain = frame.hash;
         self.last = Some(*header);
@@ -397,7 +397,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         Ok(())
     }
 
-    fn header(&mut self, header: &Header) -> Result<(), Check> {
+    fn header(&mut self, header: &FrameHeader) -> Result<(), Check> {
         if self.last.is_none() && self.report.first_record > 0 {
             // What is before is not there. The next seal says whether this is true.
             (self.frame_no, self.chain) = (header.frame_no, header.prev_frame_hash);
@@ -437,7 +437,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         Ok(())
     }
 
-    fn record(&mut self, header: &Header, record: &RecordFacts<'_>) -> Result<(), Stop> {
+    fn record(&mut self, header: &FrameHeader, record: &RecordFacts<'_>) -> Result<(), Stop> {
         let index = self.report.records;
         self.tree.push(record.leaf);
         match &record.view {
@@ -446,14 +446,14 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
                 checked.map_err(|check| self.at_record(index, check))?;
                 self.report.kinds.add(view.kind);
                 self.report.newer_members += u64::from(view.newer);
-                self.report.newer_records += u64::from(view.kind == Kind::Newer);
-                self.last_is_seal = view.kind == Kind::Seal;
+                self.report.newer_records += u64::from(view.kind == RecordKind::Newer);
+                self.last_is_seal = view.kind == RecordKind::Seal;
             }
             // Read on: if the tree is not the one that was signed, it is no newer program's work.
             Err(error) if error.is_unsupported() && index > 0 => {
                 if self.unsupported.is_none() {
                     let stop = self.at_record(index, Check::Unsupported);
-                    let stop = stop.with(Verdict::Unreadable);
+                    let stop = stop.with(BookVerdict::Unreadable);
                     self.unsupported = Some(stop.because(error.to_string()));
                 }
                 self.last_is_seal = false;
@@ -465,7 +465,12 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             .map_err(|stop| self.in_frame(index, stop))
     }
 
-    fn view(&mut self, header: &Header, record: &[u8], view: &View<'_>) -> Result<(), Check> {
+    fn view(
+        &mut self,
+        header: &FrameHeader,
+        record: &[u8],
+        view: &RecordView<'_>,
+    ) -> Result<(), Check> {
         if view.t != header.wall_us {
             return Err(Check::RecordTime);
         }
@@ -501,7 +506,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             self.seal(header, seal)?;
         }
         self.pruned = self.pruned.max(view.pruned);
-        if view.kind == Kind::Clock {
+        if view.kind == RecordKind::Clock {
             self.report.clock_records += 1;
         }
         if self.unsupported.is_none() {
@@ -512,7 +517,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
     }
 
     /// A key that the log had or has. If it is one of the trust file's, so is the log.
-    fn trust_key(&mut self, key: Text<'_>) {
+    fn trust_key(&mut self, key: RecordText<'_>) {
         let mut logs = self.trust.logs().iter();
         if logs.any(|log| key == *log.to_string()) {
             self.trusted_key = true;
@@ -521,7 +526,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
     }
 
     /// Where the epoch goes on, the first record says why; such a record stands nowhere else.
-    fn epoch(&self, header: &Header, view: &View<'_>) -> Result<(), Check> {
+    fn epoch(&self, header: &FrameHeader, view: &RecordView<'_>) -> Result<(), Check> {
         let is_first = self.report.records == header.first_index;
         let goes_on = match &self.last {
             Some(last) => last.config_epoch != header.config_epoch,
@@ -538,7 +543,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
 
     fn genesis(
         &mut self,
-        header: &Header,
+        header: &FrameHeader,
         record: &[u8],
         genesis: &GenesisView<'_>,
     ) -> Result<(), Check> {
@@ -568,7 +573,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         Ok(())
     }
 
-    fn seal(&mut self, header: &Header, seal: &SealView<'_>) -> Result<(), Check> {
+    fn seal(&mut self, header: &FrameHeader, seal: &SealView<'_>) -> Result<(), Check> {
         if header.count != 1 {
             return Err(Check::SealAlone);
         }
@@ -583,7 +588,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         }
         let previous = self.previous.map(|hash| hex(&hash));
         let is_known = previous.is_some() || self.report.first_record == 0;
-        if is_known && seal.previous.map(Text::raw) != previous.as_deref() {
+        if is_known && seal.previous.map(RecordText::raw) != previous.as_deref() {
             return Err(Check::SealPrevious);
         }
         // The tree holds the seal already: this is the checkpoint that it ends. Of a part without
@@ -603,11 +608,11 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
     /// What a check that failed comes to: somebody changed the log, unless two files were mixed up.
     fn tampered(&self, check: Check) -> Stop {
         let verdict = if check == Check::OtherLog {
-            Verdict::Unreadable
+            BookVerdict::Unreadable
         } else {
-            Verdict::Tampered
+            BookVerdict::Tampered
         };
-        let finding = Finding {
+        let finding = BookFinding {
             file: self.file.clone(),
             frame: Some(self.frame_no),
             record: Some(self.report.records),

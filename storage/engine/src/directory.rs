@@ -7,10 +7,10 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tollbook_audit::order::{Follows, ORDER, ROW_BYTES};
+use tollbook_audit::order::{ORDER, ROW_BYTES, SegmentLink};
 
 use crate::error::EngineError;
-use crate::incoming::Part;
+use crate::incoming::IncomingPart;
 use crate::parts::PartFiles;
 use crate::segments::Files;
 
@@ -23,10 +23,10 @@ const STAGED: &str = "head.whole";
 /// The order of the segments while it is written.
 const ORDER_PART: &str = "order.part";
 
-const fn part_name(part: Part) -> &'static str {
+const fn part_name(part: IncomingPart) -> &'static str {
     match part {
-        Part::Head => "head.part",
-        Part::Segment => "segment.part",
+        IncomingPart::Head => "head.part",
+        IncomingPart::Segment => "segment.part",
     }
 }
 
@@ -49,7 +49,7 @@ impl Directory {
         };
         fs::create_dir_all(&directory.path)
             .map_err(|source| directory.error("make directory", source))?;
-        for part in [Part::Head, Part::Segment] {
+        for part in [IncomingPart::Head, IncomingPart::Segment] {
             let unfinished = directory.path.join(part_name(part));
             remove(&unfinished).map_err(|source| directory.error("tidy", source))?;
         }
@@ -194,10 +194,10 @@ impl Files for Directory {
         result.map_err(|source| self.file_error("sync", segment, source))
     }
 
-    fn place(&mut self, part: Part, segment: u64) -> Result<(), EngineError> {
+    fn place(&mut self, part: IncomingPart, segment: u64) -> Result<(), EngineError> {
         let to = match part {
-            Part::Head => self.staged_file(),
-            Part::Segment => self.file(segment),
+            IncomingPart::Head => self.staged_file(),
+            IncomingPart::Segment => self.file(segment),
         };
         self.rename(&self.path.join(part_name(part)), &to)
     }
@@ -232,14 +232,14 @@ impl Files for Directory {
         self.sync_names()
     }
 
-    fn order(&self) -> Option<Vec<Follows>> {
+    fn order(&self) -> Option<Vec<SegmentLink>> {
         let bytes = fs::read(self.path.join(ORDER)).ok()?;
         let (rows, torn) = bytes.as_chunks::<ROW_BYTES>();
-        let rows = rows.iter().map(Follows::from_bytes);
+        let rows = rows.iter().map(SegmentLink::from_bytes);
         torn.is_empty().then(|| rows.collect())
     }
 
-    fn keep_order(&mut self, order: Option<&[Follows]>) {
+    fn keep_order(&mut self, order: Option<&[SegmentLink]>) {
         self.followed = None;
         let (path, unfinished) = (self.path.join(ORDER), self.path.join(ORDER_PART));
         let written = remove(&path).and_then(|()| {
@@ -257,7 +257,7 @@ impl Files for Directory {
         }
     }
 
-    fn follow(&mut self, newest: Follows) {
+    fn follow(&mut self, newest: SegmentLink) {
         let mut options = OpenOptions::new();
         let file = match self.followed.take() {
             Some(file) => Ok(file),
@@ -276,7 +276,7 @@ impl Files for Directory {
 #[derive(Debug)]
 pub(crate) struct DirectoryParts {
     path: PathBuf,
-    open: BTreeMap<Part, File>,
+    open: BTreeMap<IncomingPart, File>,
 }
 
 impl DirectoryParts {
@@ -290,7 +290,7 @@ impl DirectoryParts {
     fn on_file(
         &self,
         op: &'static str,
-        part: Part,
+        part: IncomingPart,
         action: impl FnOnce(&mut &File) -> io::Result<()>,
     ) -> Result<(), EngineError> {
         let file = self
@@ -307,7 +307,7 @@ impl DirectoryParts {
 }
 
 impl PartFiles for DirectoryParts {
-    fn begin(&mut self, part: Part) -> Result<(), EngineError> {
+    fn begin(&mut self, part: IncomingPart) -> Result<(), EngineError> {
         let path = self.path.join(part_name(part));
         // Another file, never the old one emptied: that may have its name among the segments.
         let file = remove(&path).and_then(|()| File::create_new(&path));
@@ -320,11 +320,11 @@ impl PartFiles for DirectoryParts {
         Ok(())
     }
 
-    fn append(&mut self, part: Part, bytes: &[u8]) -> Result<(), EngineError> {
+    fn append(&mut self, part: IncomingPart, bytes: &[u8]) -> Result<(), EngineError> {
         self.on_file("append to", part, |file| file.write_all(bytes))
     }
 
-    fn sync(&mut self, part: Part) -> Result<(), EngineError> {
+    fn sync(&mut self, part: IncomingPart) -> Result<(), EngineError> {
         self.on_file("sync", part, |file| file.sync_all())
     }
 }

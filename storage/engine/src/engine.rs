@@ -55,7 +55,7 @@ pub(crate) fn check_format(stamp: &[u8]) -> Result<(), EngineError> {
 pub type StateWrite = (Vec<u8>, Option<Vec<u8>>);
 
 /// A row of the state: key and value.
-pub type Row = (Vec<u8>, Vec<u8>);
+pub type StoredRow = (Vec<u8>, Vec<u8>);
 
 /// Takes the rows of a state, in the order of their keys.
 pub type Pen<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), EngineError>;
@@ -64,13 +64,14 @@ pub type Pen<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), EngineError>;
 pub type WriteRows<'a> = &'a mut dyn FnMut(Pen<'_>) -> Result<(), EngineError>;
 
 /// The state of one moment, however it goes on. It takes room on the disk as long as it is held.
-pub trait View: Send {
+pub trait StateView: Send {
     /// How far it had come.
     fn applied(&self) -> Option<&Applied>;
 
     /// Rows whose keys are above `after`, in order, until `bytes_limit` is passed: at least one if
     /// there is one.
-    fn rows(&self, after: Option<&[u8]>, bytes_limit: usize) -> Result<Vec<Row>, EngineError>;
+    fn rows(&self, after: Option<&[u8]>, bytes_limit: usize)
+    -> Result<Vec<StoredRow>, EngineError>;
 }
 
 /// How far the state has come.
@@ -213,7 +214,12 @@ pub trait Engine: Send + Sync + 'static {
     fn adopt_state(&self, ticket: u64) -> Result<(), EngineError>;
 
     /// Replaces the whole state, as one step, and makes it durable. Rows are in order.
-    fn replace_state(&self, index: u64, mark: &[u8], rows: &[Row]) -> Result<(), EngineError> {
+    fn replace_state(
+        &self,
+        index: u64,
+        mark: &[u8],
+        rows: &[StoredRow],
+    ) -> Result<(), EngineError> {
         let ticket = self.stage_state(index, mark, &mut |pen| {
             rows.iter().try_for_each(|(key, value)| pen(key, value))
         })?;
@@ -221,7 +227,7 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// The state as it is now. Cheap, and read by whoever has time.
-    fn view(&self) -> Result<Box<dyn View + '_>, EngineError>;
+    fn view(&self) -> Result<Box<dyn StateView + '_>, EngineError>;
 
     /// How far the state has come, if anything was applied.
     fn applied(&self) -> Result<Option<Applied>, EngineError>;

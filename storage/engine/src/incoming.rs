@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use tollbook_audit::frame::{FRAME_BYTES_MAX, FrameError, Header, next_frame};
+use tollbook_audit::frame::{FRAME_BYTES_MAX, FrameError, FrameHeader, next_frame};
 use tollbook_audit::limits::{SEGMENT_BYTES_MAX, SEGMENT_SPAN_US_MAX};
 
 /// A place between two frames.
@@ -30,7 +30,7 @@ pub struct Missing {
 
 /// What is taken in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Part {
+pub(crate) enum IncomingPart {
     /// The beginning of the open segment, up to the head of a snapshot's state.
     Head,
     /// A closed segment.
@@ -41,7 +41,7 @@ pub(crate) enum Part {
 /// frame of them.
 #[derive(Debug)]
 pub struct Incoming {
-    pub(crate) part: Part,
+    pub(crate) part: IncomingPart,
     pub(crate) segment: u64,
     pub(crate) until: ChainPlace,
     /// Which writer of the temporary file this is; none before the first bytes.
@@ -76,12 +76,12 @@ pub struct Unfit {
     /// Where the frame begins that does not fit.
     pub offset: u64,
     /// What is wrong with it.
-    pub misfit: Misfit,
+    pub misfit: FrameMisfit,
 }
 
 /// What is wrong with a frame of an incoming segment. Alphabetical.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Misfit {
+pub enum FrameMisfit {
     /// Its hash of the frame before, or the segment's last hash, is another.
     Chain,
     /// No frame, or a damaged one.
@@ -98,7 +98,7 @@ pub enum Misfit {
     TooLong,
 }
 
-impl fmt::Display for Misfit {
+impl fmt::Display for FrameMisfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Chain => f.write_str("the chain of hashes is another"),
@@ -116,16 +116,16 @@ impl Incoming {
     /// A closed segment that ends where a hole does.
     #[must_use]
     pub const fn segment(segment: u64, missing: &Missing) -> Self {
-        Self::new(Part::Segment, segment, missing.until, None)
+        Self::new(IncomingPart::Segment, segment, missing.until, None)
     }
 
     /// The beginning of the open segment, `bytes` long, up to the head of a state.
     #[must_use]
     pub const fn head(segment: u64, bytes: u64, head: ChainPlace) -> Self {
-        Self::new(Part::Head, segment, head, Some(bytes))
+        Self::new(IncomingPart::Head, segment, head, Some(bytes))
     }
 
-    const fn new(part: Part, segment: u64, until: ChainPlace, length: Option<u64>) -> Self {
+    const fn new(part: IncomingPart, segment: u64, until: ChainPlace, length: Option<u64>) -> Self {
         Self {
             part,
             segment,
@@ -159,7 +159,7 @@ impl Incoming {
         let pending = std::mem::take(&mut self.pending);
         let mut rest = pending.as_slice();
         while !rest.is_empty() && !self.is_whole() {
-            let frame = next_frame(rest).map_err(|error| self.unfit(Misfit::Frame(error)))?;
+            let frame = next_frame(rest).map_err(|error| self.unfit(FrameMisfit::Frame(error)))?;
             let Some(frame) = frame else { break };
             let length = frame.bytes.len() as u64;
             self.walk(&frame.header, frame.hash, length)
@@ -167,7 +167,7 @@ impl Incoming {
             rest = rest.get(frame.bytes.len()..).unwrap_or_default();
         }
         if self.is_whole() && !rest.is_empty() {
-            return Err(self.unfit(Misfit::TooLong));
+            return Err(self.unfit(FrameMisfit::TooLong));
         }
         assert!(rest.len() < FRAME_BYTES_MAX, "else it were whole");
         self.pending = rest.to_vec();
@@ -179,11 +179,11 @@ impl Incoming {
         if self.is_whole() {
             Ok(())
         } else {
-            Err(self.unfit(Misfit::Short))
+            Err(self.unfit(FrameMisfit::Short))
         }
     }
 
-    pub(crate) fn unfit(&self, misfit: Misfit) -> Unfit {
+    pub(crate) fn unfit(&self, misfit: FrameMisfit) -> Unfit {
         Unfit {
             segment: self.segment,
             offset: self.walked.map_or(0, |walked| walked.bytes),
@@ -191,25 +191,30 @@ impl Incoming {
         }
     }
 
-    fn walk(&mut self, header: &Header, hash: [u8; 32], length: u64) -> Result<(), Misfit> {
+    fn walk(
+        &mut self,
+        header: &FrameHeader,
+        hash: [u8; 32],
+        length: u64,
+    ) -> Result<(), FrameMisfit> {
         if header.log_id != self.until.log_id {
-            return Err(Misfit::OtherLog);
+            return Err(FrameMisfit::OtherLog);
         }
         let walked = self.place_of(header, length)?;
         let next_frame = header.frame_no.saturating_add(1);
         let next_record = header.first_index.saturating_add(u64::from(header.count));
         let bytes = walked.bytes.saturating_add(length);
         if next_frame > self.until.frames || next_record > self.until.records {
-            return Err(Misfit::TooLong);
+            return Err(FrameMisfit::TooLong);
         }
         if next_frame == self.until.frames {
             let ends = next_record == self.until.records
                 && self.length.is_none_or(|length| length == bytes);
             if !ends {
-                return Err(Misfit::Order);
+                return Err(FrameMisfit::Order);
             }
             if hash != self.until.hash {
-                return Err(Misfit::Chain);
+                return Err(FrameMisfit::Chain);
             }
         }
         self.walked = Some(Walked {
@@ -224,10 +229,10 @@ impl Incoming {
     }
 
     /// Whether a frame may stand here, and what comes before it.
-    fn place_of(&self, header: &Header, length: u64) -> Result<Walked, Misfit> {
+    fn place_of(&self, header: &FrameHeader, length: u64) -> Result<Walked, FrameMisfit> {
         let Some(walked) = self.walked else {
             if header.first_index != self.segment {
-                return Err(Misfit::Order);
+                return Err(FrameMisfit::Order);
             }
             return Ok(Walked {
                 bytes: 0,
@@ -239,17 +244,17 @@ impl Incoming {
             });
         };
         if (header.frame_no, header.first_index) != (walked.next_frame, walked.next_record) {
-            return Err(Misfit::Order);
+            return Err(FrameMisfit::Order);
         }
         if header.prev_frame_hash != walked.hash {
-            return Err(Misfit::Chain);
+            return Err(FrameMisfit::Chain);
         }
         // Two segments given as one are one chain too: these are what a segment closes at.
         let closed = walked.bytes.saturating_add(length) > SEGMENT_BYTES_MAX
             || header.wall_us.0.saturating_sub(walked.since_us) >= SEGMENT_SPAN_US_MAX
             || header.config_epoch != walked.config_epoch;
         if closed {
-            return Err(Misfit::TooLong);
+            return Err(FrameMisfit::TooLong);
         }
         Ok(walked)
     }

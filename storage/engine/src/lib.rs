@@ -21,11 +21,11 @@ mod segments;
 mod wal;
 
 pub use self::engine::{
-    Applied, Engine, Extent, FORMAT, HeadPlace, HeldSegment, MetaKey, Pen, Row, SegmentFrame,
-    SegmentTail, StateWrite, View, WriteRows, Wrote,
+    Applied, Engine, Extent, FORMAT, HeadPlace, HeldSegment, MetaKey, Pen, SegmentFrame,
+    SegmentTail, StateView, StateWrite, StoredRow, WriteRows, Wrote,
 };
 pub use self::error::{EngineError, TakeError};
-pub use self::incoming::{ChainPlace, Incoming, Misfit, Missing, Unfit};
+pub use self::incoming::{ChainPlace, FrameMisfit, Incoming, Missing, Unfit};
 pub use self::memory::{Crash, Disk, Memory};
 #[cfg(feature = "rocksdb")]
 pub use self::rocks::{Paths, Rocks};

@@ -27,7 +27,7 @@ use crate::engine::MetaKey;
 use crate::error::EngineError;
 use crate::limits::{LAID_OUT_AHEAD_BYTES, LOG_FILE_BYTES, SPARE_FILES_LIMIT};
 
-use self::record::{Begin, Body, Numbers};
+use self::record::{Begin, LogOperation, Numbers};
 
 const IN_USE: &str = "log";
 const SPARE: &str = "spare";
@@ -35,17 +35,17 @@ const DIGITS: usize = 20;
 
 /// The log, open.
 #[derive(Debug)]
-pub(crate) struct LogFiles(Mutex<Held>);
+pub(crate) struct LogFiles(Mutex<LogFilesState>);
 
 #[derive(Debug)]
-struct Held {
+struct LogFilesState {
     folder: PathBuf,
     /// Which log it is: drawn once.
     log: u64,
     /// A file that would have more is followed by the next.
     file_bytes: u64,
     /// Oldest first. The last one is written to.
-    files: VecDeque<Part>,
+    files: VecDeque<LogFile>,
     /// Files to be used again.
     spares: Vec<PathBuf>,
     /// Where the next write goes.
@@ -53,7 +53,7 @@ struct Held {
     /// Up to where the last file has its room.
     laid_out: u64,
     numbers: Numbers,
-    content: Content,
+    content: LogContent,
     /// The last record written, whose memory the next one uses.
     buffer: Vec<u8>,
     /// A write or sync has failed: nobody knows what the disk holds.
@@ -64,7 +64,7 @@ struct Held {
 
 /// One file.
 #[derive(Clone, Debug)]
-struct Part {
+struct LogFile {
     number: u64,
     stamp: u64,
     file: Arc<File>,
@@ -72,22 +72,22 @@ struct Part {
 
 /// What all writes together come to.
 #[derive(Debug, Default)]
-struct Content {
+struct LogContent {
     /// Index of the first entry of `places`; entries below are purged.
     first: u64,
-    places: VecDeque<Place>,
+    places: VecDeque<EntryLocation>,
     meta: BTreeMap<MetaKey, Vec<u8>>,
 }
 
 /// Where an entry stands. Small: there may be millions while a member is away.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct EntryLocation {
     file: u32,
     offset: u32,
     length: u32,
 }
 
-impl Content {
+impl LogContent {
     fn last(&self) -> Option<u64> {
         let count = self.places.len() as u64;
         (count > 0).then(|| self.first + count - 1)
@@ -102,23 +102,23 @@ impl Content {
     }
 
     /// Takes in a write that stands at `at` of a file. `None`: it cannot follow those before.
-    fn take(&mut self, file: u64, at: u64, body: &Body<'_>) -> Option<()> {
+    fn take(&mut self, file: u64, at: u64, body: &LogOperation<'_>) -> Option<()> {
         match body {
-            Body::Entries { first, rows } => {
+            LogOperation::Entries { first, rows } => {
                 self.may_follow(*first).ok()?;
                 if self.places.is_empty() {
                     self.first = *first;
                 }
                 for (offset, length) in record::places(at, rows) {
-                    self.places.push_back(Place {
+                    self.places.push_back(EntryLocation {
                         file: file.try_into().ok()?,
                         offset: offset.try_into().ok()?,
                         length: length.try_into().ok()?,
                     });
                 }
             }
-            Body::Meta { key, value } => drop(self.meta.insert(*key, value.to_vec())),
-            Body::Purge { upto, purged } => {
+            LogOperation::Meta { key, value } => drop(self.meta.insert(*key, value.to_vec())),
+            LogOperation::Purge { upto, purged } => {
                 let end = upto.saturating_add(1);
                 let gone = end.saturating_sub(self.first);
                 let gone = usize::try_from(gone).unwrap_or(usize::MAX);
@@ -126,13 +126,13 @@ impl Content {
                 self.first = self.first.max(end);
                 drop(self.meta.insert(MetaKey::Purged, purged.to_vec()));
             }
-            Body::Truncate { from } => {
+            LogOperation::Truncate { from } => {
                 let stay = from.saturating_sub(self.first);
                 self.places
                     .truncate(usize::try_from(stay).unwrap_or(usize::MAX));
             }
             // What it says is known from the files before it.
-            Body::Begin(_) | Body::Note => {}
+            LogOperation::Begin(_) | LogOperation::Note => {}
         }
         Some(())
     }
@@ -147,7 +147,7 @@ impl LogFiles {
     ) -> Result<Self, EngineError> {
         Self::remove(&folder)?;
         fs::create_dir(&folder).map_err(|source| failed("make directory", &folder, source))?;
-        let mut held = Held::new(folder, log);
+        let mut held = LogFilesState::new(folder, log);
         held.content.meta = meta;
         held.next_file()?;
         sync_directory(held.folder.parent().unwrap_or(&held.folder))?;
@@ -166,7 +166,7 @@ impl LogFiles {
 
     /// Opens the log of this number. All that it holds is durable then.
     pub(crate) fn open(folder: PathBuf, log: u64) -> Result<Self, EngineError> {
-        let mut held = Held::new(folder, log);
+        let mut held = LogFilesState::new(folder, log);
         let mut files = BTreeMap::new();
         let names = fs::read_dir(&held.folder);
         for name in names.map_err(|source| failed("list", &held.folder, source))? {
@@ -208,7 +208,7 @@ impl LogFiles {
             return Ok(());
         }
         let rows = entries.iter().map(AsRef::as_ref).collect();
-        held.write(&Body::Entries { first, rows })
+        held.write(&LogOperation::Entries { first, rows })
     }
 
     pub(crate) fn read(
@@ -236,18 +236,18 @@ impl LogFiles {
         if held.content.last().is_none_or(|last| last < from) {
             return Ok(());
         }
-        held.write(&Body::Truncate { from })
+        held.write(&LogOperation::Truncate { from })
     }
 
     /// Durable on return: the room is used again.
     pub(crate) fn purge(&self, upto: u64, purged: &[u8]) -> Result<(), EngineError> {
-        self.0.lock().write(&Body::Purge { upto, purged })?;
+        self.0.lock().write(&LogOperation::Purge { upto, purged })?;
         self.sync()?;
         self.0.lock().put_aside()
     }
 
     pub(crate) fn put_meta(&self, key: MetaKey, value: &[u8]) -> Result<(), EngineError> {
-        self.0.lock().write(&Body::Meta { key, value })
+        self.0.lock().write(&LogOperation::Meta { key, value })
     }
 
     pub(crate) fn meta(&self, key: MetaKey) -> Option<Vec<u8>> {
@@ -276,7 +276,7 @@ impl Drop for LogFiles {
             return;
         }
         let noted = self.sync().and_then(|()| {
-            self.0.lock().write(&Body::Note)?;
+            self.0.lock().write(&LogOperation::Note)?;
             self.sync()
         });
         if let Err(error) = noted {
@@ -285,7 +285,7 @@ impl Drop for LogFiles {
     }
 }
 
-impl Held {
+impl LogFilesState {
     fn new(folder: PathBuf, log: u64) -> Self {
         Self {
             folder,
@@ -296,7 +296,7 @@ impl Held {
             end: 0,
             laid_out: 0,
             numbers: Numbers::default(),
-            content: Content::default(),
+            content: LogContent::default(),
             buffer: Vec::new(),
             failed: false,
             written: false,
@@ -307,7 +307,7 @@ impl Held {
         self.folder.join(format!("{number:0DIGITS$}.{kind}"))
     }
 
-    fn newest(&self) -> &Part {
+    fn newest(&self) -> &LogFile {
         self.files.back().expect("an open log has a file")
     }
 
@@ -323,7 +323,7 @@ impl Held {
     }
 
     /// Makes the write, in the next file if this one is full.
-    fn write(&mut self, body: &Body<'_>) -> Result<(), EngineError> {
+    fn write(&mut self, body: &LogOperation<'_>) -> Result<(), EngineError> {
         self.encode(body);
         if self.end + self.buffer.len() as u64 > self.file_bytes {
             self.next_file()?;
@@ -338,7 +338,7 @@ impl Held {
         })
     }
 
-    fn encode(&mut self, body: &Body<'_>) {
+    fn encode(&mut self, body: &LogOperation<'_>) {
         let numbers = Numbers {
             number: self.numbers.number + 1,
             ..self.numbers
@@ -373,7 +373,7 @@ impl Held {
     /// be nothing but damaged.
     fn next_file(&mut self) -> Result<(), EngineError> {
         let number = match self.files.back().cloned() {
-            Some(Part { number, file, .. }) => {
+            Some(LogFile { number, file, .. }) => {
                 self.noted("sync", number, file.sync_data())?;
                 self.numbers.synced = self.numbers.number;
                 number + 1
@@ -395,14 +395,14 @@ impl Held {
             first: self.content.first,
             meta: self.content.meta.clone().into_iter().collect(),
         };
-        self.files.push_back(Part {
+        self.files.push_back(LogFile {
             number,
             // Chance, for a `RandomState` is keyed by the operating system's. Zeros are no stamp.
             stamp: RandomState::new().hash_one(number) | 1,
             file: Arc::clone(&file),
         });
         (self.end, self.laid_out) = (0, laid_out);
-        self.encode(&Body::Begin(begin));
+        self.encode(&LogOperation::Begin(begin));
         self.put()?;
         let named = file
             .sync_all()
@@ -435,8 +435,8 @@ impl Held {
     }
 
     /// Entries of the range, and where they are.
-    fn find(&self, range: Range<u64>, bytes_limit: usize) -> Vec<(u64, Part, Place)> {
-        let Content { first, places, .. } = &self.content;
+    fn find(&self, range: Range<u64>, bytes_limit: usize) -> Vec<(u64, LogFile, EntryLocation)> {
+        let LogContent { first, places, .. } = &self.content;
         let skip = usize::try_from(range.start.saturating_sub(*first)).unwrap_or(usize::MAX);
         let oldest = self.files.front().map_or(0, |part| part.number);
         let (mut found, mut bytes) = (Vec::new(), 0);
@@ -472,7 +472,7 @@ impl Held {
         let (file, bytes) = bytes.map_err(|source| failed("read", path, source))?;
         let stamp = record::stamp_of(&bytes);
         let first = record::read(&bytes, 0, stamp).ok_or_else(|| damaged(path, 0))?;
-        let Body::Begin(begin) = first.body else {
+        let LogOperation::Begin(begin) = first.body else {
             return Err(damaged(path, 0));
         };
         if (begin.log, begin.file) != (self.log, number) {
@@ -505,7 +505,7 @@ impl Held {
         if newest {
             self.wipe(path, &file, (&bytes, at, stamp))?;
         }
-        self.files.push_back(Part {
+        self.files.push_back(LogFile {
             number,
             stamp,
             file: Arc::new(file),

@@ -15,12 +15,12 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::engine::{
-    Applied, Engine, HeadPlace, HeldSegment, MetaKey, Row, SegmentFrame, SegmentTail, StateWrite,
-    View, WriteRows, Wrote, check_format,
+    Applied, Engine, HeadPlace, HeldSegment, MetaKey, SegmentFrame, SegmentTail, StateView,
+    StateWrite, StoredRow, WriteRows, Wrote, check_format,
 };
 use crate::error::{EngineError, TakeError};
-use crate::incoming::{Incoming, Missing, Part};
-use crate::parts::Parts;
+use crate::incoming::{Incoming, IncomingPart, Missing};
+use crate::parts::PartWriters;
 use crate::segments::Segments;
 
 use self::files::DiskFiles;
@@ -47,7 +47,7 @@ pub struct Disk {
 /// First and last index of the entries that stand in one file each. A purge takes whole files of
 /// entries that it has marked dead.
 #[derive(Debug, Default)]
-struct Tables {
+struct MemoryLogFiles {
     ranges: Vec<(u64, u64)>,
     /// It also takes the one that ends with the first entry to stay.
     greedy: bool,
@@ -66,17 +66,17 @@ struct Platter {
     full: bool,
     /// The next sync fails.
     sync_fails: bool,
-    syncs: Syncs,
+    syncs: SyncDelays,
     /// Log and meta as a reader sees them.
-    live: Log,
+    live: MemoryLog,
     /// As they are on disk, before `wal`.
-    flushed: Log,
+    flushed: MemoryLog,
     wal: Vec<LogWrite>,
     /// How many of `wal` are synced.
     synced: usize,
-    tables: Tables,
-    state: State,
-    state_flushed: State,
+    tables: MemoryLogFiles,
+    state: MemoryState,
+    state_flushed: MemoryState,
     files: BTreeMap<u64, File>,
     /// What stands beside the segments.
     asides: BTreeMap<Aside, File>,
@@ -85,14 +85,14 @@ struct Platter {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Aside {
     /// On its way in.
-    Part(Part),
+    Part(IncomingPart),
     /// A head's beginning that waits.
     Staged,
 }
 
 /// How long syncs take.
 #[derive(Debug, Default)]
-struct Syncs {
+struct SyncDelays {
     /// At most, usually.
     usual_us: u64,
     /// The next one alone, beside that.
@@ -102,13 +102,13 @@ struct Syncs {
 
 /// What a step does to the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum DiskStep {
     Sync,
     Write,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Log {
+struct MemoryLog {
     entries: BTreeMap<u64, Bytes>,
     meta: BTreeMap<MetaKey, Vec<u8>>,
 }
@@ -122,7 +122,7 @@ enum LogWrite {
 }
 
 #[derive(Clone, Debug, Default)]
-struct State {
+struct MemoryState {
     applied: Option<Applied>,
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
 }
@@ -133,7 +133,7 @@ struct File {
     synced: usize,
 }
 
-impl Log {
+impl MemoryLog {
     fn write(&mut self, write: &LogWrite) {
         match write {
             LogWrite::Append { first, entries } => {
@@ -157,12 +157,16 @@ impl Log {
     }
 }
 
-impl View for State {
+impl StateView for MemoryState {
     fn applied(&self) -> Option<&Applied> {
         self.applied.as_ref()
     }
 
-    fn rows(&self, after: Option<&[u8]>, bytes_limit: usize) -> Result<Vec<Row>, EngineError> {
+    fn rows(
+        &self,
+        after: Option<&[u8]>,
+        bytes_limit: usize,
+    ) -> Result<Vec<StoredRow>, EngineError> {
         let after = after.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for (key, value) in self.rows.range::<[u8], _>((after, Bound::Unbounded)) {
@@ -176,9 +180,9 @@ impl View for State {
     }
 }
 
-impl Tables {
+impl MemoryLogFiles {
     /// What the log has beyond the last file goes to a new one.
-    fn add(&mut self, log: &Log) {
+    fn add(&mut self, log: &MemoryLog) {
         let from = self.ranges.last().map_or(0, |(_, last)| last + 1);
         let new = log.entries.range(from..).next();
         if let Some(((&first, _), last)) = new.zip(log.last()) {
@@ -196,7 +200,7 @@ impl Tables {
 
 impl Platter {
     /// One write or sync. With no power left it does nothing, and nothing after it does.
-    fn step(&mut self, boot: u64, step: Step) -> Result<(), EngineError> {
+    fn step(&mut self, boot: u64, step: DiskStep) -> Result<(), EngineError> {
         self.power(boot)?;
         self.steps += 1;
         if self.fail_at.is_some_and(|step| self.steps >= step) {
@@ -204,11 +208,11 @@ impl Platter {
         }
         self.power(boot)?;
         match step {
-            Step::Sync if std::mem::take(&mut self.sync_fails) => {
+            DiskStep::Sync if std::mem::take(&mut self.sync_fails) => {
                 Err(failed("sync", io::ErrorKind::Other))
             }
-            Step::Write if self.full => Err(failed("write", io::ErrorKind::StorageFull)),
-            Step::Sync | Step::Write => Ok(()),
+            DiskStep::Write if self.full => Err(failed("write", io::ErrorKind::StorageFull)),
+            DiskStep::Sync | DiskStep::Write => Ok(()),
         }
     }
 
@@ -458,15 +462,15 @@ pub struct Memory {
     disk: Disk,
     boot: u64,
     segments: Mutex<Segments<DiskFiles>>,
-    parts: Mutex<Parts<DiskFiles>>,
-    staged: Mutex<Staged>,
+    parts: Mutex<PartWriters<DiskFiles>>,
+    staged: Mutex<StagedRows>,
 }
 
 /// A whole state that waits to take the place of the one on the disk.
 #[derive(Debug, Default)]
-struct Staged {
+struct StagedRows {
     tickets: u64,
-    state: State,
+    state: MemoryState,
 }
 
 impl Memory {
@@ -487,7 +491,7 @@ impl Memory {
             disk: disk.clone(),
             boot,
             segments: Mutex::new(Segments::open(files())?),
-            parts: Mutex::new(Parts::new(files())),
+            parts: Mutex::new(PartWriters::new(files())),
             staged: Mutex::default(),
         })
     }
@@ -498,7 +502,7 @@ impl Memory {
         Ok(platter)
     }
 
-    fn step(&self, step: Step) -> Result<MutexGuard<'_, Platter>, EngineError> {
+    fn step(&self, step: DiskStep) -> Result<MutexGuard<'_, Platter>, EngineError> {
         let mut platter = self.disk.lock();
         platter.step(self.boot, step)?;
         Ok(platter)
@@ -508,14 +512,14 @@ impl Memory {
         self.segments.lock()
     }
 
-    fn incoming(&self) -> MutexGuard<'_, Parts<DiskFiles>> {
+    fn incoming(&self) -> MutexGuard<'_, PartWriters<DiskFiles>> {
         self.parts.lock()
     }
 }
 
 impl Engine for Memory {
     fn append_log(&self, first: u64, entries: &[Bytes]) -> Result<(), EngineError> {
-        let mut platter = self.step(Step::Write)?;
+        let mut platter = self.step(DiskStep::Write)?;
         if let Some(last) = platter.live.last()
             && first != last + 1
         {
@@ -555,12 +559,13 @@ impl Engine for Memory {
     }
 
     fn truncate_log(&self, from: u64) -> Result<(), EngineError> {
-        self.step(Step::Write)?.write(LogWrite::Truncate { from });
+        self.step(DiskStep::Write)?
+            .write(LogWrite::Truncate { from });
         Ok(())
     }
 
     fn purge_log(&self, upto: u64, purged: &[u8]) -> Result<(), EngineError> {
-        let mut platter = self.step(Step::Write)?;
+        let mut platter = self.step(DiskStep::Write)?;
         platter.write(LogWrite::Purge {
             upto,
             purged: purged.to_vec(),
@@ -580,7 +585,7 @@ impl Engine for Memory {
     }
 
     fn put_meta(&self, key: MetaKey, value: &[u8]) -> Result<(), EngineError> {
-        self.step(Step::Write)?.write(LogWrite::Meta {
+        self.step(DiskStep::Write)?.write(LogWrite::Meta {
             key,
             value: value.to_vec(),
         });
@@ -592,7 +597,7 @@ impl Engine for Memory {
     }
 
     fn sync(&self) -> Result<(), EngineError> {
-        let mut platter = self.step(Step::Sync)?;
+        let mut platter = self.step(DiskStep::Sync)?;
         platter.synced = platter.wal.len();
         Ok(())
     }
@@ -605,7 +610,7 @@ impl Engine for Memory {
     }
 
     fn apply(&self, index: u64, mark: &[u8], writes: &[StateWrite]) -> Result<(), EngineError> {
-        let mut platter = self.step(Step::Write)?;
+        let mut platter = self.step(DiskStep::Write)?;
         for (key, value) in writes {
             match value {
                 Some(value) => platter.state.rows.insert(key.clone(), value.clone()),
@@ -625,7 +630,7 @@ impl Engine for Memory {
         mark: &[u8],
         write: WriteRows<'_>,
     ) -> Result<u64, EngineError> {
-        drop(self.step(Step::Write)?);
+        drop(self.step(DiskStep::Write)?);
         let mut rows = BTreeMap::new();
         write(&mut |key, value| {
             let last: Option<(&Vec<u8>, _)> = rows.last_key_value();
@@ -636,7 +641,7 @@ impl Engine for Memory {
         })?;
         let mut staged = self.staged.lock();
         staged.tickets += 1;
-        staged.state = State {
+        staged.state = MemoryState {
             applied: Some(Applied {
                 index,
                 mark: mark.to_vec(),
@@ -651,13 +656,13 @@ impl Engine for Memory {
         if staged.tickets != ticket {
             return Err(EngineError::Superseded);
         }
-        let mut platter = self.step(Step::Write)?;
+        let mut platter = self.step(DiskStep::Write)?;
         platter.state = std::mem::take(&mut staged.state);
         platter.state_flushed = platter.state.clone();
         Ok(())
     }
 
-    fn view(&self) -> Result<Box<dyn View + '_>, EngineError> {
+    fn view(&self) -> Result<Box<dyn StateView + '_>, EngineError> {
         Ok(Box::new(self.read()?.state.clone()))
     }
 
@@ -673,7 +678,7 @@ impl Engine for Memory {
 
     fn flush(&self) -> Result<Option<u64>, EngineError> {
         self.book().sync()?;
-        let mut platter = self.step(Step::Write)?;
+        let mut platter = self.step(DiskStep::Write)?;
         // One table file of each family, log included, becomes durable at once.
         platter.state_flushed = platter.state.clone();
         platter.settle_log();

@@ -6,35 +6,35 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 
 use crate::error::{EngineError, TakeError};
-use crate::incoming::{Incoming, Misfit, Part};
+use crate::incoming::{FrameMisfit, Incoming, IncomingPart};
 use crate::limits::SYNC_INCOMING_BYTES;
 use crate::segments::{Files, Segments};
 
 /// One temporary file of each kind.
 pub(crate) trait PartFiles {
     /// Makes it anew, empty. Not durable.
-    fn begin(&mut self, part: Part) -> Result<(), EngineError>;
+    fn begin(&mut self, part: IncomingPart) -> Result<(), EngineError>;
     /// Writes at its end. Not durable.
-    fn append(&mut self, part: Part, bytes: &[u8]) -> Result<(), EngineError>;
+    fn append(&mut self, part: IncomingPart, bytes: &[u8]) -> Result<(), EngineError>;
     /// Makes its bytes durable.
-    fn sync(&mut self, part: Part) -> Result<(), EngineError>;
+    fn sync(&mut self, part: IncomingPart) -> Result<(), EngineError>;
 }
 
 /// Who writes which.
 #[derive(Debug)]
-pub(crate) struct Parts<P> {
+pub(crate) struct PartWriters<P> {
     files: P,
     tickets: u64,
-    writers: BTreeMap<Part, Writer>,
+    writers: BTreeMap<IncomingPart, PartWriter>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Writer {
+struct PartWriter {
     ticket: u64,
     unsynced_bytes: u64,
 }
 
-impl<P: PartFiles> Parts<P> {
+impl<P: PartFiles> PartWriters<P> {
     pub(crate) const fn new(files: P) -> Self {
         Self {
             files,
@@ -86,17 +86,17 @@ impl<P: PartFiles> Parts<P> {
         Ok(book.lock().put(incoming)?)
     }
 
-    fn writer(&self, incoming: &Incoming, ticket: u64) -> Result<Writer, TakeError> {
+    fn writer(&self, incoming: &Incoming, ticket: u64) -> Result<PartWriter, TakeError> {
         let writer = self.writers.get(&incoming.part);
         let writer = writer.filter(|writer| writer.ticket == ticket).copied();
-        Ok(writer.ok_or_else(|| incoming.unfit(Misfit::Superseded))?)
+        Ok(writer.ok_or_else(|| incoming.unfit(FrameMisfit::Superseded))?)
     }
 
-    fn begin(&mut self, incoming: &mut Incoming) -> Result<Writer, EngineError> {
+    fn begin(&mut self, incoming: &mut Incoming) -> Result<PartWriter, EngineError> {
         self.tickets += 1;
         incoming.ticket = Some(self.tickets);
         self.files.begin(incoming.part)?;
-        Ok(Writer {
+        Ok(PartWriter {
             ticket: self.tickets,
             unsynced_bytes: 0,
         })

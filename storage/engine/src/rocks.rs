@@ -29,8 +29,8 @@ use rocksdb::{
 
 use crate::directory::{Directory, DirectoryParts};
 use crate::engine::{
-    Applied, Engine, HeadPlace, HeldSegment, MetaKey, SegmentFrame, SegmentTail, StateWrite, View,
-    WriteRows, Wrote, check_format,
+    Applied, Engine, HeadPlace, HeldSegment, MetaKey, SegmentFrame, SegmentTail, StateView,
+    StateWrite, WriteRows, Wrote, check_format,
 };
 use crate::error::{EngineError, TakeError};
 use crate::incoming::{Incoming, Missing};
@@ -38,12 +38,12 @@ use crate::limits::{
     FLUSH_POLLS_WARNED, TABLES_ASIDE_LIMIT, UNFLUSHED_BYTES_LIMIT, WAIT_FROM_BYTES,
 };
 use crate::log_files::LogFiles;
-use crate::parts::Parts;
+use crate::parts::PartWriters;
 use crate::segments::Segments;
 use crate::wal::{self, Writes};
 
 use self::log_rows::LogPlace;
-use self::state::{Frozen, Staged};
+use self::state::{Frozen, StagedFile};
 
 /// Format of a new directory.
 const FIRST_FORMAT: u32 = 1;
@@ -85,13 +85,13 @@ pub struct Rocks {
     /// Held over a write to the log, so that their numbers ascend.
     writes: Mutex<Writes>,
     /// Held over a state write, and by a flush while it draws its line.
-    gate: Mutex<Gate>,
+    gate: Mutex<FlushState>,
     /// One flush at a time.
     flushing: Mutex<()>,
-    staged: Mutex<Staged>,
+    staged: Mutex<StagedFile>,
     segments: Mutex<Segments<Directory>>,
     /// Taken before `segments` where both are.
-    parts: Mutex<Parts<DirectoryParts>>,
+    parts: Mutex<PartWriters<DirectoryParts>>,
     /// Released by the operating system, however this process ends.
     _in_use: File,
 }
@@ -102,7 +102,7 @@ struct LogEnds {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Gate {
+struct FlushState {
     applied: Option<u64>,
     unflushed_bytes: u64,
 }
@@ -142,14 +142,16 @@ impl Rocks {
             files: OnceLock::new(),
             log: Mutex::new(LogEnds { range: None }),
             writes: Mutex::new(Writes::new()),
-            gate: Mutex::new(Gate {
+            gate: Mutex::new(FlushState {
                 applied: None,
                 unflushed_bytes: 0,
             }),
             flushing: Mutex::new(()),
             staged: Mutex::default(),
             segments: Mutex::new(segments),
-            parts: Mutex::new(Parts::new(DirectoryParts::new(paths.segments.clone()))),
+            parts: Mutex::new(PartWriters::new(DirectoryParts::new(
+                paths.segments.clone(),
+            ))),
             _in_use: in_use,
         };
         rocks.remove_staged()?;
@@ -401,7 +403,7 @@ impl Engine for Rocks {
         self.adopt(ticket)
     }
 
-    fn view(&self) -> Result<Box<dyn View + '_>, EngineError> {
+    fn view(&self) -> Result<Box<dyn StateView + '_>, EngineError> {
         Ok(Box::new(Frozen::new(self)?))
     }
 

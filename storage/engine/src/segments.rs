@@ -9,12 +9,12 @@
 
 use std::collections::BTreeMap;
 
-use tollbook_audit::frame::{HASH_BYTES, HEADER_BYTES, Header};
-use tollbook_audit::order::Follows;
+use tollbook_audit::frame::{FrameHeader, HASH_BYTES, HEADER_BYTES};
+use tollbook_audit::order::SegmentLink;
 
 use crate::engine::{Extent, HeadPlace, HeldSegment, SegmentFrame, SegmentTail, Wrote};
 use crate::error::EngineError;
-use crate::incoming::{ChainPlace, Incoming, Missing, Part};
+use crate::incoming::{ChainPlace, Incoming, IncomingPart, Missing};
 use crate::limits::SCAN_CHUNK_BYTES;
 use crate::scan;
 
@@ -34,7 +34,7 @@ pub(crate) trait Files {
     fn sync(&mut self, segment: u64) -> Result<(), EngineError>;
     /// Gives the synced temporary file its name, as one step, durable on return: among the
     /// segments, in the place of one that is there, or as the head that waits.
-    fn place(&mut self, part: Part, segment: u64) -> Result<(), EngineError>;
+    fn place(&mut self, part: IncomingPart, segment: u64) -> Result<(), EngineError>;
     /// Length of the head that waits, if one does.
     fn staged(&self) -> Result<Option<u64>, EngineError>;
     /// Bytes of the head that waits.
@@ -46,14 +46,14 @@ pub(crate) trait Files {
     /// Removes a file, durably.
     fn remove(&mut self, segment: u64) -> Result<(), EngineError>;
     /// What [`Files::keep_order`] and [`Files::follow`] wrote, if it was not lost.
-    fn order(&self) -> Option<Vec<Follows>> {
+    fn order(&self) -> Option<Vec<SegmentLink>> {
         None
     }
     /// Writes down which segments go on where others end, so that the next start need not look; or
     /// that nothing is known. Not durable, and no error if it cannot be written.
-    fn keep_order(&mut self, _order: Option<&[Follows]>) {}
+    fn keep_order(&mut self, _order: Option<&[SegmentLink]>) {}
     /// Adds the newest segment to it, if there is one.
-    fn follow(&mut self, _newest: Follows) {}
+    fn follow(&mut self, _newest: SegmentLink) {}
 }
 
 /// As many of the newest segments are looked into at each start, whatever was written down.
@@ -61,7 +61,7 @@ const LOOKED_INTO: usize = 1024;
 
 /// The newest file.
 #[derive(Clone, Copy, Debug)]
-struct Newest {
+struct NewestSegment {
     segment: u64,
     /// Its length in whole frames.
     end: u64,
@@ -78,7 +78,7 @@ pub(crate) struct Segments<F> {
     files: F,
     /// Length of each closed file, all of it whole frames and synced.
     closed: BTreeMap<u64, u64>,
-    newest: Option<Newest>,
+    newest: Option<NewestSegment>,
     tail: Option<SegmentTail>,
     /// What must come before each segment that does not go on where the one before it ends.
     holes: BTreeMap<u64, ChainPlace>,
@@ -97,7 +97,7 @@ impl<F: Files> Segments<F> {
         };
         if let Some((segment, length)) = book.closed.pop_last() {
             let end = book.find_end(segment, length)?;
-            book.newest = Some(Newest {
+            book.newest = Some(NewestSegment {
                 segment,
                 end: end.offset,
                 torn: length - end.offset,
@@ -115,7 +115,7 @@ impl<F: Files> Segments<F> {
     fn find_holes(&mut self) -> Result<(), EngineError> {
         let known = self.files.order();
         let rows = known.iter().flatten().map(|row| (row.segment, *row));
-        let rows: BTreeMap<u64, Follows> = rows.collect();
+        let rows: BTreeMap<u64, SegmentLink> = rows.collect();
         let held: Vec<(u64, u64)> = self.held().collect();
         let old = held.len().saturating_sub(LOOKED_INTO);
         let mut below = None;
@@ -139,13 +139,13 @@ impl<F: Files> Segments<F> {
     }
 
     /// Which segment goes on where which one ends; none as long as there are holes.
-    fn order(&self) -> Option<Vec<Follows>> {
+    fn order(&self) -> Option<Vec<SegmentLink>> {
         // Before the oldest there is one as long as it may be fetched, or none for good.
         let oldest = self.held().map(|(segment, _)| segment).next();
         if self.holes.keys().any(|hole| Some(*hole) != oldest) {
             return None;
         }
-        let follows = |((below, below_bytes), (segment, _))| Follows {
+        let follows = |((below, below_bytes), (segment, _))| SegmentLink {
             segment,
             below,
             below_bytes,
@@ -293,8 +293,8 @@ impl<F: Files> Segments<F> {
         }
         match incoming.part {
             // A crash here leaves the head beside the book: adopted if the state counts it.
-            Part::Head => self.files.place(Part::Head, segment),
-            Part::Segment => self.fill(incoming),
+            IncomingPart::Head => self.files.place(IncomingPart::Head, segment),
+            IncomingPart::Segment => self.fill(incoming),
         }
     }
 
@@ -306,7 +306,7 @@ impl<F: Files> Segments<F> {
         let header = self.files.read_staged(0, HEADER_BYTES)?;
         let at = bytes.saturating_sub(HASH_BYTES as u64);
         let hash = self.files.read_staged(at, HASH_BYTES)?;
-        Ok(Header::parse(&header)
+        Ok(FrameHeader::parse(&header)
             .ok()
             .flatten()
             .zip(<[u8; HASH_BYTES]>::try_from(hash.as_slice()).ok())
@@ -342,7 +342,7 @@ impl<F: Files> Segments<F> {
         self.sync()?;
         self.files.adopt(segment)?;
         // A crash before leaves it beside the book, and the state that counts it adopts it then.
-        if let Some(before) = self.newest.replace(Newest::whole(segment, bytes))
+        if let Some(before) = self.newest.replace(NewestSegment::whole(segment, bytes))
             && before.segment != segment
         {
             self.closed.insert(before.segment, before.end);
@@ -378,7 +378,7 @@ impl<F: Files> Segments<F> {
         {
             self.refuse_another(segment, incoming.bytes())?;
         }
-        self.files.place(Part::Segment, segment)?;
+        self.files.place(IncomingPart::Segment, segment)?;
         // A crash before leaves what was there, with a temporary file; from here on it is whole.
         self.closed.insert(segment, incoming.bytes());
         self.find_hole(segment)?;
@@ -436,7 +436,7 @@ impl<F: Files> Segments<F> {
     fn find_hole(&mut self, segment: u64) -> Result<(), EngineError> {
         self.holes.remove(&segment);
         let bytes = self.read(segment, 0, HEADER_BYTES)?;
-        let Some(header) = Header::parse(&bytes).ok().flatten() else {
+        let Some(header) = FrameHeader::parse(&bytes).ok().flatten() else {
             // No frame opens it: it is not held, and what is below belongs to the next hole.
             tracing::error!(segment, "a segment of the book is damaged at its beginning");
             self.closed.remove(&segment);
@@ -493,7 +493,7 @@ impl<F: Files> Segments<F> {
         self.files.append(frame.segment, end, frame.bytes)?;
         // A crash here leaves a torn tail or a frame ahead of the state: cut, or compared.
         let end = end + frame.bytes.len() as u64;
-        self.newest = Some(Newest {
+        self.newest = Some(NewestSegment {
             segment: frame.segment,
             end,
             torn: 0,
@@ -545,9 +545,9 @@ impl<F: Files> Segments<F> {
         // A crash here leaves the next file out; the replay makes it.
         self.files.create(segment)?;
         // A crash here leaves it empty; the replay fills it.
-        if let Some(newest) = self.newest.replace(Newest::empty(segment)) {
+        if let Some(newest) = self.newest.replace(NewestSegment::empty(segment)) {
             self.closed.insert(newest.segment, newest.end);
-            self.files.follow(Follows {
+            self.files.follow(SegmentLink {
                 segment,
                 below: newest.segment,
                 below_bytes: newest.end,
@@ -560,7 +560,7 @@ impl<F: Files> Segments<F> {
         let Some(newest) = self.newest.as_mut().filter(|newest| newest.torn > 0) else {
             return Ok(());
         };
-        let Newest {
+        let NewestSegment {
             segment,
             end,
             torn,
@@ -578,7 +578,7 @@ impl<F: Files> Segments<F> {
     }
 }
 
-impl Newest {
+impl NewestSegment {
     const fn whole(segment: u64, end: u64) -> Self {
         Self {
             segment,

@@ -4,7 +4,7 @@
 //! any page may be there, and any may be zeros. `RocksDB` opens a file that is too short and
 //! refuses one with such a hole, or goes on behind it, which is worse. So the newest file is looked
 //! at first, and cut where it is torn: if that is what a power cut leaves, and if nothing behind it
-//! says that a sync has covered it. For that each write carries a [`Mark`].
+//! says that a sync has covered it. For that each write carries a [`WriteMark`].
 //!
 //! The file is a row of 32 KiB blocks. A record is one piece, or several where it goes over the end
 //! of a block; a piece is `CRC-32C ‖ length u16 ‖ kind u8 ‖ body`, little endian, and never begins
@@ -34,7 +34,7 @@ const MARK_BYTES: usize = 32;
 /// Stands at the end of each write of ours. Writes are numbered from 1 on as long as a process has
 /// the directory open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Mark {
+pub(crate) struct WriteMark {
     /// Which write it is.
     number: u64,
     /// Up to which write all was synced when it was made.
@@ -45,11 +45,11 @@ pub(crate) struct Mark {
 
 /// Counts the writes and what is synced of them.
 #[derive(Debug)]
-pub(crate) struct Writes(Mark);
+pub(crate) struct Writes(WriteMark);
 
 impl Writes {
     pub(crate) const fn new() -> Self {
-        Self(Mark {
+        Self(WriteMark {
             number: 0,
             synced: 0,
             first: 1,
@@ -78,7 +78,7 @@ impl Writes {
     }
 }
 
-impl Mark {
+impl WriteMark {
     fn encode(self) -> [u8; MARK_BYTES] {
         let mut bytes = [0; MARK_BYTES];
         let parts = [MAGIC, self.number.to_le_bytes(), self.synced.to_le_bytes()];
@@ -106,7 +106,7 @@ impl Mark {
 
 /// What the newest file has at its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LogEnd {
+enum WalEnd {
     /// A record that cannot be what a power cut has left, or that a sync had covered.
     Damaged { at: u64 },
     /// From here on what a power cut has left of writes that nobody was told of.
@@ -116,7 +116,7 @@ enum LogEnd {
 }
 
 /// Cuts off what a power cut has left of writes that nobody was told of. Before the database is
-/// opened, and only if whoever had it open before gave each write a [`Mark`].
+/// opened, and only if whoever had it open before gave each write a [`WriteMark`].
 pub(crate) fn mend(database: &Path) -> Result<(), EngineError> {
     let Some(path) = newest(database)? else {
         return Ok(());
@@ -128,9 +128,9 @@ pub(crate) fn mend(database: &Path) -> Result<(), EngineError> {
     let file = OpenOptions::new().read(true).write(true).open(&path);
     let file = file.map_err(failed("open"))?;
     match end_of(&file).map_err(failed("read"))? {
-        LogEnd::Whole => Ok(()),
-        LogEnd::Damaged { at: offset } => Err(EngineError::LogDamaged { path, offset }),
-        LogEnd::Torn { at } => {
+        WalEnd::Whole => Ok(()),
+        WalEnd::Damaged { at: offset } => Err(EngineError::LogDamaged { path, offset }),
+        WalEnd::Torn { at } => {
             tracing::warn!(
                 path = %path.display(),
                 at,
@@ -166,48 +166,48 @@ fn newest(database: &Path) -> Result<Option<PathBuf>, EngineError> {
     Ok(newest.map(|(_, path)| path))
 }
 
-fn end_of(file: &File) -> io::Result<LogEnd> {
+fn end_of(file: &File) -> io::Result<WalEnd> {
     let length = file.metadata()?.len();
-    let mut record = Record::default();
+    let mut record = WalRecord::default();
     let mut offset = 0;
     while offset < length {
         let block = read(file, offset)?;
         let mut at = 0;
         loop {
             match piece(&block, at) {
-                Piece::Body { kind, end } => {
+                WalPiece::Body { kind, end } => {
                     let body = block.get(at + PIECE_HEADER..end).unwrap_or_default();
                     if !record.add(kind, offset + at as u64, body) {
-                        return Ok(LogEnd::Whole);
+                        return Ok(WalEnd::Whole);
                     }
                     at = end;
                 }
-                Piece::Damaged => {
+                WalPiece::Damaged => {
                     let begin = record.begin.unwrap_or(offset + at as u64);
                     let behind = look_behind(file, begin, record.number)?;
                     return Ok(if behind.hole && !behind.synced {
-                        LogEnd::Torn { at: begin }
+                        WalEnd::Torn { at: begin }
                     } else {
-                        LogEnd::Damaged { at: begin }
+                        WalEnd::Damaged { at: begin }
                     });
                 }
                 // `RocksDB` passes over it, which is right unless a sync had covered it.
-                Piece::Short => {
+                WalPiece::Short => {
                     let begin = record.begin.unwrap_or(offset + at as u64);
                     let behind = look_behind(file, begin, record.number)?;
                     return Ok(if behind.synced {
-                        LogEnd::Damaged { at: begin }
+                        WalEnd::Damaged { at: begin }
                     } else {
-                        LogEnd::Whole
+                        WalEnd::Whole
                     });
                 }
-                Piece::NotOurs => return Ok(LogEnd::Whole),
-                Piece::None => break,
+                WalPiece::NotOurs => return Ok(WalEnd::Whole),
+                WalPiece::None => break,
             }
         }
         offset += BLOCK as u64;
     }
-    Ok(LogEnd::Whole)
+    Ok(WalEnd::Whole)
 }
 
 /// A block from `offset` on; shorter at the file's end.
@@ -228,7 +228,7 @@ fn read(file: &File, offset: u64) -> io::Result<Vec<u8>> {
 
 /// The record that is being read.
 #[derive(Default)]
-struct Record {
+struct WalRecord {
     /// Where it begins; none between two records.
     begin: Option<u64>,
     /// Its last bytes so far.
@@ -237,7 +237,7 @@ struct Record {
     number: Option<u64>,
 }
 
-impl Record {
+impl WalRecord {
     /// Whether the piece may stand here. What the check is right of and cannot be is left to
     /// `RocksDB` to refuse.
     fn add(&mut self, kind: u8, at: u64, body: &[u8]) -> bool {
@@ -253,7 +253,7 @@ impl Record {
             .extend_from_slice(body.get(kept..).unwrap_or(body));
         if matches!(kind, FULL | LAST) {
             let mark = self.tail.len().saturating_sub(MARK_BYTES);
-            let mark = self.tail.get(mark..).and_then(Mark::parse);
+            let mark = self.tail.get(mark..).and_then(WriteMark::parse);
             self.number = mark.map(|mark| mark.number).or(self.number);
             self.begin = None;
             self.tail.clear();
@@ -262,7 +262,7 @@ impl Record {
     }
 }
 
-enum Piece {
+enum WalPiece {
     /// The check is right.
     Body {
         kind: u8,
@@ -277,34 +277,34 @@ enum Piece {
     Short,
 }
 
-fn piece(block: &[u8], at: usize) -> Piece {
+fn piece(block: &[u8], at: usize) -> WalPiece {
     let rest = block.get(at..).unwrap_or_default();
     let is_last = block.len() < BLOCK;
     let Some((header, body)) = rest.split_first_chunk::<PIECE_HEADER>() else {
         return if is_last && !rest.is_empty() {
-            Piece::Short
+            WalPiece::Short
         } else {
-            Piece::None
+            WalPiece::None
         };
     };
     let [a, b, c, d, low, high, kind] = *header;
     let length = usize::from(u16::from_le_bytes([low, high]));
     let Some(body) = body.get(..length) else {
         return if is_last {
-            Piece::Short
+            WalPiece::Short
         } else {
-            Piece::Damaged
+            WalPiece::Damaged
         };
     };
     if masked(crc(crc(u32::MAX, &[kind]), body)) != u32::from_le_bytes([a, b, c, d]) {
-        Piece::Damaged
+        WalPiece::Damaged
     } else if matches!(kind, FULL | FIRST | MIDDLE | LAST) {
-        Piece::Body {
+        WalPiece::Body {
             kind,
             end: at + PIECE_HEADER + length,
         }
     } else {
-        Piece::NotOurs
+        WalPiece::NotOurs
     }
 }
 
@@ -352,11 +352,11 @@ fn has_hole(block: &[u8], from: usize) -> bool {
     parts.any(|part| part.iter().all(|&byte| byte == 0))
 }
 
-fn marks(bytes: &[u8]) -> impl Iterator<Item = Mark> {
+fn marks(bytes: &[u8]) -> impl Iterator<Item = WriteMark> {
     let begins = bytes.windows(MARK_BYTES);
     begins
         .filter(|window| window.first() == Some(&MAGIC[0]))
-        .filter_map(Mark::parse)
+        .filter_map(WriteMark::parse)
 }
 
 /// As `RocksDB` stores it.

@@ -9,15 +9,15 @@ use serde_json::Value;
 use tollbook_audit::disclosure::Disclosure;
 use tollbook_audit::note::{Checkpoint, LogKey, Note, VerifierKey};
 use tollbook_audit::proof::{Growth, Proof};
-use tollbook_audit::read::{Kind, View};
-use tollbook_audit::record::{Genesis, Version};
-use tollbook_audit::report::Verdict;
+use tollbook_audit::read::{RecordKind, RecordView};
+use tollbook_audit::record::{GenesisRecord, RecordVersion};
+use tollbook_audit::report::BookVerdict;
 use tollbook_audit::trust::{Trust, single_signer_text};
 use tollbook_audit::verify::{Depth, NoteFile, Stop, Verifier};
-use tollbook_audit::{Common, EntryMeta, Head, Micros, Record};
+use tollbook_audit::{Common, FrameOrigin, Head, Micros, Record};
 
 const ORIGIN: &str = "fuzz.example/tollbook/1";
-const ENTRY: EntryMeta = EntryMeta {
+const ENTRY: FrameOrigin = FrameOrigin {
     term: 1,
     log_index: 1,
     config_epoch: 1,
@@ -77,9 +77,11 @@ fn same(text: &str, read: Option<impl Display>) {
 }
 
 fn record(bytes: &[u8]) {
-    let Ok(view) = View::parse(bytes) else { return };
+    let Ok(view) = RecordView::parse(bytes) else {
+        return;
+    };
     let json: Value = serde_json::from_slice(bytes).expect("a record is JSON");
-    if view.newer > 0 || view.kind == Kind::Newer {
+    if view.newer > 0 || view.kind == RecordKind::Newer {
         // What is not known may have any name, also one that another kind has.
         assert!(bytes.starts_with(b"{\"v\":2,"));
         return;
@@ -103,7 +105,7 @@ fn pairs<'v>(json: &'v Value, name: &str) -> impl Iterator<Item = (&'v str, &'v 
 /// A segment of these records, framed and chained as it should be, whatever they say.
 fn log_of(records: &[Vec<u8>]) -> Vec<u8> {
     let log_key = KEY.verifier().to_string();
-    let genesis = Record::Genesis(Genesis {
+    let genesis = Record::Genesis(GenesisRecord {
         origin: ORIGIN,
         log_key: &log_key,
         members: &[],
@@ -111,7 +113,7 @@ fn log_of(records: &[Vec<u8>]) -> Vec<u8> {
         prior: None,
     });
     let common = Common {
-        version: Version::One,
+        version: RecordVersion::One,
         call: None,
         t: ENTRY.wall_us,
         node: ENTRY.node,
@@ -128,11 +130,14 @@ fn segment(bytes: &[u8], cut: usize) {
     let pieces = verified(bytes, cut);
     assert_eq!(whole, pieces);
     // Nothing vouches for it.
-    assert!(!matches!(whole.0, Verdict::Valid | Verdict::Exceptions));
+    assert!(!matches!(
+        whole.0,
+        BookVerdict::Valid | BookVerdict::Exceptions
+    ));
 }
 
 /// The verdict and the failed check on a log of this segment alone, read so many bytes at a time.
-fn verified(bytes: &[u8], cut: usize) -> (Verdict, Option<&'static str>, u64) {
+fn verified(bytes: &[u8], cut: usize) -> (BookVerdict, Option<&'static str>, u64) {
     let trust = Trust::parse(single_signer_text(&KEY.verifier()).as_bytes());
     let trust = trust.expect("our own text");
     let notes = std::iter::empty::<Result<NoteFile, Stop>>();

@@ -2,14 +2,14 @@
 
 use std::sync::LazyLock;
 
-use tollbook_mcp::{Limits, Message, Parser, Reader, ToolCall};
+use tollbook_mcp::{Message, MessageLimits, Parser, Reader, ToolCall};
 use tollbook_policy::json::{Json, Kind, ProfileLimits, Value, parse};
 use tollbook_policy::{Policy, check};
 
 use crate::outcome::Outcome;
 use crate::tree::{Spelling, Tree};
 
-const JSON: ProfileLimits = Limits::DEFAULT.json;
+const JSON: ProfileLimits = MessageLimits::DEFAULT.json;
 
 /// A policy that uses all of the language.
 static RICH: LazyLock<Policy> =
@@ -29,7 +29,7 @@ pub fn call(data: &[u8]) {
     let tree = tree.filter(|tree| tree.is_unambiguous());
     assert_eq!(fast.is_some(), slow.is_some(), "vector and scalar");
     assert_eq!(slow.is_some(), tree.is_some(), "scalar and serde_json");
-    let mut reader = Reader::new(Limits::DEFAULT);
+    let mut reader = Reader::new(MessageLimits::DEFAULT);
     let message = reader.read(data.to_vec());
     let (Some(fast), Some(slow), Some(tree)) = (fast, slow, tree) else {
         assert!(message.is_err());

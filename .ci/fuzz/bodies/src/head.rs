@@ -1,6 +1,6 @@
 //! Bytes as a request: headers, an empty line, a body.
 
-use tollbook_mcp::{Era, Head, Headers, Limits, Reader, Version, check_method};
+use tollbook_mcp::{Era, Headers, MessageHead, MessageLimits, Reader, Version, check_method};
 
 /// Headers and body that are let in say the same: whoever goes by the headers alone, on the way
 /// here or behind, comes to no other call.
@@ -23,7 +23,7 @@ pub fn head(data: &[u8]) {
         })
         .collect();
     let headers = Headers::collect(pairs.iter().copied());
-    let Ok(message) = Reader::new(Limits::DEFAULT).read(body.to_vec()) else {
+    let Ok(message) = Reader::new(MessageLimits::DEFAULT).read(body.to_vec()) else {
         return;
     };
     let Ok(wire) = headers.check(&message) else {
@@ -53,7 +53,7 @@ pub fn head(data: &[u8]) {
         return;
     }
     assert_eq!(version, Some("2026-07-28"));
-    let Head::Request { method, .. } = message.head() else {
+    let MessageHead::Request { method, .. } = message.head() else {
         return;
     };
     assert_eq!(message.meta_version().as_deref(), version);

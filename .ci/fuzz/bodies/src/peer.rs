@@ -8,8 +8,8 @@ use bytes::Bytes;
 use tollbook_raft::{FrameReader, PeerBytes};
 use tollbook_state::codec::{decode_batch, encode_batch};
 use tollbook_state::command::{
-    Batch, Command, Genesis, GrantId, GrantPut, LimitRow, Place, PolicyDigest, PolicyPut, RuleRow,
-    Scope, ServerId, ServerPut, TokenHash, Upstream, Window,
+    Batch, BatchId, Command, Genesis, GrantId, GrantPut, LimitRow, PolicyDigest, PolicyPut,
+    RuleRow, Scope, ServerId, ServerPut, TokenHash, Upstream, Window,
 };
 use tollbook_state::{EntryMeta, Payload, State};
 
@@ -21,7 +21,7 @@ type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 /// A log with a server, a policy and a grant, and what it has stored.
 static BEGUN: LazyLock<(State, Rows)> = LazyLock::new(|| {
     let mut begun = (State::new(), Rows::new());
-    let place = Place {
+    let place = BatchId {
         node: 1,
         boot: 1,
         sequence: 1,

@@ -1,6 +1,6 @@
 //! Bytes as a pattern, and after a byte that no text has, as the text to search.
 
-use tollbook_policy::goregex::{GoRegex, Limits, SKIP_BYTES_MAX};
+use tollbook_policy::goregex::{GoRegex, PatternLimits, SKIP_BYTES_MAX};
 
 use crate::naive;
 
@@ -26,16 +26,16 @@ pub fn regex(data: &[u8]) {
     let (Ok(pattern), Ok(text)) = (std::str::from_utf8(pattern), std::str::from_utf8(text)) else {
         return;
     };
-    let table = Limits::default();
-    let lazy = Limits {
+    let table = PatternLimits::default();
+    let lazy = PatternLimits {
         dfa_bytes_max: 0,
-        ..Limits::default()
+        ..PatternLimits::default()
     };
     // Nothing but what stands in last.
-    let threads = Limits {
+    let threads = PatternLimits {
         dfa_bytes_max: 0,
         lazy_steps_max: 0,
-        ..Limits::default()
+        ..PatternLimits::default()
     };
     let naive = (pattern.len() <= NAIVE_PATTERN).then(|| naive::Pattern::plain(pattern));
     let naive = naive.flatten();
@@ -81,6 +81,6 @@ pub fn regex(data: &[u8]) {
     }
 }
 
-fn sizes(pattern: &str, limits: &Limits) -> usize {
+fn sizes(pattern: &str, limits: &PatternLimits) -> usize {
     pattern.len() + limits.nfa_bytes_max + limits.dfa_bytes_max + SKIP_STATES_BYTES_MAX
 }

@@ -4,7 +4,7 @@ use std::str::from_utf8;
 
 use serde_json::Value;
 
-use tollbook_mcp::inspect::{RpcResponse, Seen, inspect};
+use tollbook_mcp::inspect::{RpcResponse, ServerMessage, inspect};
 use tollbook_mcp::sse::{Event, Splitter, frame, one_reading};
 
 /// Bytes of one event.
@@ -125,7 +125,7 @@ fn passes(event: Event) {
 
 fn message(bytes: &[u8]) {
     let seen = inspect(bytes);
-    if let Seen::Rubbish(_) = seen {
+    if let ServerMessage::Rubbish(_) = seen {
         return;
     }
     let text = from_utf8(bytes).expect("a message is text");
@@ -136,22 +136,22 @@ fn message(bytes: &[u8]) {
     let has = |key: &str| json.get(key).is_some_and(|value| !value.is_null());
     let method = json.get("method").and_then(Value::as_str);
     match seen {
-        Seen::Notification { method: ours } => {
+        ServerMessage::Notification { method: ours } => {
             assert_eq!(method, Some(&*ours));
             assert!(json.get("id").is_none());
         }
-        Seen::Request { id, method: ours } => {
+        ServerMessage::Request { id, method: ours } => {
             assert_eq!(method, Some(&*ours));
             assert_eq!(
                 serde_json::from_str::<Value>(id.token()).ok().as_ref(),
                 json.get("id")
             );
         }
-        Seen::Response(RpcResponse { id, .. }) => {
+        ServerMessage::Response(RpcResponse { id, .. }) => {
             assert!(method.is_none());
             assert_eq!(id.is_some(), has("id"));
             assert!(json.get("result").is_some() || has("error"));
         }
-        Seen::Rubbish(_) => {}
+        ServerMessage::Rubbish(_) => {}
     }
 }

@@ -5,7 +5,7 @@ use http::Method;
 
 use tollbook_control::admin::api::{RoleHolder, RoleNew, RoleRotation, StaffRole};
 
-use super::{Exit, Failure, Node, Output, note, one_of, out};
+use super::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Admins {
@@ -21,12 +21,12 @@ pub(super) enum Admins {
         #[arg(long, value_name = "TIME")]
         expires: Option<String>,
         #[command(flatten)]
-        node: Node,
+        node: NodeArgs,
     },
     /// List the people who have a role
     List {
         #[command(flatten)]
-        node: Node,
+        node: NodeArgs,
     },
     /// Give a person another token; the one before ends at once
     Rotate {
@@ -36,14 +36,14 @@ pub(super) enum Admins {
         #[arg(long, value_name = "TIME")]
         expires: Option<String>,
         #[command(flatten)]
-        node: Node,
+        node: NodeArgs,
     },
     /// End a person's role, at every node
     Remove {
         /// Who
         person: String,
         #[command(flatten)]
-        node: Node,
+        node: NodeArgs,
     },
 }
 

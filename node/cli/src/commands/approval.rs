@@ -9,8 +9,8 @@ use http::Method;
 
 use tollbook_control::admin::api::{AskedCall, AskedCallInFull, RefusalReason};
 
-use super::{Exit, Failure, Node, Output, note, out, warn};
-use crate::client::Client;
+use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
+use crate::client::AdminClient;
 use crate::text::spelled_out;
 
 /// Between two looks of `list --follow`.
@@ -34,7 +34,7 @@ pub(super) enum ApprovalCommand {
         #[arg(long, short)]
         follow: bool,
         #[command(flatten)]
-        node: Node,
+        node: NodeArgs,
     },
     /// Show a request with its arguments, its rules, and what its owner has seen
     Show(OneRequest),
@@ -55,7 +55,7 @@ pub(super) struct OneRequest {
     /// The id that the agent was told
     id: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Failure> {
@@ -99,7 +99,7 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
 }
 
 /// Outlasts elections and restarts, and ends when the token no longer opens the list.
-fn follow(client: &Client, mut all: Vec<AskedCall>, output: Output) -> Result<Exit, Failure> {
+fn follow(client: &AdminClient, mut all: Vec<AskedCall>, output: Output) -> Result<Exit, Failure> {
     let (mut printed, mut is_away) = (BTreeSet::new(), false);
     loop {
         for request in all.iter().filter(|one| {

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use tollbook_audit::dir::{self, Options};
-use tollbook_audit::evidence::Wanted;
+use tollbook_audit::dir::{self, VerifyOptions};
+use tollbook_audit::evidence::EvidenceQuery;
 use tollbook_audit::report::{Report, Strictness};
-use tollbook_audit::verify::{Depth, Seen};
+use tollbook_audit::verify::{ClientReceipt, Depth};
 
-use super::{Exit, Failure, Node, Output, out};
+use super::{Exit, Failure, NodeArgs, Output, out};
 
 mod disclosure;
 mod evidence;
@@ -20,7 +20,7 @@ mod record;
 mod witness;
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Audit {
+pub(super) enum AuditCommand {
     /// Put what a witness signed beside the log's own signatures
     Attach(evidence::Attach),
     /// Check that a value is the one that a call had, and print its record
@@ -34,25 +34,25 @@ pub(super) enum Audit {
     /// Make a folder that verifies elsewhere, with a report
     Export(evidence::Export),
     /// Destroy what opens a grant's calls of one day
-    Erase(disclosure::Erase),
+    Erase(disclosure::EraseArgs),
     /// Prove one record to someone who has no copy of the log
     Prove(proof::Prove),
     /// Delete old records
-    Prune(prune::Prune),
+    Prune(prune::PruneArgs),
     /// Say who did what, for people
-    Report(evidence::Report),
+    Report(evidence::AuditReportArgs),
     /// Print the newest records, and with `-f` those to come
-    Tail(Tail),
+    Tail(TailArgs),
     /// Print the records that match
-    Search(Search),
+    Search(SearchArgs),
     /// Verify a log offline; needs no node
-    Verify(Verify),
+    Verify(AuditVerifyArgs),
     /// Sign a log's checkpoints for whoever asks, as long as it only grows
-    Witness(witness::Witness),
+    Witness(witness::WitnessArgs),
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Tail {
+pub(super) struct TailArgs {
     /// Go on with records as they are written
     #[arg(short, long)]
     follow: bool,
@@ -60,7 +60,7 @@ pub(super) struct Tail {
     #[arg(short = 'n', long = "lines", default_value_t = 10, value_name = "N")]
     lines: u64,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
@@ -68,7 +68,7 @@ pub(super) struct Tail {
     after_help = "Example:\n  tollbook audit search --grant ci-bot --verdict deny \
                         --output jsonl | jq -r .rule"
 )]
-pub(super) struct Search {
+pub(super) struct SearchArgs {
     /// Name or id of a grant
     #[arg(long, value_name = "G")]
     grant: Option<String>,
@@ -83,7 +83,7 @@ pub(super) struct Search {
     server: Option<String>,
     /// What was decided
     #[arg(long, value_enum)]
-    verdict: Option<Verdict>,
+    verdict: Option<VerdictFilter>,
     /// The rule that denied, as denials name it
     #[arg(long, value_name = "RULE")]
     rule: Option<String>,
@@ -103,11 +103,11 @@ pub(super) struct Search {
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Verdict {
+enum VerdictFilter {
     Allow,
     Deny,
 }
@@ -119,7 +119,7 @@ enum Verdict {
     after_help = "Example:\n  tollbook audit verify /var/lib/tollbook --trust \
                         ~/auditor/trust.policy --json"
 )]
-pub(super) struct Verify {
+pub(super) struct AuditVerifyArgs {
     /// A node's directory or its log/; a copy will do
     #[arg(env = "TOLLBOOK_DIR", value_name = "DIR")]
     dir: PathBuf,
@@ -140,7 +140,7 @@ pub(super) struct Verify {
     to: Option<u64>,
     /// What an answer told a client of its record; the log must have it there
     #[arg(long, value_name = "LOG:INDEX:FRAME")]
-    seen: Option<Seen>,
+    seen: Option<ClientReceipt>,
     /// Threads; default: one for each core
     #[arg(long, value_name = "N")]
     jobs: Option<NonZero<usize>>,
@@ -152,19 +152,19 @@ pub(super) struct Verify {
     json: bool,
 }
 
-pub(super) fn run(audit: Audit, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> {
     match audit {
-        Audit::Attach(attach) => evidence::attach(&attach),
-        Audit::CheckDisclosure(check) => disclosure::check(&check),
-        Audit::CheckProof(check) => proof::check(&check),
-        Audit::Consistency(consistency) => proof::consistency(&consistency),
-        Audit::Disclose(disclose) => disclosure::disclose(disclose),
-        Audit::Export(export) => evidence::export(&export),
-        Audit::Report(report) => evidence::report(&report),
-        Audit::Erase(erase) => disclosure::erase(erase, output),
-        Audit::Prove(prove) => proof::prove(prove),
-        Audit::Prune(prune) => prune::prune(prune, output),
-        Audit::Tail(Tail {
+        AuditCommand::Attach(attach) => evidence::attach(&attach),
+        AuditCommand::CheckDisclosure(check) => disclosure::check(&check),
+        AuditCommand::CheckProof(check) => proof::check(&check),
+        AuditCommand::Consistency(consistency) => proof::consistency(&consistency),
+        AuditCommand::Disclose(disclose) => disclosure::disclose(disclose),
+        AuditCommand::Export(export) => evidence::export(&export),
+        AuditCommand::Report(report) => evidence::report(&report),
+        AuditCommand::Erase(erase) => disclosure::erase(erase, output),
+        AuditCommand::Prove(prove) => proof::prove(prove),
+        AuditCommand::Prune(prune) => prune::prune(prune, output),
+        AuditCommand::Tail(TailArgs {
             follow,
             lines,
             node,
@@ -172,18 +172,18 @@ pub(super) fn run(audit: Audit, output: Output) -> Result<Exit, Failure> {
             let query = [("last", lines.to_string()), ("follow", follow.to_string())];
             records(node, &query, output)
         }
-        Audit::Search(search) => self::search(search, output),
-        Audit::Verify(verify) => self::verify(verify, output),
-        Audit::Witness(witness) => witness::run(witness),
+        AuditCommand::Search(search) => self::search(search, output),
+        AuditCommand::Verify(verify) => self::verify(verify, output),
+        AuditCommand::Witness(witness) => witness::run(witness),
     }
 }
 
-fn search(search: Search, output: Output) -> Result<Exit, Failure> {
+fn search(search: SearchArgs, output: Output) -> Result<Exit, Failure> {
     let verdict = search.verdict.map(|verdict| match verdict {
-        Verdict::Allow => "allow".to_owned(),
-        Verdict::Deny => "deny".to_owned(),
+        VerdictFilter::Allow => "allow".to_owned(),
+        VerdictFilter::Deny => "deny".to_owned(),
     });
-    let times = Wanted::new(None, search.since.as_deref(), search.until.as_deref());
+    let times = EvidenceQuery::new(None, search.since.as_deref(), search.until.as_deref());
     let times = times.map_err(|error| proof::failure(Exit::Usage, error))?;
     let filters = [
         ("grant", search.grant),
@@ -206,7 +206,7 @@ fn search(search: Search, output: Output) -> Result<Exit, Failure> {
 }
 
 /// Prints each record as it comes: a log may be longer than memory.
-fn records(node: Node, query: &[(&str, String)], output: Output) -> Result<Exit, Failure> {
+fn records(node: NodeArgs, query: &[(&str, String)], output: Output) -> Result<Exit, Failure> {
     let client = node.client()?;
     let mut first = true;
     if output == Output::Json {
@@ -227,13 +227,13 @@ fn records(node: Node, query: &[(&str, String)], output: Output) -> Result<Exit,
     Ok(Exit::Done)
 }
 
-fn verify(verify: Verify, output: Output) -> Result<Exit, Failure> {
+fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
     let depth = if verify.chain {
         Depth::Chain
     } else {
         Depth::Full
     };
-    let options = Options {
+    let options = VerifyOptions {
         trust: verify.trust,
         known: verify.known,
         depth,

@@ -10,19 +10,19 @@ use tollbook_audit::report::Strictness;
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError, read_secret};
 use tollbook_control::offline::backup::{self, BackupError};
-use tollbook_control::offline::restore::{self, Grants, Opens, RestoreError};
+use tollbook_control::offline::restore::{self, Grants, RestoreError, RestoreKey};
 use tollbook_control::times::time;
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 
 use super::init::{address, listen, log_origin};
 use super::run::{failure, of_node, runtime};
-use super::{Exit, Failure, Node, Output, note, out, warn};
+use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::backup::{CreateError, create};
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Backup {
-    Create(Create),
-    Verify(Verify),
+pub(super) enum BackupCommand {
+    Create(BackupCreateArgs),
+    Verify(BackupVerifyArgs),
     Restore(Restore),
 }
 
@@ -30,17 +30,17 @@ pub(super) enum Backup {
 /// key. An earlier backup is brought up to date.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  tollbook backup create /backups/2027-01-31 --dir gate")]
-pub(super) struct Create {
+pub(super) struct BackupCreateArgs {
     /// Directory to make, or an earlier backup of the same log: then only what is new is copied
     #[arg(value_name = "BACKUP")]
     backup: PathBuf,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 /// Verify a backup's book, and that its state is the one that the book tells of. Needs no node.
 #[derive(Args, Debug)]
-pub(super) struct Verify {
+pub(super) struct BackupVerifyArgs {
     /// What `backup create` made
     #[arg(value_name = "BACKUP")]
     backup: PathBuf,
@@ -104,7 +104,7 @@ enum WhichGrants {
 
 /// What a backup holds.
 #[derive(Serialize)]
-struct Shown {
+struct BackupSummary {
     backup: String,
     verdict: &'static str,
     origin: String,
@@ -123,7 +123,7 @@ struct Shown {
 
 /// What was restored.
 #[derive(Serialize)]
-struct Made {
+struct RestoredNode {
     dir: String,
     origin: String,
     continues: String,
@@ -138,9 +138,9 @@ struct Made {
     trust_policy: String,
 }
 
-pub(super) fn run(backup: Backup, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(backup: BackupCommand, output: Output) -> Result<Exit, Failure> {
     match backup {
-        Backup::Create(Create { backup, node }) => {
+        BackupCommand::Create(BackupCreateArgs { backup, node }) => {
             let client = node.client()?;
             let made = create(&client, &backup, note).map_err(|error| match error {
                 CreateError::Backup(error) => of_backup(error),
@@ -148,11 +148,11 @@ pub(super) fn run(backup: Backup, output: Output) -> Result<Exit, Failure> {
             })?;
             show(&backup, &made, output)
         }
-        Backup::Verify(Verify { backup, trust }) => {
+        BackupCommand::Verify(BackupVerifyArgs { backup, trust }) => {
             let read = backup::open_backup(&backup, trust).map_err(of_backup)?;
             show(&backup, &read, output)
         }
-        Backup::Restore(restore) => self::restore(restore, output),
+        BackupCommand::Restore(restore) => self::restore(restore, output),
     }
 }
 
@@ -162,7 +162,7 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
     let live = state.grants().filter(|grant| {
         grant.revoked_at.is_none() && grant.expires.is_none_or(|expires| taken < expires)
     });
-    let shown = Shown {
+    let shown = BackupSummary {
         backup: root.display().to_string(),
         verdict: backup.report.verdict.name(),
         origin: backup.report.origin.clone().unwrap_or_default(),
@@ -216,7 +216,7 @@ fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {
     let restored = runtime()?.block_on(restoring).map_err(of_restore)?;
     let dir = Dir::at(&restore.dir);
     let shown = restore.dir.display();
-    let made = Made {
+    let made = RestoredNode {
         dir: shown.to_string(),
         origin: config.cluster.origin,
         continues: former,
@@ -264,14 +264,14 @@ fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {
 }
 
 /// What opens the credentials, by the file that was named.
-fn opens(seal: Option<&Path>, recovery: Option<&Path>) -> Result<Option<Opens>, Failure> {
+fn opens(seal: Option<&Path>, recovery: Option<&Path>) -> Result<Option<RestoreKey>, Failure> {
     if let Some(file) = recovery {
-        let key = Token::parse_as(Class::Recovery, read_secret(file)?.trim());
+        let key = Token::parse_as(TokenClass::Recovery, read_secret(file)?.trim());
         let key = key.map_err(|_| DirError::Damaged {
             path: file.to_owned(),
             what: "not a recovery key, which begins with `tbr_`",
         })?;
-        return Ok(Some(Opens::Recovery(key)));
+        return Ok(Some(RestoreKey::Recovery(key)));
     }
     let Some(file) = seal else {
         return Ok(None);
@@ -283,7 +283,7 @@ fn opens(seal: Option<&Path>, recovery: Option<&Path>) -> Result<Option<Opens>, 
             what: "not there",
         }));
     }
-    Ok(Some(Opens::Seal(keys)))
+    Ok(Some(RestoreKey::Seal(keys)))
 }
 
 fn of_backup(error: BackupError) -> Failure {

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use tollbook_clients::{Client, Link, System, snippet, variable};
+use tollbook_clients::{Client, GateLink, System, snippet, variable};
 use tollbook_control::admin::api;
 
-use self::import::Import;
-use super::{Exit, Failure, Node, Output, note, out};
+use self::import::ImportArgs;
+use super::{Exit, Failure, NodeArgs, Output, note, out};
 
 /// Where people's tokens are kept for their clients, in the home folder.
 const TOKENS: &str = ".tollbook";
@@ -18,21 +18,21 @@ const TOKENS: &str = ".tollbook";
 #[derive(Debug, Subcommand)]
 pub(super) enum Clients {
     /// Print what a client needs to use a grant; the token is not in it
-    Snippet(Snippet),
+    Snippet(SnippetArgs),
     /// Look for secrets in clients' files, and put their servers behind the gate
-    Import(Import),
+    Import(ImportArgs),
 }
 
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  tollbook client snippet ci-bot --for cursor")]
-pub(super) struct Snippet {
+pub(super) struct SnippetArgs {
     /// Name or id of the grant
     grant: String,
     /// claude-code, claude-desktop, cline, codex, cursor, gemini, junie, vscode, windsurf or zed
     #[arg(long = "for", value_name = "CLIENT")]
     client: Client,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 pub(super) fn run(command: Clients, output: Output) -> Result<Exit, Failure> {
@@ -56,9 +56,9 @@ pub(super) fn run(command: Clients, output: Output) -> Result<Exit, Failure> {
 }
 
 /// How a client of this person comes to a server on the gate.
-fn link(server: &str, endpoint: String) -> Link {
+fn link(server: &str, endpoint: String) -> GateLink {
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("tollbook"));
-    Link {
+    GateLink {
         endpoint,
         variable: variable(server),
         program: program.to_string_lossy().into_owned(),

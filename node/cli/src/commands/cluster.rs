@@ -9,10 +9,10 @@ use tollbook_control::admin::api::{
     MemberChanged, TransferTo, Transferred,
 };
 
-use super::{Exit, Failure, Node, Output, note, out, warn};
+use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Cluster {
+pub(super) enum ClusterCommand {
     /// Make a token that one node may join with, once, within 15 minutes
     #[command(
         after_help = "Example:\n  tollbook cluster token --dir gate-1 > join.token\n  \
@@ -24,13 +24,13 @@ pub(super) enum Cluster {
     Status(Plain),
     /// Give a node a vote, once it has caught up
     #[command(after_help = "Example:\n  tollbook cluster promote gate-2 --dir gate-1")]
-    Promote(Named),
+    Promote(MemberNameArgs),
     /// Take a node out for good; its id is never given again
     #[command(after_help = "Example:\n  tollbook cluster remove gate-2 --dir gate-1")]
-    Remove(Named),
+    Remove(MemberNameArgs),
     /// Hand leadership to another voter
     #[command(after_help = "Example:\n  tollbook cluster transfer --to gate-2 --dir gate-1")]
-    Transfer(Transfer),
+    Transfer(TransferArgs),
     /// Give all nodes certificates of a new authority, without a restart
     ///
     /// For when a machine was lost or stolen that had been a member: it could sign certificates.
@@ -45,43 +45,43 @@ pub(super) enum Cluster {
 #[derive(Args, Debug)]
 pub(super) struct Plain {
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Named {
+pub(super) struct MemberNameArgs {
     /// Its id or name
     #[arg(value_name = "NODE")]
     name: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Transfer {
+pub(super) struct TransferArgs {
     /// Id or name of a voter [default: the one that has come furthest]
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
-pub(super) fn run(cluster: Cluster, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(cluster: ClusterCommand, output: Output) -> Result<Exit, Failure> {
     match cluster {
-        Cluster::Token(Plain { node }) => token(node, output)?,
-        Cluster::Status(Plain { node }) => status(node, output)?,
-        Cluster::Promote(Named { name, node }) => {
+        ClusterCommand::Token(Plain { node }) => token(node, output)?,
+        ClusterCommand::Status(Plain { node }) => status(node, output)?,
+        ClusterCommand::Promote(MemberNameArgs { name, node }) => {
             let path = ["cluster", "nodes", &name, "promote"];
             let client = node.client()?;
             let member: MemberChanged = client.send(Method::POST, &path, &json!({}))?;
             changed(&member, output)?;
         }
-        Cluster::Remove(Named { name, node }) => {
+        ClusterCommand::Remove(MemberNameArgs { name, node }) => {
             let path = ["cluster", "nodes", &name];
             let member: MemberChanged = node.client()?.delete(&path)?;
             changed(&member, output)?;
         }
-        Cluster::Transfer(Transfer { to, node }) => {
+        ClusterCommand::Transfer(TransferArgs { to, node }) => {
             let path = ["cluster", "transfer"];
             let client = node.client()?;
             let done: Transferred = client.send(Method::POST, &path, &TransferTo { to })?;
@@ -90,7 +90,7 @@ pub(super) fn run(cluster: Cluster, output: Output) -> Result<Exit, Failure> {
                 Output::Json | Output::Jsonl => out::json(&done)?,
             }
         }
-        Cluster::RenewAuthority(Plain { node }) => {
+        ClusterCommand::RenewAuthority(Plain { node }) => {
             let path = ["cluster", "authority"];
             let client = node.client()?;
             let done: AuthorityRenewed = client.send(Method::POST, &path, &json!({}))?;
@@ -102,12 +102,12 @@ pub(super) fn run(cluster: Cluster, output: Output) -> Result<Exit, Failure> {
                 Output::Json | Output::Jsonl => out::json(&done)?,
             }
         }
-        Cluster::Drain(Plain { node }) => drain(node, output)?,
+        ClusterCommand::Drain(Plain { node }) => drain(node, output)?,
     }
     Ok(Exit::Done)
 }
 
-fn token(node: Node, output: Output) -> Result<(), Failure> {
+fn token(node: NodeArgs, output: Output) -> Result<(), Failure> {
     let path = ["cluster", "tokens"];
     let made: JoinTokenMade = node.client()?.send(Method::POST, &path, &json!({}))?;
     match output {
@@ -126,7 +126,7 @@ fn token(node: Node, output: Output) -> Result<(), Failure> {
     Ok(())
 }
 
-fn status(node: Node, output: Output) -> Result<(), Failure> {
+fn status(node: NodeArgs, output: Output) -> Result<(), Failure> {
     let status: ClusterStatus = node.client()?.get(&["cluster"])?;
     match output {
         Output::Json | Output::Jsonl => return out::json(&status),
@@ -224,7 +224,7 @@ fn changed(member: &MemberChanged, output: Output) -> Result<(), Failure> {
     }
 }
 
-fn drain(node: Node, output: Output) -> Result<(), Failure> {
+fn drain(node: NodeArgs, output: Output) -> Result<(), Failure> {
     let path = ["cluster", "drain"];
     let drained: Drained = node.client()?.send(Method::POST, &path, &json!({}))?;
     match output {

@@ -10,7 +10,7 @@ use super::{Exit, Failure};
 
 /// Runs a program with less than this process may do
 #[derive(Args, Debug)]
-pub(super) struct Confine {
+pub(super) struct ConfineArgs {
     /// Its own folder
     #[arg(long)]
     own: PathBuf,
@@ -35,8 +35,8 @@ pub(super) struct Confine {
 }
 
 /// Runs the program to its end.
-pub(super) fn run(given: Confine) -> Result<Exit, Failure> {
-    let Confine {
+pub(super) fn run(given: ConfineArgs) -> Result<Exit, Failure> {
+    let ConfineArgs {
         own,
         private,
         memory,

@@ -7,7 +7,7 @@ use http::HeaderValue;
 use tokio::io::{stdin, stdout};
 
 use tollbook_control::dir::read_token;
-use tollbook_gate::token::Class;
+use tollbook_gate::token::TokenClass;
 use tollbook_upstream::Target;
 
 use super::run::{failure, runtime};
@@ -40,7 +40,7 @@ pub(super) fn run(asked: &Connect) -> Result<Exit, Failure> {
     let token = asked
         .token_file
         .as_ref()
-        .map(|file| read_token(file, Class::Grant))
+        .map(|file| read_token(file, TokenClass::Grant))
         .transpose()?;
     let target = Target::parse(&asked.url);
     let target = target.map_err(|error| failure("TB-CONNECT-URL", Exit::Usage, error))?;

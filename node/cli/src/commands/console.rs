@@ -6,7 +6,7 @@ use http::Method;
 use tollbook_control::admin::api::ConsoleLink;
 
 use super::run::runtime;
-use super::{Exit, Failure, Node, Output, note, out};
+use super::{Exit, Failure, NodeArgs, Output, note, out};
 use crate::browser;
 
 #[derive(Args, Debug)]
@@ -15,7 +15,7 @@ pub(super) struct OpenConsole {
     #[arg(long)]
     print: bool,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 pub(super) fn run(asked: OpenConsole, output: Output) -> Result<Exit, Failure> {

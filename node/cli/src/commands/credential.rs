@@ -12,35 +12,35 @@ use tollbook_control::admin::api::{
 };
 use tollbook_control::dir::read_secret;
 
-use super::{Exit, Failure, Node, Output, note, out, warn};
+use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
 /// Bytes that are read of standard input: more than a credential may have.
 const INPUT_BYTES_MAX: u64 = 64 << 10;
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Credentials {
+pub(super) enum CredentialCommand {
     /// Keep a value, in place of the one before
-    Set(Set),
+    Set(CredentialSetArgs),
     /// List all, without their values
-    List(All),
+    List(CredentialListArgs),
     /// Show one, without its value
-    Show(Named),
+    Show(CredentialNameArgs),
     /// Remove one; servers that need it are not called any more
-    Remove(Named),
+    Remove(CredentialNameArgs),
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Owners {
     /// Show a person's grants, credentials and role, and what their agents have seen
-    Show(Person),
+    Show(OwnerNameArgs),
     /// Cut a person off: revoke the grants, remove the credentials, end the role
-    Remove(Person),
+    Remove(OwnerNameArgs),
     /// Let a person sign in again who was removed, or whose grant was revoked
-    Allow(Person),
+    Allow(OwnerNameArgs),
     /// Somebody has looked at what a person's agents have read: that sum starts at 0 again
     Review {
         #[command(flatten)]
-        person: Person,
+        person: OwnerNameArgs,
         /// Which sum
         #[arg(long, value_name = "L")]
         label: String,
@@ -55,7 +55,7 @@ pub(super) enum Owners {
     after_help = "Examples:\n  tollbook credential set github --from file:/root/github.token\n  \
                         read -rs KEY && echo \"$KEY\" | tollbook credential set github --from -"
 )]
-pub(super) struct Set {
+pub(super) struct CredentialSetArgs {
     /// What servers name it by
     name: String,
     /// The person it belongs to; none: everybody
@@ -68,38 +68,38 @@ pub(super) struct Set {
     #[arg(hide = true, value_name = "VALUE")]
     surplus: Vec<String>,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct All {
+pub(super) struct CredentialListArgs {
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Named {
+pub(super) struct CredentialNameArgs {
     /// Its name
     name: String,
     /// The person it belongs to
     #[arg(long, value_name = "PERSON")]
     owner: Option<String>,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Person {
+pub(super) struct OwnerNameArgs {
     /// Who, as grants and credentials name them
     name: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
-pub(super) fn run(command: Credentials, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(command: CredentialCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        Credentials::Set(set) => self::set(set, output)?,
-        Credentials::List(All { node }) => {
+        CredentialCommand::Set(set) => self::set(set, output)?,
+        CredentialCommand::List(CredentialListArgs { node }) => {
             let all: Vec<Credential> = node.client()?.get(&["credentials"])?;
             let heads = ["name", "owner", "version", "set", "by"];
             out::list(output, &all, &heads, |one| {
@@ -112,11 +112,11 @@ pub(super) fn run(command: Credentials, output: Output) -> Result<Exit, Failure>
                 ]
             })?;
         }
-        Credentials::Show(Named { name, owner, node }) => {
+        CredentialCommand::Show(CredentialNameArgs { name, owner, node }) => {
             let one = of_owner(node, Method::GET, &name, owner.as_deref())?;
             show(&one, output)?;
         }
-        Credentials::Remove(Named { name, owner, node }) => {
+        CredentialCommand::Remove(CredentialNameArgs { name, owner, node }) => {
             let one = of_owner(node, Method::DELETE, &name, owner.as_deref())?;
             match output {
                 Output::Table => out::line(&format!("removed {}", one.name))?,
@@ -128,7 +128,7 @@ pub(super) fn run(command: Credentials, output: Output) -> Result<Exit, Failure>
 }
 
 fn of_owner(
-    node: Node,
+    node: NodeArgs,
     method: Method,
     name: &str,
     owner: Option<&str>,
@@ -138,7 +138,7 @@ fn of_owner(
     Ok(client.of_owner(method, &path, owner, Bytes::new())?)
 }
 
-fn set(set: Set, output: Output) -> Result<(), Failure> {
+fn set(set: CredentialSetArgs, output: Output) -> Result<(), Failure> {
     if !set.surplus.is_empty() {
         return Err(wrong("--from"));
     }
@@ -202,12 +202,12 @@ fn show(one: &Credential, output: Output) -> Result<(), Failure> {
 
 pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
     match command {
-        Owners::Show(Person { name, node }) => {
+        Owners::Show(OwnerNameArgs { name, node }) => {
             let owner: Owner = node.client()?.get(&["owners", &name])?;
             show_owner(&owner, output)?;
         }
         Owners::Review {
-            person: Person { name, node },
+            person: OwnerNameArgs { name, node },
             label,
             reason,
         } => {
@@ -219,13 +219,13 @@ pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
             let said = format!("{} of {name} was {} bytes, and is 0", done.label, done.was);
             out::object(output, &done, &[("reviewed", said)])?;
         }
-        Owners::Allow(Person { name, node }) => {
+        Owners::Allow(OwnerNameArgs { name, node }) => {
             let allowed: serde_json::Value =
                 node.client()?
                     .send(Method::POST, &["owners", &name, "allow"], &())?;
             out::object(output, &allowed, &[("may sign in", name)])?;
         }
-        Owners::Remove(Person { name, node }) => {
+        Owners::Remove(OwnerNameArgs { name, node }) => {
             let removed: OwnerRemoved = node.client()?.delete(&["owners", &name])?;
             match output {
                 Output::Table => out::line(&format!(

@@ -12,22 +12,22 @@ use tollbook_control::admin::api::{
 use tollbook_control::config::write_duration;
 use tollbook_control::times::time;
 
-use super::{Exit, Failure, Node, Output, note, out};
+use super::{Exit, Failure, NodeArgs, Output, note, out};
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Grant {
+pub(super) enum GrantCommand {
     /// Let a client call a server; prints its token, this once
-    Create(Create),
+    Create(GrantCreateArgs),
     /// List all grants
-    List(List),
+    List(GrantListArgs),
     /// Show one grant
-    Show(Named),
+    Show(GrantNameArgs),
     /// Give a grant a new token; the former one stays valid for a while
-    Rotate(Rotate),
+    Rotate(GrantRotateArgs),
     /// Let a grant go on for longer, also one that has expired; its token stays
     Extend(Extend),
     /// Take a grant back for good
-    Revoke(Named),
+    Revoke(GrantNameArgs),
 }
 
 #[derive(Args, Debug)]
@@ -35,7 +35,7 @@ pub(super) enum Grant {
     after_help = "Example:\n  tollbook grant create ci-bot --server github --policy \
                         read-only --expires 30d > token"
 )]
-pub(super) struct Create {
+pub(super) struct GrantCreateArgs {
     /// What to call it
     name: String,
     /// Name or id of the server
@@ -55,34 +55,34 @@ pub(super) struct Create {
     #[arg(long)]
     collect: bool,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct List {
+pub(super) struct GrantListArgs {
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Named {
+pub(super) struct GrantNameArgs {
     /// Its name or id
     name: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  tollbook grant rotate ci-bot > token\n  \
                         tollbook grant rotate ci-bot --overlap 0s > token")]
-pub(super) struct Rotate {
+pub(super) struct GrantRotateArgs {
     /// Its name or id
     name: String,
     /// How long the former token stays valid, at most `30d`; `0s` ends it at once
     #[arg(long, value_name = "TIME", default_value = "1h")]
     overlap: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
@@ -94,13 +94,13 @@ pub(super) struct Extend {
     #[arg(long, value_name = "TIME", default_value = "90d")]
     expires: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
-pub(super) fn run(grant: Grant, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> {
     match grant {
-        Grant::Create(create) => self::create(create, output)?,
-        Grant::List(List { node }) => {
+        GrantCommand::Create(create) => self::create(create, output)?,
+        GrantCommand::List(GrantListArgs { node }) => {
             let grants: Vec<api::Grant> = node.client()?.get(&["grants"])?;
             let heads = [
                 "name", "id", "server", "policy", "owner", "status", "expires",
@@ -117,13 +117,13 @@ pub(super) fn run(grant: Grant, output: Output) -> Result<Exit, Failure> {
                 ]
             })?;
         }
-        Grant::Show(Named { name, node }) => {
+        GrantCommand::Show(GrantNameArgs { name, node }) => {
             let grant: api::Grant = node.client()?.get(&["grants", &name])?;
             show(&grant, output)?;
         }
-        Grant::Rotate(rotate) => self::rotate(rotate, output)?,
-        Grant::Extend(extend) => self::extend(extend, output)?,
-        Grant::Revoke(Named { name, node }) => {
+        GrantCommand::Rotate(rotate) => self::rotate(rotate, output)?,
+        GrantCommand::Extend(extend) => self::extend(extend, output)?,
+        GrantCommand::Revoke(GrantNameArgs { name, node }) => {
             let grant: api::Grant = node.client()?.delete(&["grants", &name])?;
             match output {
                 Output::Table => {
@@ -151,7 +151,7 @@ fn length(typed: String) -> String {
     duration.map_or(typed, write_duration)
 }
 
-fn create(create: Create, output: Output) -> Result<(), Failure> {
+fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
     let client = create.node.client()?;
     let new = GrantNew {
         name: create.name,
@@ -185,7 +185,7 @@ fn create(create: Create, output: Output) -> Result<(), Failure> {
     Ok(())
 }
 
-fn rotate(rotate: Rotate, output: Output) -> Result<(), Failure> {
+fn rotate(rotate: GrantRotateArgs, output: Output) -> Result<(), Failure> {
     let client = rotate.node.client()?;
     let turn = GrantTurn {
         overlap: Some(length(rotate.overlap)),

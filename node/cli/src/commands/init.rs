@@ -43,7 +43,7 @@ pub(super) struct Init {
 
 /// What was made.
 #[derive(Serialize)]
-struct Made {
+struct InitializedNode {
     dir: String,
     origin: String,
     log_key: String,
@@ -59,7 +59,7 @@ pub(super) fn run(init: Init, output: Output) -> Result<Exit, Failure> {
     config.cluster.origin = log_origin(&init.origin)?;
     let dir = Dir::init(&init.dir, &config)?;
     let shown = init.dir.display();
-    let made = Made {
+    let made = InitializedNode {
         dir: shown.to_string(),
         origin: config.cluster.origin,
         log_key: dir.log_key()?.verifier().to_string(),

@@ -9,7 +9,7 @@ use tollbook_control::cluster::join_token::Invitation;
 use tollbook_control::cluster::joining::{self, Joiner, JoiningError, Welcome};
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Making, read_value};
-use tollbook_raft::{Authority, CertError, Identity, NodeKey, cluster_id};
+use tollbook_raft::{Authority, CertError, PeerIdentity, PeerKey, cluster_id};
 
 use super::init::{address, listen};
 use super::run::{failure, runtime};
@@ -53,7 +53,7 @@ pub(super) struct JoinCluster {
 
 /// What was made.
 #[derive(Serialize)]
-struct Made {
+struct NewMember {
     dir: String,
     node: u32,
     name: String,
@@ -73,7 +73,7 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
     };
     config.listen = listen(join.listen, join.admin, join.peer, join.advertise_peer)?;
     let making = Making::begin(&join.dir, &config.node.name)?;
-    let key = NodeKey::generate().map_err(unusable)?;
+    let key = PeerKey::generate().map_err(unusable)?;
     let listens = &config.listen;
     let peer = listens.advertise_peer.as_ref().unwrap_or(&listens.peer);
     let joiner = Joiner {
@@ -92,7 +92,7 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
     keep_peer_keys(&making, &config, key, &welcome)?;
     let dir = making.finish(&config, &welcome.keys)?;
     let shown = join.dir.display();
-    let made = Made {
+    let made = NewMember {
         dir: shown.to_string(),
         node: config.node.id,
         name: config.node.name,
@@ -120,7 +120,7 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
 fn keep_peer_keys(
     making: &Making,
     config: &Config,
-    key: NodeKey,
+    key: PeerKey,
     welcome: &Welcome,
 ) -> Result<(), Failure> {
     let cluster = cluster_id(&welcome.origin);
@@ -128,7 +128,7 @@ fn keep_peer_keys(
         let authority = Authority::from_pem(cluster, &welcome.authority)?;
         let trusted = vec![authority.certificate().clone()];
         let node = config.node.id.into();
-        Identity::new(cluster, node, key, &welcome.certificate, trusted)
+        PeerIdentity::new(cluster, node, key, &welcome.certificate, trusted)
     };
     let identity = made().map_err(unusable)?;
     making.dir().keep_authority(&welcome.authority)?;

@@ -19,8 +19,8 @@ use self::typed::{
 use super::run::{failure, runtime};
 use super::{Exit, Failure, Output, out, warn};
 use crate::load::compare::compare;
-use crate::load::report::Report;
-use crate::load::{Asked, Call, Kept, LoadError, News, Pace, page, show};
+use crate::load::report::LoadReport;
+use crate::load::{Asked, ConnectionReuse, LoadCall, LoadTestError, News, Pace, page, show};
 
 mod shown;
 mod typed;
@@ -34,7 +34,7 @@ const STEPS: (u32, u32) = (8, 100);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Load {
-    Run(Box<Run>),
+    Run(Box<LoadRunArgs>),
     Report(Compare),
 }
 
@@ -52,7 +52,7 @@ Examples:
   tollbook load run --direct http://127.0.0.1:8000/mcp --gate \"$endpoint\" --token-file agent.token
 
 Exit 0 if each call was answered as it should be, 3 if any was not.")]
-pub(super) struct Run {
+pub(super) struct LoadRunArgs {
     /// The endpoint, as `http://127.0.0.1:8000/mcp`
     #[arg(
         value_name = "URL",
@@ -138,7 +138,7 @@ pub(super) struct Compare {
 }
 
 /// A file that is written once there is something to write.
-struct Promised {
+struct OutputFile {
     path: PathBuf,
     file: NamedTempFile,
     is_page: bool,
@@ -151,11 +151,11 @@ pub(super) fn run(load: Load, output: Output) -> Result<Exit, Failure> {
     }
 }
 
-fn measure(run: &Run, output: Output) -> Result<Exit, Failure> {
+fn measure(run: &LoadRunArgs, output: Output) -> Result<Exit, Failure> {
     let asked = run.asked()?;
     // Whether they can be written is known before the run, and not after hours of it.
-    let reports = run.report.iter().map(|path| Promised::new(path));
-    let reports = reports.collect::<Result<Vec<Promised>, Failure>>()?;
+    let reports = run.report.iter().map(|path| OutputFile::new(path));
+    let reports = reports.collect::<Result<Vec<OutputFile>, Failure>>()?;
     let mut told = Told::default();
     let runtime = runtime()?;
     let measured = runtime.block_on(crate::load::run(&asked, &mut |news: &News| told.tell(news)));
@@ -185,7 +185,7 @@ fn measure(run: &Run, output: Output) -> Result<Exit, Failure> {
 }
 
 fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
-    let promised = asked.report.as_deref().map(Promised::new).transpose()?;
+    let promised = asked.report.as_deref().map(OutputFile::new).transpose()?;
     if let Some(promised) = promised.as_ref().filter(|promised| !promised.is_page) {
         return Err(argument(
             "--report",
@@ -205,7 +205,7 @@ fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
         return out::verdict(Exit::Done, print(&one, comparison.as_ref(), output));
     };
     let other = read(path)?;
-    let last = |report: &Report| report.endpoints.last().cloned();
+    let last = |report: &LoadReport| report.endpoints.last().cloned();
     let (Some(a), Some(b)) = (last(&one), last(&other)) else {
         return Ok(Exit::Done);
     };
@@ -234,26 +234,30 @@ fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn read(path: &Path) -> Result<Report, Failure> {
+fn read(path: &Path) -> Result<LoadReport, Failure> {
     let bytes = std::fs::read(path).map_err(|source| Failure::File {
         path: path.to_owned(),
         source,
     })?;
     let text = String::from_utf8_lossy(&plain(&bytes)).into_owned();
-    Report::read(&text).map_err(|source| {
+    LoadReport::read(&text).map_err(|source| {
         let path = path.to_owned();
-        failure("TB-LOAD-REPORT", Exit::Usage, Unread { path, source })
+        failure(
+            "TB-LOAD-REPORT",
+            Exit::Usage,
+            UnreadableReport { path, source },
+        )
     })
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("`{path}` cannot be used")]
-struct Unread {
+struct UnreadableReport {
     path: PathBuf,
     source: crate::load::report::NoReport,
 }
 
-impl Run {
+impl LoadRunArgs {
     fn asked(&self) -> Result<Asked, Failure> {
         let token = |path: &Option<PathBuf>| path.as_deref().map(read_token).transpose();
         let endpoints = match (&self.url, &self.direct, &self.gate) {
@@ -267,7 +271,7 @@ impl Run {
         let of = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         Ok(Asked {
             endpoints,
-            call: Call {
+            call: LoadCall {
                 tool: self.tool.clone(),
                 arguments: self.arguments.as_deref().map(read_arguments).transpose()?,
                 bytes: self.size.as_deref().map_or(Ok(0), read_size)?,
@@ -279,9 +283,9 @@ impl Run {
             connections: self.connections.map(of),
             threads: of(self.threads),
             kept: if self.new_connections {
-                Kept::No
+                ConnectionReuse::No
             } else {
-                Kept::Yes
+                ConnectionReuse::Yes
             },
             within: read_length("--timeout", &self.timeout, TIMEOUT)?,
         })
@@ -320,7 +324,7 @@ impl Run {
     }
 }
 
-impl Promised {
+impl OutputFile {
     fn new(path: &Path) -> Result<Self, Failure> {
         let ending = path.extension().and_then(|ending| ending.to_str());
         let is_page = match ending {
@@ -360,17 +364,21 @@ impl Promised {
     }
 }
 
-fn of_load(error: LoadError) -> Failure {
+fn of_load(error: LoadTestError) -> Failure {
     let (code, exit) = match &error {
-        LoadError::Answer { .. } | LoadError::Revision { .. } => ("TB-LOAD-ANSWER", Exit::Failed),
-        LoadError::Argument { .. } | LoadError::NoTool { .. } => ("TB-LOAD-TOOL", Exit::Usage),
-        LoadError::Calls { .. } => ("TB-LOAD-CALLS", Exit::Usage),
-        LoadError::Connect { .. } => ("TB-LOAD-CONNECT", Exit::Failed),
-        LoadError::FirstCall { .. } => ("TB-LOAD-FIRST-CALL", Exit::Negative),
-        LoadError::Late { .. } => ("TB-LOAD-TIMEOUT", Exit::Failed),
-        LoadError::Stopped | LoadError::System(_) => ("TB-LOAD-SYSTEM", Exit::Failed),
-        LoadError::Token { .. } => ("TB-LOAD-TOKEN", Exit::NotPermitted),
-        LoadError::Url(_) => ("TB-LOAD-URL", Exit::Usage),
+        LoadTestError::Answer { .. } | LoadTestError::Revision { .. } => {
+            ("TB-LOAD-ANSWER", Exit::Failed)
+        }
+        LoadTestError::Argument { .. } | LoadTestError::NoTool { .. } => {
+            ("TB-LOAD-TOOL", Exit::Usage)
+        }
+        LoadTestError::Calls { .. } => ("TB-LOAD-CALLS", Exit::Usage),
+        LoadTestError::Connect { .. } => ("TB-LOAD-CONNECT", Exit::Failed),
+        LoadTestError::FirstCall { .. } => ("TB-LOAD-FIRST-CALL", Exit::Negative),
+        LoadTestError::Late { .. } => ("TB-LOAD-TIMEOUT", Exit::Failed),
+        LoadTestError::Stopped | LoadTestError::System(_) => ("TB-LOAD-SYSTEM", Exit::Failed),
+        LoadTestError::Token { .. } => ("TB-LOAD-TOKEN", Exit::NotPermitted),
+        LoadTestError::Url(_) => ("TB-LOAD-URL", Exit::Usage),
     };
     failure(code, exit, error)
 }

@@ -11,7 +11,7 @@ use tollbook_control::admin::api::{self, Finding, PolicyApplied, PolicyRevision}
 use tollbook_policy::limits::POLICY_BYTES;
 use tollbook_upstream::saved::plain;
 
-use super::{Exit, Failure, Form, Node, Output, findings, note, out};
+use super::{Exit, Failure, NodeArgs, Output, OutputForm, findings, note, out};
 use crate::client::ClientError;
 
 mod call;
@@ -29,7 +29,7 @@ mod trace;
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Policy {
+pub(super) enum PolicyCommand {
     /// Put a policy in force for all grants that name it
     Apply(Apply),
     /// Let a policy wait until somebody else approves it; approvers may do this
@@ -39,25 +39,25 @@ pub(super) enum Policy {
     /// Show or say which changes need a second person
     SecondPerson(second_person::SetSecondPerson),
     /// List all policies
-    List(List),
+    List(PolicyListArgs),
     /// Print a policy as it was applied
-    Show(Show),
+    Show(PolicyShowArgs),
     /// List the revisions of a policy
-    History(Show),
+    History(PolicyShowArgs),
     /// Remove a policy that no live grant names
-    Remove(Show),
+    Remove(PolicyShowArgs),
     /// Look for errors and warnings in policy files; needs no node
-    Check(check::Check),
+    Check(check::PolicyCheckArgs),
     /// Say what a policy does with calls; needs no node
     Eval(eval::Eval),
     /// Hold a policy to what its author expects of calls; needs no node
-    Test(test::Test),
+    Test(test::PolicyTestArgs),
     /// Say what one policy means that another does not; needs no node
     Diff(diff::Diff),
     /// Lay policy files out in the one way; needs no node
     Fmt(fmt::Fmt),
     /// Print the JSON Schema of policies, for editors; needs no node
-    Schema(schema::Schema),
+    Schema(schema::PolicySchemaArgs),
 }
 
 #[derive(Args, Debug)]
@@ -69,39 +69,43 @@ pub(super) struct Apply {
     /// The policy, JSON
     file: PathBuf,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct List {
+pub(super) struct PolicyListArgs {
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Show {
+pub(super) struct PolicyShowArgs {
     /// Its name
     name: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 /// What is printed of a policy that was applied.
 #[derive(Serialize)]
-struct Applied {
+struct AppliedPolicy {
     name: String,
     revision: u64,
     digest: String,
 }
 
 /// `asked` is the form of the command line, `form` what it is where it says nothing.
-pub(super) fn run(policy: Policy, form: Form, asked: Option<Form>) -> Result<Exit, Failure> {
+pub(super) fn run(
+    policy: PolicyCommand,
+    form: OutputForm,
+    asked: Option<OutputForm>,
+) -> Result<Exit, Failure> {
     match policy {
-        Policy::Apply(apply) => self::apply(apply, false, form.plain()?),
-        Policy::Propose(apply) => self::apply(apply, true, form.plain()?),
-        Policy::Rehearse(asked) => rehearse::run(asked, form.plain()?),
-        Policy::SecondPerson(asked) => second_person::run(asked, form.plain()?),
-        Policy::List(List { node }) => {
+        PolicyCommand::Apply(apply) => self::apply(apply, false, form.plain()?),
+        PolicyCommand::Propose(apply) => self::apply(apply, true, form.plain()?),
+        PolicyCommand::Rehearse(asked) => rehearse::run(asked, form.plain()?),
+        PolicyCommand::SecondPerson(asked) => second_person::run(asked, form.plain()?),
+        PolicyCommand::List(PolicyListArgs { node }) => {
             let output = form.plain()?;
             let policies: Vec<api::Policy> = node.client()?.get(&["policies"])?;
             out::list(
@@ -119,7 +123,7 @@ pub(super) fn run(policy: Policy, form: Form, asked: Option<Form>) -> Result<Exi
             )?;
             Ok(Exit::Done)
         }
-        Policy::Show(Show { name, node }) => {
+        PolicyCommand::Show(PolicyShowArgs { name, node }) => {
             let output = form.plain()?;
             let policy: api::Policy = node.client()?.get(&["policies", &name])?;
             match output {
@@ -128,13 +132,13 @@ pub(super) fn run(policy: Policy, form: Form, asked: Option<Form>) -> Result<Exi
             }
             Ok(Exit::Done)
         }
-        Policy::History(Show { name, node }) => {
+        PolicyCommand::History(PolicyShowArgs { name, node }) => {
             let output = form.plain()?;
             let policy: api::Policy = node.client()?.get(&["policies", &name])?;
             history(policy, output)?;
             Ok(Exit::Done)
         }
-        Policy::Remove(Show { name, node }) => {
+        PolicyCommand::Remove(PolicyShowArgs { name, node }) => {
             let output = form.plain()?;
             let policy: api::Policy = node.client()?.delete(&["policies", &name])?;
             match output {
@@ -143,12 +147,12 @@ pub(super) fn run(policy: Policy, form: Form, asked: Option<Form>) -> Result<Exi
             }
             Ok(Exit::Done)
         }
-        Policy::Check(check) => check::run(&check, form),
-        Policy::Eval(eval) => eval::run(&eval, asked.map(Form::plain).transpose()?),
-        Policy::Test(test) => test::run(&test, form.plain()?),
-        Policy::Diff(diff) => diff::run(&diff, form.plain()?),
-        Policy::Fmt(fmt) => fmt::run(&fmt),
-        Policy::Schema(_) => schema::run(form.plain()?),
+        PolicyCommand::Check(check) => check::run(&check, form),
+        PolicyCommand::Eval(eval) => eval::run(&eval, asked.map(OutputForm::plain).transpose()?),
+        PolicyCommand::Test(test) => test::run(&test, form.plain()?),
+        PolicyCommand::Diff(diff) => diff::run(&diff, form.plain()?),
+        PolicyCommand::Fmt(fmt) => fmt::run(&fmt),
+        PolicyCommand::Schema(_) => schema::run(form.plain()?),
     }
 }
 
@@ -221,7 +225,7 @@ fn apply(apply: Apply, proposes: bool, output: Output) -> Result<Exit, Failure> 
             ))?;
         }
         Output::Json | Output::Jsonl => {
-            out::json(&Applied {
+            out::json(&AppliedPolicy {
                 name,
                 revision,
                 digest,

@@ -18,7 +18,7 @@ use crate::trial::TrialError;
 /// Serves until SIGTERM or SIGINT, then stops in good order.
 #[derive(Args, Debug)]
 #[command(after_help = "When it serves, one line on stderr says where: `ready data=… admin=…`")]
-pub(super) struct Serve {
+pub(super) struct ServeArgs {
     /// The node's directory
     #[arg(long, value_name = "D", env = "TOLLBOOK_DIR")]
     dir: PathBuf,
@@ -49,8 +49,8 @@ pub(super) struct Demo {
     nodes: u32,
 }
 
-pub(super) fn serve(serve: Serve) -> Result<Exit, Failure> {
-    let Serve {
+pub(super) fn serve(serve: ServeArgs) -> Result<Exit, Failure> {
+    let ServeArgs {
         dir,
         accept_clock,
         frames_to,
@@ -114,7 +114,7 @@ pub(super) fn of_node(error: NodeError) -> Failure {
         NodeError::Peers(_) => ("TB-NODE-PEERS", Exit::Usage),
         NodeError::Old { .. }
         | NodeError::Engine(EngineError::NewerFormat { .. })
-        | NodeError::Start(StartError::Failure(raft::Failure::Newer { .. })) => {
+        | NodeError::Start(StartError::Failure(raft::FatalFailure::Newer { .. })) => {
             ("TB-NODE-OLD", Exit::Failed)
         }
         NodeError::Engine(_) => ("TB-NODE-STORAGE", Exit::Failed),

@@ -7,37 +7,37 @@ use serde_json::json;
 
 use tollbook_control::admin::api::{RecoveryKey, SealStatus};
 
-use super::{Exit, Failure, Node, Output, note, out};
+use super::{Exit, Failure, NodeArgs, Output, note, out};
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Seal {
+pub(super) enum SealCommand {
     /// Whether this node opens the credentials, and by which keys
     Status(OfNode),
     /// Seal all credentials by another key, while everybody goes on working
-    Rotate(Rotate),
+    Rotate(SealRotateArgs),
     /// Print the key for emergencies, once; keep it on paper, away from the nodes
     RecoveryKey(OfNode),
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Rotate {
+pub(super) struct SealRotateArgs {
     /// Somebody else may have the keys: replace the sealing key and the recovery key, too
     #[arg(long)]
     leaked: bool,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct OfNode {
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
-pub(super) fn run(seal: Seal, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(seal: SealCommand, output: Output) -> Result<Exit, Failure> {
     match seal {
-        Seal::Status(OfNode { node }) => show(&node.client()?.get(&["seal"])?, output)?,
-        Seal::Rotate(Rotate { leaked, node }) => {
+        SealCommand::Status(OfNode { node }) => show(&node.client()?.get(&["seal"])?, output)?,
+        SealCommand::Rotate(SealRotateArgs { leaked, node }) => {
             let why = leaked.then_some(("leaked", "true"));
             let client = node.client()?;
             let status = client.with(Method::POST, &["seal", "rotate"], why, Bytes::new())?;
@@ -49,7 +49,7 @@ pub(super) fn run(seal: Seal, output: Output) -> Result<Exit, Failure> {
                 );
             }
         }
-        Seal::RecoveryKey(OfNode { node }) => {
+        SealCommand::RecoveryKey(OfNode { node }) => {
             let client = node.client()?;
             let path = ["seal", "recovery-key"];
             let recovery: RecoveryKey = client.send(Method::POST, &path, &json!({}))?;

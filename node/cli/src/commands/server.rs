@@ -5,34 +5,34 @@ use http::Method;
 use serde::Serialize;
 use serde_json::json;
 
-use tollbook_control::admin::api::{self, Header, OnChange, ServerNew};
+use tollbook_control::admin::api::{self, HeaderReference, OnChange, ServerNew};
 
-use super::{Exit, Failure, Node, Output, one_of, out, warn};
+use super::{Exit, Failure, NodeArgs, Output, one_of, out, warn};
 
 mod oauth;
 mod set;
 mod tools;
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Server {
+pub(super) enum ServerCommand {
     /// Put a gate in front of an MCP server
     Add(Add),
     /// Change where a server is, or how it is reached; its grants and endpoint stay
-    Set(set::Set),
+    Set(set::ServerSetArgs),
     /// List all servers
-    List(List),
+    List(ServerListArgs),
     /// Show one server
-    Show(Named),
+    Show(ServerNameArgs),
     /// List a server's tools, and which of them wait for a person
     Tools(tools::ListTools),
     /// Accept new and changed tools as they were shown
     Accept(tools::AcceptTools),
     /// Remove a server that no live grant points at
-    Remove(Named),
+    Remove(ServerNameArgs),
     /// Sign the gate in at a server that wants OAuth
     ConnectOauth(oauth::ConnectOAuth),
     /// Delete its tokens for a server, and revoke them at their issuer
-    DisconnectOauth(Named),
+    DisconnectOauth(ServerNameArgs),
 }
 
 #[derive(Args, Debug)]
@@ -58,7 +58,7 @@ pub(super) struct Add {
         value_name = "NAME: stored:NAME|file:PATH|env:VAR",
         value_parser = header
     )]
-    headers: Vec<Header>,
+    headers: Vec<HeaderReference>,
     /// A header of the clients' that the server gets too; may be repeated
     #[arg(long = "pass-header", value_name = "NAME", conflicts_with = "stdio")]
     pass_headers: Vec<String>,
@@ -77,7 +77,7 @@ pub(super) struct Add {
     /// A variable for the program, its value by reference; may be repeated
     #[arg(long = "env", value_name = "NAME: file:PATH|env:VAR", value_parser = header)]
     #[arg(requires = "stdio")]
-    environment: Vec<Header>,
+    environment: Vec<HeaderReference>,
     /// A folder that the program may write to, beside its own; may be repeated
     #[arg(long = "write", value_name = "DIR", requires = "stdio")]
     writes: Vec<String>,
@@ -85,21 +85,21 @@ pub(super) struct Add {
     #[arg(last = true, value_name = "CMD ARG", requires = "stdio")]
     command: Vec<String>,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct List {
+pub(super) struct ServerListArgs {
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Named {
+pub(super) struct ServerNameArgs {
     /// Its name or id
     name: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 /// What is printed of a new server.
@@ -112,15 +112,15 @@ struct Added {
     endpoint: String,
 }
 
-pub(super) fn run(server: Server, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(server: ServerCommand, output: Output) -> Result<Exit, Failure> {
     match server {
-        Server::Add(add) => self::add(add, output)?,
-        Server::ConnectOauth(asked) => oauth::connect(asked, output)?,
-        Server::DisconnectOauth(named) => oauth::disconnect(named, output)?,
-        Server::Tools(asked) => tools::list(asked, output)?,
-        Server::Accept(asked) => tools::accept(asked, output)?,
-        Server::Set(set) => set::run(set, output)?,
-        Server::List(List { node }) => {
+        ServerCommand::Add(add) => self::add(add, output)?,
+        ServerCommand::ConnectOauth(asked) => oauth::connect(asked, output)?,
+        ServerCommand::DisconnectOauth(named) => oauth::disconnect(named, output)?,
+        ServerCommand::Tools(asked) => tools::list(asked, output)?,
+        ServerCommand::Accept(asked) => tools::accept(asked, output)?,
+        ServerCommand::Set(set) => set::run(set, output)?,
+        ServerCommand::List(ServerListArgs { node }) => {
             let servers: Vec<api::Server> = node.client()?.get(&["servers"])?;
             out::list(
                 output,
@@ -136,11 +136,11 @@ pub(super) fn run(server: Server, output: Output) -> Result<Exit, Failure> {
                 },
             )?;
         }
-        Server::Show(Named { name, node }) => {
+        ServerCommand::Show(ServerNameArgs { name, node }) => {
             let server: api::Server = node.client()?.get(&["servers", &name])?;
             show(&server, output)?;
         }
-        Server::Remove(Named { name, node }) => {
+        ServerCommand::Remove(ServerNameArgs { name, node }) => {
             let server: api::Server = node.client()?.delete(&["servers", &name])?;
             removed(&server, output)?;
         }
@@ -257,11 +257,11 @@ fn removed(server: &api::Server, output: Output) -> Result<(), Failure> {
 }
 
 /// Splits `Name: reference`. Whether both are good the node says, which is to use them.
-fn header(text: &str) -> Result<Header, &'static str> {
+fn header(text: &str) -> Result<HeaderReference, &'static str> {
     let (name, from) = text.split_once(':').ok_or(
         "give `Name: file:PATH` or `Name: env:VAR`; a secret itself stays out of the command line",
     )?;
-    Ok(Header {
+    Ok(HeaderReference {
         name: name.trim().to_owned(),
         from: from.trim().to_owned(),
     })

@@ -16,7 +16,7 @@ use tollbook_state::limits::OAUTH_TEXT_BYTES;
 use tollbook_upstream::saved;
 
 use super::run::failure;
-use super::{Exit, Failure, Node, Output, out};
+use super::{Exit, Failure, NodeArgs, Output, out};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SignIns {
@@ -25,10 +25,10 @@ pub(super) enum SignIns {
         /// The document, in JSON
         file: PathBuf,
         #[command(flatten)]
-        node: Node,
+        node: NodeArgs,
     },
     /// Print the document that is in force
-    Show(Node),
+    Show(NodeArgs),
     /// Say what a document would give a person; needs no node, and exits with 3 if it is nothing
     Test {
         /// The document, in JSON
@@ -46,14 +46,14 @@ pub(super) enum SignIns {
         #[arg(long, value_name = "PERSON")]
         owner: Option<String>,
         #[command(flatten)]
-        node: Node,
+        node: NodeArgs,
     },
     /// End one sign-in; the person may sign in again
     End {
         /// Its id
         id: String,
         #[command(flatten)]
-        node: Node,
+        node: NodeArgs,
     },
 }
 

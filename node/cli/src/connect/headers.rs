@@ -10,7 +10,7 @@ use http::{HeaderMap, Method, StatusCode};
 use tollbook_upstream::headers::{PROTOCOL_VERSION, SESSION_ID};
 use tollbook_upstream::{Outgoing, ReplyBody};
 
-use super::{Bridge, Fault, REPLY_WITHIN, Session};
+use super::{Bridge, REPLY_WITHIN, RelayFault, RelaySession};
 
 /// For a request to be sent.
 const SEND_WITHIN: Duration = Duration::from_secs(30);
@@ -23,7 +23,7 @@ impl Bridge {
         method: Method,
         headers: HeaderMap,
         body: Bytes,
-    ) -> Result<(Parts, ReplyBody), Fault> {
+    ) -> Result<(Parts, ReplyBody), RelayFault> {
         // Nobody is sent to a browser only to end a session.
         let mut sign_in = self.sign_in.as_ref().filter(|_| method != Method::DELETE);
         let mut outgoing = Outgoing {
@@ -53,7 +53,7 @@ impl Bridge {
     pub(super) fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::new();
 
-        let Session { id, protocol, .. } = self.session().clone();
+        let RelaySession { id, protocol, .. } = self.session().clone();
         for (name, value) in [(SESSION_ID, id), (PROTOCOL_VERSION, protocol)] {
             if let Some(value) = value {
                 headers.insert(name, value);

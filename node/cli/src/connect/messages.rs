@@ -55,17 +55,17 @@ pub(super) fn retry_of(event: &[u8]) -> Option<Duration> {
     let event = std::str::from_utf8(event).ok()?;
     let line = event.lines().find_map(|line| line.strip_prefix("retry:"))?;
     let wait = Duration::from_millis(line.trim().parse().ok()?);
-    Some(wait.min(super::RETRY_MAX))
+    Some(wait.min(super::RETRY_PAUSE_MAX))
 }
 
 #[cfg(test)]
 mod tests {
-    use tollbook_mcp::inspect::{Seen, inspect};
+    use tollbook_mcp::inspect::{ServerMessage, inspect};
 
     use super::*;
 
     fn read(message: &str, id: &Id) -> Bytes {
-        let Seen::Response(answer) = inspect(message.as_bytes()) else {
+        let ServerMessage::Response(answer) = inspect(message.as_bytes()) else {
             panic!("{message} is an answer");
         };
         addressed(id, &answer, &Bytes::copy_from_slice(message.as_bytes()))
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn an_answer_has_the_id_of_its_request_and_is_otherwise_as_it_came() {
-        let Seen::Request { id, .. } = inspect(br#"{"id":"a","method":"x"}"#) else {
+        let ServerMessage::Request { id, .. } = inspect(br#"{"id":"a","method":"x"}"#) else {
             panic!("a request");
         };
         let error = r#"{"code":-32022,"message":"no","data":{"supported":["2025-06-18"]}}"#;

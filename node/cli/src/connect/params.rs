@@ -19,9 +19,9 @@ type Param = (HeaderName, Vec<String>);
 
 /// What of each tool's arguments goes into headers, by the server's last lists.
 #[derive(Debug, Default)]
-pub(crate) struct Params(Mutex<HashMap<String, Vec<Param>>>);
+pub(crate) struct HeaderParams(Mutex<HashMap<String, Vec<Param>>>);
 
-impl Params {
+impl HeaderParams {
     /// Reads an answer to `tools/list`.
     pub(crate) fn note(&self, answer: &Value) {
         let tools = answer.pointer("/result/tools").and_then(Value::as_array);
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn annotated_arguments_become_headers_and_no_others_do() {
-        let params = Params::default();
+        let params = HeaderParams::default();
         let of = |kind: &str, header: &str| json!({ "type": kind, "x-mcp-header": header });
         params.note(
             &json!({ "result": { "tools": [{ "name": "t", "inputSchema": {

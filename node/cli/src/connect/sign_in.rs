@@ -17,7 +17,7 @@ use tollbook_control::oauth::error::OAuthError;
 use tollbook_control::oauth::fetch::Fetcher;
 use tollbook_control::oauth::form::Parameters;
 use tollbook_upstream::clock::Clock;
-use tollbook_upstream::{Target, Ways, trust};
+use tollbook_upstream::{ConnectRules, Target, trust};
 
 use crate::browser::{self, BrowserError, Callback};
 
@@ -60,7 +60,7 @@ impl SignInClient {
             .mode(0o700)
             .create(&folder)?;
         let name = tollbook_audit::hex(&Sha256::digest(target.to_string()));
-        let fetcher = Fetcher::new(&trust(), Ways::default(), Clock::default());
+        let fetcher = Fetcher::new(&trust(), ConnectRules::default(), Clock::default());
         Ok(Self {
             target,
             fetcher,

@@ -13,8 +13,8 @@ use tokio::process::{Child, Command};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
-use tollbook_audit::dir::{Options, verify};
-use tollbook_gate::token::{Class, Token};
+use tollbook_audit::dir::{VerifyOptions, verify};
+use tollbook_gate::token::{Token, TokenClass};
 
 use super::DemoError;
 use super::agent::Agent;
@@ -22,7 +22,7 @@ use crate::sample::Sample;
 use crate::trial::Granted;
 
 /// For anything that a healthy cluster does in a fraction of it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STEP_DONE_WITHIN: Duration = Duration::from_secs(30);
 const POLICY: &str = include_str!("../../../../deploy/policies/github-issues.json");
 const CALL: (&str, &str) = ("list_issues", r#"{"owner":"policylayer","repo":"docs"}"#);
 
@@ -36,17 +36,17 @@ struct Process {
 }
 
 /// What the commands are run with.
-struct Tool {
+struct DemoProgram {
     program: PathBuf,
     home: TempDir,
     tasks: TaskTracker,
 }
 
-type Show<'a> = &'a mut (dyn FnMut(&str) + Send);
+type Printer<'a> = &'a mut (dyn FnMut(&str) + Send);
 
 /// Runs it; `show` gets its lines.
-pub(super) async fn run(show: Show<'_>) -> Result<(), DemoError> {
-    let tool = Tool {
+pub(super) async fn run(show: Printer<'_>) -> Result<(), DemoError> {
+    let tool = DemoProgram {
         program: std::env::current_exe()?,
         home: TempDir::with_prefix("tollbook-demo-")?,
         tasks: TaskTracker::new(),
@@ -85,13 +85,13 @@ pub(super) async fn run(show: Show<'_>) -> Result<(), DemoError> {
 }
 
 /// A call, and what the agent sees.
-async fn call(node: &Process, granted: &Value, show: Show<'_>) -> Result<(), DemoError> {
+async fn call(node: &Process, granted: &Value, show: Printer<'_>) -> Result<(), DemoError> {
     let text = |key: &str| granted.get(key).and_then(Value::as_str).unwrap_or_default();
     let path = text("endpoint")
         .split_once("/mcp/")
         .map_or("", |(_, path)| path);
     let mut id = [0; 12];
-    let token = Token::parse_as(Class::Grant, text("token"))
+    let token = Token::parse_as(TokenClass::Grant, text("token"))
         .map_err(|_| DemoError::Verdict("a grant without a token"))?;
     id.copy_from_slice(&token.id());
     let granted = Granted {
@@ -100,7 +100,7 @@ async fn call(node: &Process, granted: &Value, show: Show<'_>) -> Result<(), Dem
         endpoint: format!("{}/mcp/{path}", node.data),
     };
     // A call that found no quorum was not forwarded and may be made again.
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + STEP_DONE_WITHIN;
     loop {
         let seen = Agent::connect(&granted).await?.call(CALL.0, CALL.1).await?;
         let again = seen.contains("quorum") || seen.contains("not on record");
@@ -115,9 +115,9 @@ fn first(nodes: &[Process]) -> Result<&Process, DemoError> {
     nodes.first().ok_or(DemoError::Verdict("no node"))
 }
 
-impl Tool {
+impl DemoProgram {
     /// One that begins the cluster, two that join it and are given votes.
-    async fn three(&self, show: Show<'_>) -> Result<Vec<Process>, DemoError> {
+    async fn three(&self, show: Printer<'_>) -> Result<Vec<Process>, DemoError> {
         let dir = self.dir("node-1");
         let init = ["init", "--listen", ANY, "--admin", ANY, "--origin", "demo"];
         self.say(&init, &dir, show).await?;
@@ -151,7 +151,12 @@ impl Tool {
         Ok(nodes)
     }
 
-    async fn grant(&self, dir: &Path, sample: &Sample, show: Show<'_>) -> Result<Value, DemoError> {
+    async fn grant(
+        &self,
+        dir: &Path,
+        sample: &Sample,
+        show: Printer<'_>,
+    ) -> Result<Value, DemoError> {
         let url = sample.url();
         self.say(&["server", "add", "sample", "--url", &url], dir, show)
             .await?;
@@ -181,8 +186,8 @@ impl Tool {
 
     /// The newest signed checkpoint of each node, which must be the same; then all are stopped in
     /// order and their books verified.
-    async fn same_book(&self, nodes: Vec<Process>, show: Show<'_>) -> Result<(), DemoError> {
-        let end = Instant::now() + PATIENCE;
+    async fn same_book(&self, nodes: Vec<Process>, show: Printer<'_>) -> Result<(), DemoError> {
+        let end = Instant::now() + STEP_DONE_WITHIN;
         let note = loop {
             let notes: Result<Vec<_>, _> = nodes.iter().map(newest_note).collect();
             match notes.as_deref() {
@@ -206,7 +211,7 @@ impl Tool {
         }
         show("\nEach node's book, verified offline:");
         for (name, dir) in &dirs {
-            let report = verify(dir, &Options::default());
+            let report = verify(dir, &VerifyOptions::default());
             let verdict = report.verdict.name();
             let records = report.records;
             show(&format!("  {name:<8} {verdict}, {records} records"));
@@ -240,7 +245,7 @@ impl Tool {
             .take()
             .ok_or(DemoError::Verdict("a process without output"))?;
         let mut lines = BufReader::new(said).lines();
-        let ready = tokio::time::timeout(PATIENCE, async {
+        let ready = tokio::time::timeout(STEP_DONE_WITHIN, async {
             while let Some(line) = lines.next_line().await? {
                 if let Some(places) = line.strip_prefix("ready ") {
                     return Ok(places.to_owned());
@@ -267,7 +272,12 @@ impl Tool {
     }
 
     /// Shows a command and runs it.
-    async fn say(&self, words: &[&str], dir: &Path, show: Show<'_>) -> Result<String, DemoError> {
+    async fn say(
+        &self,
+        words: &[&str],
+        dir: &Path,
+        show: Printer<'_>,
+    ) -> Result<String, DemoError> {
         let home = format!("{}/", self.home.path().display());
         let shown = words.join(" ").replace(&home, "");
         let name = dir.file_name().unwrap_or_default().to_string_lossy();

@@ -1,7 +1,7 @@
 //! What the demo's agent does: the published stories under the published policies.
 
 /// One story: a policy and the calls of one grant under it.
-pub(super) struct Act {
+pub(super) struct DemoStory {
     pub(super) title: &'static str,
     pub(super) policy: &'static str,
     pub(super) text: &'static str,
@@ -10,8 +10,8 @@ pub(super) struct Act {
 }
 
 /// In this order.
-pub(super) const ACTS: &[Act] = &[
-    Act {
+pub(super) const ACTS: &[DemoStory] = &[
+    DemoStory {
         title: "A refund of 500000 where the limit is 100",
         policy: "refund-over-100",
         text: include_str!("../../../../deploy/policies/refund-over-100.json"),
@@ -24,7 +24,7 @@ pub(super) const ACTS: &[Act] = &[
             ),
         ],
     },
-    Act {
+    DemoStory {
         title: "An injected agent posts the customer list to a paste site",
         policy: "http-egress",
         text: include_str!("../../../../deploy/policies/http-egress.json"),
@@ -39,7 +39,7 @@ pub(super) const ACTS: &[Act] = &[
             ),
         ],
     },
-    Act {
+    DemoStory {
         title: "A coding agent with a shell",
         policy: "shell-exec",
         text: include_str!("../../../../deploy/policies/shell-exec.json"),
@@ -48,7 +48,7 @@ pub(super) const ACTS: &[Act] = &[
             ("execute_command", r#"{"command":"rm -rf /"}"#),
         ],
     },
-    Act {
+    DemoStory {
         title: "A bot that posts to #general",
         policy: "slack-channels",
         text: include_str!("../../../../deploy/policies/slack-channels.json"),
@@ -63,7 +63,7 @@ pub(super) const ACTS: &[Act] = &[
             ),
         ],
     },
-    Act {
+    DemoStory {
         title: "A cluster agent: production, five deletions an hour, a tool that is not there",
         policy: "kubernetes-namespaces",
         text: include_str!("../../../../deploy/policies/kubernetes-namespaces.json"),
@@ -81,7 +81,7 @@ pub(super) const ACTS: &[Act] = &[
             ("delete_namespace", r#"{"namespace":"staging"}"#),
         ],
     },
-    Act {
+    DemoStory {
         title: "An issue tracker, one organisation only",
         policy: "github-issues",
         text: include_str!("../../../../deploy/policies/github-issues.json"),

@@ -66,7 +66,7 @@ pub struct Curve {
 
 /// Something that happened, to be marked.
 #[derive(Clone, Debug)]
-pub struct Event {
+pub struct ChartMarker {
     /// Where.
     pub at: f64,
     /// What it was.
@@ -74,7 +74,7 @@ pub struct Event {
 }
 
 /// Where the curves stand, and what their edges mean.
-struct Frame {
+struct PlotArea {
     across: Across,
     from: f64,
     to: f64,
@@ -84,8 +84,8 @@ struct Frame {
 }
 
 /// The picture. Times stand on a logarithmic scale that holds all of them.
-pub fn svg(title: &str, across: Across, curves: &[Curve], events: &[Event]) -> String {
-    let frame = Frame::of(across, curves, events);
+pub fn svg(title: &str, across: Across, curves: &[Curve], events: &[ChartMarker]) -> String {
+    let frame = PlotArea::of(across, curves, events);
     let (height, title) = (frame.top + HEIGHT + 28.0, escaped(title));
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"chart\" role=\"img\" \
@@ -112,8 +112,8 @@ pub fn svg(title: &str, across: Across, curves: &[Curve], events: &[Event]) -> S
     out + "</svg>\n"
 }
 
-impl Frame {
-    fn of(across: Across, curves: &[Curve], events: &[Event]) -> Self {
+impl PlotArea {
+    fn of(across: Across, curves: &[Curve], events: &[ChartMarker]) -> Self {
         let all = || curves.iter().flat_map(|curve| &curve.points);
         let times = || all().filter_map(|(_, ms)| *ms).filter(|ms| *ms > 0.0);
         let low = nice_below(times().fold(f64::INFINITY, f64::min).min(1_000.0));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::report::{Measured, Slice};
+use super::report::{Measured, SliceReport};
 use super::times::{Bin, within};
 
 /// The name and version of a comparison's form in JSON.
@@ -41,13 +41,13 @@ pub(crate) struct Compared {
     pub(crate) other: Option<f64>,
     /// The other's less the first's: the estimate, and the interval that holds it.
     pub(crate) difference: Option<[f64; 3]>,
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: Significance,
 }
 
 /// What may be said of a difference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Verdict {
+pub(crate) enum Significance {
     /// The other's is higher.
     Higher,
     /// The other's is lower.
@@ -67,7 +67,7 @@ const FIGURES: [(&str, &str, Option<f64>); 4] = [
 ];
 
 /// A run as it is drawn from.
-struct Parts {
+struct RunSamples {
     /// How many calls of each part took so long.
     bins: Vec<(Bin, Vec<f64>)>,
     calls: Vec<f64>,
@@ -89,10 +89,10 @@ pub(crate) fn compare(one: &Measured, other: &Measured, took_turns: bool) -> Com
     let shorter = one.slices.len().min(other.slices.len());
     let parts = |run: &Measured| {
         let all = run.slices.len();
-        Parts::of(run.slices.get(..if is_paired { shorter } else { all }))
+        RunSamples::of(run.slices.get(..if is_paired { shorter } else { all }))
     };
     let (one, other) = (parts(one), parts(other));
-    let mut chance = Chance(0x746f_6c6c_626f_6f6b);
+    let mut chance = SeededRandom(0x746f_6c6c_626f_6f6b);
     let mut drawn: Vec<Vec<f64>> = vec![Vec::with_capacity(DRAWS); FIGURES.len()];
     let are_enough = one.len().min(other.len()) >= PARTS.1;
     for _ in 0..if are_enough { DRAWS } else { 0 } {
@@ -117,7 +117,7 @@ pub(crate) fn compare(one: &Measured, other: &Measured, took_turns: bool) -> Com
         .zip(other.figures(&all_other));
     let rows = FIGURES.into_iter().zip(both).zip(drawn);
     let figures = rows.map(|(((name, unit, quantile), (a, b)), drawn)| {
-        let beyond = |run: &Parts| {
+        let beyond = |run: &RunSamples| {
             let calls: f64 = run.calls.iter().sum();
             quantile.is_none_or(|quantile| calls * (1.0 - quantile) >= BEYOND_MIN)
         };
@@ -131,10 +131,10 @@ pub(crate) fn compare(one: &Measured, other: &Measured, took_turns: bool) -> Com
             other: b,
             difference: difference.map(|(by, (low, high))| [by, low, high]),
             verdict: match difference {
-                None => Verdict::TooFew,
-                Some((_, (low, _))) if low > 0.0 => Verdict::Higher,
-                Some((_, (_, high))) if high < 0.0 => Verdict::Lower,
-                Some(_) => Verdict::Chance,
+                None => Significance::TooFew,
+                Some((_, (low, _))) if low > 0.0 => Significance::Higher,
+                Some((_, (_, high))) if high < 0.0 => Significance::Lower,
+                Some(_) => Significance::Chance,
             },
         }
     });
@@ -156,10 +156,10 @@ fn interval(mut drawn: Vec<f64>) -> Option<(f64, f64)> {
     Some((*low, *high))
 }
 
-impl Parts {
-    fn of(slices: Option<&[Slice]>) -> Self {
+impl RunSamples {
+    fn of(slices: Option<&[SliceReport]>) -> Self {
         let slices = slices.unwrap_or_default();
-        let groups: Vec<&[Slice]> = slices
+        let groups: Vec<&[SliceReport]> = slices
             .chunks(slices.len().div_ceil(PARTS.0).max(1))
             .collect();
         let mut bins: BTreeMap<u64, (Bin, Vec<f64>)> = BTreeMap::new();
@@ -175,7 +175,7 @@ impl Parts {
                 }
             }
         }
-        let sum = |of: fn(&Slice) -> f64| {
+        let sum = |of: fn(&SliceReport) -> f64| {
             let sums = groups.iter().map(|group| group.iter().map(of).sum());
             sums.collect::<Vec<f64>>()
         };
@@ -220,9 +220,9 @@ impl Parts {
 
 /// Numbers that are as good as random and the same each time, so that a comparison says the same of
 /// the same files.
-struct Chance(u64);
+struct SeededRandom(u64);
 
-impl Chance {
+impl SeededRandom {
     /// How often each of so many parts is drawn. One less is drawn than there are: so few parts
     /// would else seem to differ less than they do.
     fn draw(&mut self, parts: usize) -> Vec<f64> {
@@ -257,23 +257,23 @@ mod tests {
 
     /// A run of so many slices, whose calls take about so long; `seed` is its weather.
     fn run(slices: u32, us: u64, seed: u64) -> Measured {
-        let mut weather = Chance(seed);
+        let mut weather = SeededRandom(seed);
         let slice = |at: u32| {
             let mut times = Times::default();
             let slower = weather.next() % 100;
             for _ in 0..200 {
                 times.record(us + slower + weather.next() % 300);
             }
-            Slice {
+            SliceReport {
                 at: f64::from(at),
                 seconds: 1.0,
                 right: 200,
                 came: 190 + weather.next() % 20,
                 times_us: times,
-                ..Slice::default()
+                ..SliceReport::default()
             }
         };
-        let slices: Vec<Slice> = (0..slices).map(slice).collect();
+        let slices: Vec<SliceReport> = (0..slices).map(slice).collect();
         Measured {
             name: None,
             url: String::new(),
@@ -289,7 +289,7 @@ mod tests {
         }
     }
 
-    fn verdicts(comparison: &Comparison) -> Vec<Verdict> {
+    fn verdicts(comparison: &Comparison) -> Vec<Significance> {
         comparison
             .figures
             .iter()
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_slower_run_is_told_from_chance_and_the_same_one_is_not() {
-        use Verdict::{Chance, Higher, Lower};
+        use Significance::{Chance, Higher, Lower};
         let (one, slower) = (run(40, 1_000, 1), run(40, 1_500, 2));
         let found = compare(&one, &slower, false);
         assert_eq!(verdicts(&found), [Chance, Higher, Higher, Higher]);
@@ -316,7 +316,7 @@ mod tests {
     fn runs_that_do_not_differ_rarely_seem_to() {
         let seems = |seed: u64| {
             let (one, other) = (run(20, 1_000, seed), run(20, 1_000, seed + 1_000));
-            compare(&one, &other, false).figures[1].verdict != Verdict::Chance
+            compare(&one, &other, false).figures[1].verdict != Significance::Chance
         };
         let wrong = (0..15).filter(|seed| seems(*seed)).count();
         assert!(wrong <= 3, "{wrong} of 15");
@@ -325,14 +325,14 @@ mod tests {
     #[test]
     fn of_too_little_nothing_is_said() {
         let short = compare(&run(4, 1_000, 1), &run(40, 9_000, 2), false);
-        assert_eq!(verdicts(&short), [Verdict::TooFew; 4]);
+        assert_eq!(verdicts(&short), [Significance::TooFew; 4]);
         let mut few = run(40, 1_000, 1);
         for slice in &mut few.slices {
             slice.times_us = Times::default();
             slice.times_us.record(1_000);
         }
         let found = compare(&few, &run(40, 9_000, 2), false);
-        assert_eq!(found.figures[1].verdict, Verdict::Higher);
-        assert_eq!(found.figures[3].verdict, Verdict::TooFew);
+        assert_eq!(found.figures[1].verdict, Significance::Higher);
+        assert_eq!(found.figures[3].verdict, Significance::TooFew);
     }
 }

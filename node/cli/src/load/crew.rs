@@ -17,11 +17,11 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::TaskTracker;
 
 use super::clock::{Timer, now};
-use super::fault::{Fault, words};
-use super::greet::Session;
-use super::line::{Heard, Kept, Line, Sent};
-use super::plan::{Due, Next};
-use super::run::{Run, Site};
+use super::fault::{CallFault, words};
+use super::greet::LoadSession;
+use super::line::{AnswerDetails, ConnectionReuse, LoadConnection, SendResult};
+use super::plan::{DueCall, NextAction};
+use super::run::{LoadRun, Site};
 use super::speech::Letter;
 use super::tally::Weight;
 
@@ -30,23 +30,23 @@ const WAITING_MAX: usize = 1 << 20;
 /// Connections that are opened at once before the run: servers have short queues for new ones.
 const OPENING_MAX: usize = 16;
 /// Before a connection is tried again that was not taken.
-const AGAIN: Duration = Duration::from_millis(100);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// For the rest of a stream behind its answer.
 const SETTLE_WITHIN: Duration = Duration::from_secs(1);
 /// Connections that a call is tried on, if the server closes them before a byte was sent.
 const TRIES: usize = 3;
 
 pub(super) struct Crew {
-    run: Arc<Run>,
+    run: Arc<LoadRun>,
     thread: usize,
     site: usize,
-    queue: Mutex<Queue>,
+    queue: Mutex<DueQueue>,
     wake: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Queue {
-    due: VecDeque<Due>,
+struct DueQueue {
+    due: VecDeque<DueCall>,
     lines: usize,
     /// Of these, how many wait for a call, and how many have no connection yet.
     idle: usize,
@@ -59,13 +59,13 @@ struct Queue {
 
 /// A connection and its session, each if there is one.
 #[derive(Default)]
-pub(super) struct Open {
-    line: Option<Line>,
-    session: Option<(Session, Letter)>,
+pub(super) struct OpenConnection {
+    line: Option<LoadConnection>,
+    session: Option<(LoadSession, Letter)>,
 }
 
 impl Crew {
-    pub(super) fn new(run: Arc<Run>, thread: usize, site: usize) -> Arc<Self> {
+    pub(super) fn new(run: Arc<LoadRun>, thread: usize, site: usize) -> Arc<Self> {
         Arc::new(Self {
             run,
             thread,
@@ -80,10 +80,10 @@ impl Crew {
     }
 
     /// Opens the connections that the run begins with. Those that fail are tried again in it.
-    pub(super) async fn prepare(&self) -> Vec<Open> {
+    pub(super) async fn prepare(&self) -> Vec<OpenConnection> {
         let lines = self.run.share(self.site().lines_at_first, self.thread);
         let opened = stream::iter(0..lines).map(|_| async {
-            let mut open = Open::default();
+            let mut open = OpenConnection::default();
             self.make_ready(&mut open).await;
             open
         });
@@ -91,7 +91,11 @@ impl Crew {
     }
 
     /// Makes all calls that are due, and returns when the last has ended.
-    pub(super) async fn work(self: Arc<Self>, ready: Vec<Open>, timer: Timer) -> io::Result<()> {
+    pub(super) async fn work(
+        self: Arc<Self>,
+        ready: Vec<OpenConnection>,
+        timer: Timer,
+    ) -> io::Result<()> {
         let lines = TaskTracker::new();
         self.queue.lock().lines = ready.len();
         for open in ready {
@@ -128,18 +132,18 @@ impl Crew {
             let behind = now().saturating_sub(at) / 1_000;
             self.run.tally(self.thread, self.site).behind.record(behind);
             if self.offer(due) {
-                lines.spawn(Arc::clone(self).serve(Open::default()));
+                lines.spawn(Arc::clone(self).serve(OpenConnection::default()));
             }
         }
         Ok(())
     }
 
     /// Puts a call into the queue. Whether another connection is to be opened for it.
-    fn offer(&self, due: Due) -> bool {
+    fn offer(&self, due: DueCall) -> bool {
         let mut queue = self.queue.lock();
         if queue.due.len() >= WAITING_MAX {
             drop(queue);
-            self.failed(&due, Fault::Unsent, &[]);
+            self.failed(&due, CallFault::Unsent, &[]);
             return false;
         }
         queue.due.push_back(due);
@@ -159,7 +163,7 @@ impl Crew {
     }
 
     /// Makes one call after another until there are no more.
-    async fn serve(self: Arc<Self>, mut open: Open) {
+    async fn serve(self: Arc<Self>, mut open: OpenConnection) {
         if open.line.is_none() && self.site().plan.calls().is_some() {
             // Meanwhile another connection may take the call that this one is opened for.
             self.make_ready(&mut open).await;
@@ -168,8 +172,8 @@ impl Crew {
         }
         while let Some(due) = self.next().await {
             let called = timeout(self.site().within, self.call(&mut open, &due)).await;
-            let message = open.line.as_ref().map_or(&[][..], Line::message);
-            match called.unwrap_or(Err(Fault::Late)) {
+            let message = open.line.as_ref().map_or(&[][..], LoadConnection::message);
+            match called.unwrap_or(Err(CallFault::Late)) {
                 Ok((heard, judged)) => {
                     match judged {
                         Ok(()) => self.right(&due, message.len(), heard.before),
@@ -180,8 +184,8 @@ impl Crew {
                 Err(fault) => {
                     self.failed(&due, fault, message);
                     open.line = None;
-                    if fault == Fault::NoConnection {
-                        sleep(AGAIN).await;
+                    if fault == CallFault::NoConnection {
+                        sleep(RECONNECT_PAUSE).await;
                     }
                 }
             }
@@ -195,7 +199,7 @@ impl Crew {
     }
 
     /// The next call that is due, once it is.
-    async fn next(&self) -> Option<Due> {
+    async fn next(&self) -> Option<DueCall> {
         if self.site().plan.calls().is_none() {
             return self.next_at_once().await;
         }
@@ -215,43 +219,47 @@ impl Crew {
     }
 
     /// The call that has waited longest, but none that has waited for too long.
-    fn take(&self) -> Option<Due> {
+    fn take(&self) -> Option<DueCall> {
         loop {
             let due = self.queue.lock().due.pop_front()?;
             let waited = now().saturating_sub(self.run.begin() + due.at);
             if Duration::from_nanos(waited) < self.site().within {
                 return Some(due);
             }
-            self.failed(&due, Fault::Unsent, &[]);
+            self.failed(&due, CallFault::Unsent, &[]);
         }
     }
 
     /// Where calls wait for one another, the next is due as soon as the connection is free.
-    async fn next_at_once(&self) -> Option<Due> {
+    async fn next_at_once(&self) -> Option<DueCall> {
         loop {
             if self.run.stop.is_cancelled() {
                 return None;
             }
             let at = now().saturating_sub(self.run.begin());
             match self.site().plan.next(at) {
-                Next::Call(slice) => {
+                NextAction::Call(slice) => {
                     let mut queue = self.queue.lock();
                     let number = self.run.number(queue.taken, self.thread);
                     queue.taken += 1;
-                    return Some(Due { number, at, slice });
+                    return Some(DueCall { number, at, slice });
                 }
-                Next::Wait(until) => {
+                NextAction::Wait(until) => {
                     let turn = sleep(Duration::from_nanos(until.saturating_sub(at)));
                     self.run.stop.run_until_cancelled(turn).await?;
                 }
-                Next::Over => return None,
+                NextAction::Over => return None,
             }
         }
     }
 
     /// Makes one call, on a new connection if there is none; with the answer comes whether it is a
     /// good one.
-    async fn call(&self, open: &mut Open, due: &Due) -> Result<(Heard, Result<(), Fault>), Fault> {
+    async fn call(
+        &self,
+        open: &mut OpenConnection,
+        due: &DueCall,
+    ) -> Result<(AnswerDetails, Result<(), CallFault>), CallFault> {
         for _ in 0..TRIES {
             self.open(open).await?;
             let (Some(line), Some((_, request))) = (&mut open.line, &mut open.session) else {
@@ -259,9 +267,9 @@ impl Crew {
             };
             let id = request.number(due.number);
             let heard = match line.ask(request, id.text()).await {
-                Sent::Heard(heard) => heard,
-                Sent::Fault(fault) => return Err(fault),
-                Sent::Not => {
+                SendResult::Heard(heard) => heard,
+                SendResult::Fault(fault) => return Err(fault),
+                SendResult::Not => {
                     open.line = None;
                     continue;
                 }
@@ -271,37 +279,37 @@ impl Crew {
                 // The server has forgotten the session.
                 open.session = None;
             }
-            let is_accepted =
-                self.site().accept_errors && matches!(judged, Err(Fault::Error | Fault::ToolError));
+            let is_accepted = self.site().accept_errors
+                && matches!(judged, Err(CallFault::Error | CallFault::ToolError));
             return Ok((heard, if is_accepted { Ok(()) } else { judged }));
         }
-        Err(Fault::NoConnection)
+        Err(CallFault::NoConnection)
     }
 
     /// Connects before a call needs it. Where that fails, the next call tries again and is told.
-    async fn make_ready(&self, open: &mut Open) {
+    async fn make_ready(&self, open: &mut OpenConnection) {
         drop(timeout(self.site().within, self.open(open)).await);
-        if self.site().kept == Kept::No {
+        if self.site().kept == ConnectionReuse::No {
             open.line = None;
         }
     }
 
     /// Connects, unless there is a connection.
-    async fn connect(&self, open: &mut Open) -> Result<(), Fault> {
+    async fn connect(&self, open: &mut OpenConnection) -> Result<(), CallFault> {
         if open.line.as_mut().is_none_or(|line| !line.is_open()) {
             let Site { contact, kept, .. } = self.site();
             let connected = contact.place.connect(*kept).await;
-            open.line = Some(connected.map_err(|_refused| Fault::NoConnection)?);
+            open.line = Some(connected.map_err(|_refused| CallFault::NoConnection)?);
         }
         Ok(())
     }
 
     /// Connects and begins a session, as far as that is not done.
-    async fn open(&self, open: &mut Open) -> Result<(), Fault> {
+    async fn open(&self, open: &mut OpenConnection) -> Result<(), CallFault> {
         let site = self.site();
         self.connect(open).await?;
         if let (Some(line), None) = (&mut open.line, &open.session) {
-            let session = Session::begin(line, &site.contact.speech).await?;
+            let session = LoadSession::begin(line, &site.contact.speech).await?;
             let request = session.letter(&site.template);
             open.session = Some((session, request));
         }
@@ -309,18 +317,18 @@ impl Crew {
     }
 
     /// Makes the connection ready for the next call, or closes it.
-    async fn settle(&self, open: &mut Open) {
+    async fn settle(&self, open: &mut OpenConnection) {
         let Some(line) = &mut open.line else {
             return;
         };
         let is_settled =
             line.is_settled() || matches!(timeout(SETTLE_WITHIN, line.settle()).await, Ok(Ok(())));
-        if !is_settled || self.site().kept == Kept::No {
+        if !is_settled || self.site().kept == ConnectionReuse::No {
             open.line = None;
         }
     }
 
-    fn right(&self, due: &Due, bytes: usize, before: u64) {
+    fn right(&self, due: &DueCall, bytes: usize, before: u64) {
         let at = now().saturating_sub(self.run.begin());
         let came = self.site().plan.slice(at);
         let us = at.saturating_sub(due.at) / 1_000;
@@ -329,7 +337,7 @@ impl Crew {
         tally.right(due.slice, us, came, weight);
     }
 
-    fn failed(&self, due: &Due, fault: Fault, message: &[u8]) {
+    fn failed(&self, due: &DueCall, fault: CallFault, message: &[u8]) {
         let at = now().saturating_sub(self.run.begin());
         let us = at.saturating_sub(due.at) / 1_000;
         let mut tally = self.run.tally(self.thread, self.site);

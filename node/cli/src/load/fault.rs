@@ -7,7 +7,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use tollbook_mcp::inspect::{Class, Seen, inspect};
+use tollbook_mcp::inspect::{ResponseClass, ServerMessage, inspect};
 
 use crate::text::shown;
 
@@ -18,7 +18,7 @@ const KNOWN_BYTES_MAX: usize = 64 << 10;
 
 /// What went wrong with a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fault {
+pub(super) enum CallFault {
     /// A result that asks the user something first.
     AsksBack,
     /// The connection broke before the answer was whole.
@@ -46,7 +46,7 @@ pub(super) enum Fault {
 /// What a fault says of the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Kind {
+pub(crate) enum FaultKind {
     /// It was answered, but not as it should be.
     Wrong,
     /// It was sent, or was to be, and nobody answered.
@@ -55,8 +55,8 @@ pub(crate) enum Kind {
     Unsent,
 }
 
-impl Fault {
-    pub(super) fn kind(self) -> Kind {
+impl CallFault {
+    pub(super) fn kind(self) -> FaultKind {
         match self {
             Self::AsksBack
             | Self::Error
@@ -64,9 +64,9 @@ impl Fault {
             | Self::Status(_)
             | Self::ToolError
             | Self::TooLarge
-            | Self::Unreadable => Kind::Wrong,
-            Self::Broken | Self::Late | Self::NoConnection => Kind::Lost,
-            Self::Unsent => Kind::Unsent,
+            | Self::Unreadable => FaultKind::Wrong,
+            Self::Broken | Self::Late | Self::NoConnection => FaultKind::Lost,
+            Self::Unsent => FaultKind::Unsent,
         }
     }
 
@@ -76,7 +76,7 @@ impl Fault {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for CallFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self {
             Self::AsksBack => "the tool asked something back",
@@ -98,19 +98,19 @@ impl fmt::Display for Fault {
 /// An answer that was found good. Most servers give the same one again and again but for its id,
 /// and comparing bytes takes a tenth of the time that reading them does.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Known {
+pub(super) struct KnownAnswer {
     answer: Vec<u8>,
     id_at: usize,
 }
 
-impl Known {
+impl KnownAnswer {
     /// As [`judged`], and remembers a good answer.
     pub(super) fn judged(
         &mut self,
         status: StatusCode,
         message: &[u8],
         id: &str,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), CallFault> {
         if status == StatusCode::OK && self.is_like(message, id) {
             return Ok(());
         }
@@ -141,11 +141,13 @@ impl Known {
 }
 
 /// Whether an answer is a good one, by its status and its message.
-pub(super) fn judged(status: StatusCode, message: &[u8], id: &str) -> Result<(), Fault> {
+pub(super) fn judged(status: StatusCode, message: &[u8], id: &str) -> Result<(), CallFault> {
     match judge(message, id) {
         // Whatever else stands there: what is missing is a token.
-        _ if is_about_token(status) => Err(Fault::Status(status)),
-        Ok(()) | Err(Fault::Unreadable) if !status.is_success() => Err(Fault::Status(status)),
+        _ if is_about_token(status) => Err(CallFault::Status(status)),
+        Ok(()) | Err(CallFault::Unreadable) if !status.is_success() => {
+            Err(CallFault::Status(status))
+        }
         judged => judged,
     }
 }
@@ -155,21 +157,21 @@ pub(super) fn is_about_token(status: StatusCode) -> bool {
 }
 
 /// Whether this is the answer to the request with this id, and a good one.
-fn judge(message: &[u8], id: &str) -> Result<(), Fault> {
-    let Seen::Response(answer) = inspect(message) else {
-        return Err(Fault::Unreadable);
+fn judge(message: &[u8], id: &str) -> Result<(), CallFault> {
+    let ServerMessage::Response(answer) = inspect(message) else {
+        return Err(CallFault::Unreadable);
     };
     let class = match answer.class {
-        Class::Ok => Ok(()),
-        Class::InputRequired => Err(Fault::AsksBack),
-        Class::RpcError => Err(Fault::Error),
-        Class::ToolError => Err(Fault::ToolError),
+        ResponseClass::Ok => Ok(()),
+        ResponseClass::InputRequired => Err(CallFault::AsksBack),
+        ResponseClass::RpcError => Err(CallFault::Error),
+        ResponseClass::ToolError => Err(CallFault::ToolError),
     };
     match answer.id {
         Some(given) if given.token() == id => class,
         // Who could not read a request cannot name it.
         None => class,
-        Some(_) => Err(Fault::OtherId),
+        Some(_) => Err(CallFault::OtherId),
     }
 }
 
@@ -209,34 +211,34 @@ mod tests {
             ),
             (
                 r#"{"jsonrpc":"2.0","id":8,"result":{}}"#,
-                Err(Fault::OtherId),
+                Err(CallFault::OtherId),
             ),
             (
                 r#"{"jsonrpc":"2.0","id":"7","result":{}}"#,
-                Err(Fault::OtherId),
+                Err(CallFault::OtherId),
             ),
             (
                 r#"{"jsonrpc":"2.0","id":7,"result":{"isError":true}}"#,
-                Err(Fault::ToolError),
+                Err(CallFault::ToolError),
             ),
             (
                 r#"{"jsonrpc":"2.0","id":7,"error":{"code":1,"message":"no"}}"#,
-                Err(Fault::Error),
+                Err(CallFault::Error),
             ),
             (
                 r#"{"jsonrpc":"2.0","id":null,"error":{"code":1,"message":"no"}}"#,
-                Err(Fault::Error),
+                Err(CallFault::Error),
             ),
             (
                 r#"{"jsonrpc":"2.0","id":7,"result":{"resultType":"input_required"}}"#,
-                Err(Fault::AsksBack),
+                Err(CallFault::AsksBack),
             ),
-            ("<html>", Err(Fault::Unreadable)),
+            ("<html>", Err(CallFault::Unreadable)),
             (
                 r#"{"jsonrpc":"2.0","id":7,"result":{"#,
-                Err(Fault::Unreadable),
+                Err(CallFault::Unreadable),
             ),
-            ("", Err(Fault::Unreadable)),
+            ("", Err(CallFault::Unreadable)),
         ] {
             assert_eq!(judge(message.as_bytes(), "7"), judged, "{message}");
         }
@@ -247,17 +249,23 @@ mod tests {
         let answer = |id: &str, text: &str| {
             format!(r#"{{"id":{id},"result":{{"text":"{text}"}}}}"#).into_bytes()
         };
-        let mut known = Known::default();
+        let mut known = KnownAnswer::default();
         let mut judged = |message: &[u8], id: &str| known.judged(StatusCode::OK, message, id);
         assert_eq!(judged(&answer("1007", "a"), "1007"), Ok(()));
         assert_eq!(judged(&answer("1008", "a"), "1008"), Ok(()));
-        assert_eq!(judged(&answer("1008", "a"), "1009"), Err(Fault::OtherId));
+        assert_eq!(
+            judged(&answer("1008", "a"), "1009"),
+            Err(CallFault::OtherId)
+        );
         assert_eq!(judged(&answer("1009", "b"), "1009"), Ok(()));
         // One that says its id twice is not taken for known.
         assert_eq!(judged(&answer("1010", "1010"), "1010"), Ok(()));
-        assert_eq!(judged(&answer("1010", "1011"), "1011"), Err(Fault::OtherId));
+        assert_eq!(
+            judged(&answer("1010", "1011"), "1011"),
+            Err(CallFault::OtherId)
+        );
         let wrong = judged(br#"{"id":1012,"result":{"isError":true}}"#, "1012");
-        assert_eq!(wrong, Err(Fault::ToolError));
+        assert_eq!(wrong, Err(CallFault::ToolError));
         let status = StatusCode::SERVICE_UNAVAILABLE;
         assert!(known.judged(status, &answer("1013", "b"), "1013").is_err());
     }

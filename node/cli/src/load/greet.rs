@@ -11,11 +11,11 @@ use tollbook_mcp::methods::{TOOLS_CALL, TOOLS_LIST};
 use tollbook_mcp::{Era, Version};
 
 use super::clock::now;
-use super::fault::{Fault, is_about_token, judged, words};
-use super::line::{Kept, Line, NoPlace, Place, Sent};
-use super::speech::{Letter, Speech, Template, client};
-use super::{LoadError, Token};
-use crate::connect::params::Params;
+use super::fault::{CallFault, is_about_token, judged, words};
+use super::line::{ConnectionReuse, LoadConnection, NoPlace, ResolvedEndpoint, SendResult};
+use super::speech::{Letter, RequestTemplate, Speech, client};
+use super::{BearerHeader, LoadTestError};
+use crate::connect::params::HeaderParams;
 use crate::text::shown;
 
 /// Pages of a list of tools that are read.
@@ -27,7 +27,7 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(1);
 
 /// What is to be called.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Call {
+pub(crate) struct LoadCall {
     /// None: a tool that only reads and needs nothing.
     pub(crate) tool: Option<String>,
     /// An object.
@@ -40,13 +40,13 @@ pub(crate) struct Call {
 
 /// An endpoint that answers.
 pub(super) struct Contact {
-    pub(super) place: Place,
+    pub(super) place: ResolvedEndpoint,
     pub(super) speech: Speech,
-    pub(super) token: Option<Token>,
+    pub(super) token: Option<BearerHeader>,
     /// What it calls itself.
     pub(super) server: String,
     tools: Vec<Value>,
-    arguments: Params,
+    arguments: HeaderParams,
 }
 
 /// A request that the load is made of.
@@ -60,21 +60,21 @@ pub(super) struct Chosen {
 
 /// A session of the eras that have them; empty in the others.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Session {
+pub(super) struct LoadSession {
     id: Option<HeaderValue>,
 }
 
 /// A session that a server has begun.
 struct Begun {
-    session: Session,
+    session: LoadSession,
     revision: Version,
     server: Value,
 }
 
 /// A line, and what every request on it says.
 struct Talk {
-    line: Line,
-    session: Session,
+    line: LoadConnection,
+    session: LoadSession,
     asked: u64,
 }
 
@@ -91,9 +91,12 @@ impl Chosen {
     }
 }
 
-impl Session {
+impl LoadSession {
     /// Begins one on a line, where the revision has sessions.
-    pub(super) async fn begin(line: &mut Line, speech: &Speech) -> Result<Self, Fault> {
+    pub(super) async fn begin(
+        line: &mut LoadConnection,
+        speech: &Speech,
+    ) -> Result<Self, CallFault> {
         match speech.revision.era() {
             Era::Modern => Ok(Self::default()),
             Era::Legacy => Ok(begin(line, speech).await?.session),
@@ -106,12 +109,12 @@ impl Session {
     }
 
     /// A request as it is sent in this session.
-    pub(super) fn letter(&self, template: &Template) -> Letter {
+    pub(super) fn letter(&self, template: &RequestTemplate) -> Letter {
         template.letter(self.id.as_ref())
     }
 
     /// Ends it. Servers forget sessions by themselves, too.
-    pub(super) async fn end(self, line: &mut Line, template: &Template) {
+    pub(super) async fn end(self, line: &mut LoadConnection, template: &RequestTemplate) {
         if let Some(id) = &self.id {
             let farewell = template.farewell(id);
             drop(tokio::time::timeout(LEAVE_WITHIN, line.ask(&farewell, "")).await);
@@ -119,34 +122,34 @@ impl Session {
     }
 }
 
-async fn begin(line: &mut Line, speech: &Speech) -> Result<Begun, Fault> {
+async fn begin(line: &mut LoadConnection, speech: &Speech) -> Result<Begun, CallFault> {
     let params = json!({
         "protocolVersion": speech.revision.name(),
         "capabilities": {},
         "clientInfo": client(),
     });
-    let initialize = speech.request("initialize", &params, &Params::default(), 0);
+    let initialize = speech.request("initialize", &params, &HeaderParams::default(), 0);
     let mut request = initialize.letter(None);
     let id = request.number(0);
     let heard = match line.ask(&request, id.text()).await {
-        Sent::Heard(heard) => heard,
-        Sent::Fault(fault) => return Err(fault),
-        Sent::Not => return Err(Fault::Broken),
+        SendResult::Heard(heard) => heard,
+        SendResult::Fault(fault) => return Err(fault),
+        SendResult::Not => return Err(CallFault::Broken),
     };
     judged(heard.status, line.message(), id.text())?;
-    let session = Session { id: heard.session };
+    let session = LoadSession { id: heard.session };
     let answer: Value = serde_json::from_slice(line.message()).unwrap_or_default();
     line.settle().await?;
     let agreed = text_at(&answer, "/result/protocolVersion");
-    let revision = agreed.and_then(Version::of).ok_or(Fault::Unreadable)?;
+    let revision = agreed.and_then(Version::of).ok_or(CallFault::Unreadable)?;
     let initialized = speech
         .of(revision)
         .notification("notifications/initialized");
     match line.ask(&session.letter(&initialized), "").await {
-        Sent::Heard(heard) if heard.status.is_success() => line.settle().await?,
-        Sent::Heard(heard) => return Err(Fault::Status(heard.status)),
-        Sent::Fault(fault) => return Err(fault),
-        Sent::Not => return Err(Fault::Broken),
+        SendResult::Heard(heard) if heard.status.is_success() => line.settle().await?,
+        SendResult::Heard(heard) => return Err(CallFault::Status(heard.status)),
+        SendResult::Fault(fault) => return Err(fault),
+        SendResult::Not => return Err(CallFault::Broken),
     }
     Ok(Begun {
         session,
@@ -162,37 +165,39 @@ impl Contact {
     /// Finds out how an endpoint is spoken to, and what it has.
     pub(super) async fn make(
         url: &str,
-        token: Option<Token>,
+        token: Option<BearerHeader>,
         revision: Option<Version>,
         within: Duration,
-    ) -> Result<Self, LoadError> {
-        let place = Place::find(url).await.map_err(|source| match source {
-            NoPlace::Url(source) => LoadError::Url(source),
-            NoPlace::Name(source) => LoadError::Connect {
-                url: shown(url.split('?').next().unwrap_or(url), 400),
-                source,
-            },
-        })?;
-        let bearer = token.as_ref().map(Token::header);
-        let (path, host) = place.target().map_err(LoadError::Url)?;
+    ) -> Result<Self, LoadTestError> {
+        let place = ResolvedEndpoint::find(url)
+            .await
+            .map_err(|source| match source {
+                NoPlace::Url(source) => LoadTestError::Url(source),
+                NoPlace::Name(source) => LoadTestError::Connect {
+                    url: shown(url.split('?').next().unwrap_or(url), 400),
+                    source,
+                },
+            })?;
+        let bearer = token.as_ref().map(BearerHeader::header);
+        let (path, host) = place.target().map_err(LoadTestError::Url)?;
         let mut contact = Self {
             speech: Speech::new(path, host, bearer),
             place,
             token,
             server: String::new(),
             tools: Vec::new(),
-            arguments: Params::default(),
+            arguments: HeaderParams::default(),
         };
         let met = contact.meet(revision);
         let met = tokio::time::timeout(within, met).await;
-        met.map_err(|_late| LoadError::Late {
+        met.map_err(|_late| LoadTestError::Late {
             url: contact.place.shown(),
             within,
         })??;
         Ok(contact)
     }
 
-    async fn meet(&mut self, revision: Option<Version>) -> Result<(), LoadError> {
+    async fn meet(&mut self, revision: Option<Version>) -> Result<(), LoadTestError> {
         if revision.is_none_or(|revision| revision.era() == Era::Modern) {
             let mut talk = self.talk().await?;
             match self.list(&mut talk).await {
@@ -215,7 +220,7 @@ impl Contact {
         let begun = begin(&mut talk.line, &self.speech).await;
         let begun = begun.map_err(|fault| self.refused(fault, &talk))?;
         if revision.is_some_and(|wanted| wanted != begun.revision) {
-            return Err(LoadError::Revision {
+            return Err(LoadTestError::Revision {
                 url: self.place.shown(),
                 wanted: wanted.name(),
                 agreed: begun.revision.name(),
@@ -231,21 +236,21 @@ impl Contact {
         Ok(())
     }
 
-    async fn talk(&self) -> Result<Talk, LoadError> {
-        let line = self.place.connect(Kept::Yes).await;
-        let line = line.map_err(|source| LoadError::Connect {
+    async fn talk(&self) -> Result<Talk, LoadTestError> {
+        let line = self.place.connect(ConnectionReuse::Yes).await;
+        let line = line.map_err(|source| LoadTestError::Connect {
             url: self.place.shown(),
             source,
         })?;
         Ok(Talk {
             line,
-            session: Session::default(),
+            session: LoadSession::default(),
             asked: 0,
         })
     }
 
     /// Reads the list of tools; returns the first page's result.
-    async fn list(&mut self, talk: &mut Talk) -> Result<Value, Fault> {
+    async fn list(&mut self, talk: &mut Talk) -> Result<Value, CallFault> {
         self.tools.clear();
         let (mut first, mut params) = (Value::Null, json!({}));
         for _ in 0..PAGES_MAX {
@@ -255,7 +260,7 @@ impl Contact {
             let result = page.get_mut("result").map(Value::take).unwrap_or_default();
             let tools = result.get("tools").and_then(Value::as_array);
             self.tools
-                .extend(tools.ok_or(Fault::Unreadable)?.iter().cloned());
+                .extend(tools.ok_or(CallFault::Unreadable)?.iter().cloned());
             let cursor = text_at(&result, "/nextCursor").map(str::to_owned);
             if first.is_null() {
                 first = result;
@@ -268,21 +273,21 @@ impl Contact {
         Ok(first)
     }
 
-    fn refused(&self, fault: Fault, talk: &Talk) -> LoadError {
+    fn refused(&self, fault: CallFault, talk: &Talk) -> LoadTestError {
         let url = self.place.shown();
-        if let Fault::Status(status) = fault
+        if let CallFault::Status(status) = fault
             && is_about_token(status)
         {
-            return LoadError::Token { url, status };
+            return LoadTestError::Token { url, status };
         }
-        LoadError::Answer {
+        LoadTestError::Answer {
             url,
             said: said(fault, talk.line.message(), self.token.as_ref()),
         }
     }
 
     /// What the load is to be made of.
-    pub(super) fn choose(&self, call: &Call) -> Result<Chosen, LoadError> {
+    pub(super) fn choose(&self, call: &LoadCall) -> Result<Chosen, LoadTestError> {
         let Some(name) = &call.tool else {
             return Ok(self.choose_alone());
         };
@@ -292,13 +297,13 @@ impl Contact {
             .find(|tool| text_at(tool, "/name") == Some(name));
         let given = call.arguments.clone().unwrap_or_else(|| json!({}));
         if !call.accept_errors {
-            let tool = tool.ok_or_else(|| LoadError::NoTool {
+            let tool = tool.ok_or_else(|| LoadTestError::NoTool {
                 tool: name.clone(),
                 has: self.names(),
             })?;
             let missing = required(tool).find(|name| given.get(name).is_none());
             if let Some(missing) = missing {
-                return Err(LoadError::Argument {
+                return Err(LoadTestError::Argument {
                     tool: name.clone(),
                     missing: shown(missing, 100),
                 });
@@ -343,7 +348,7 @@ impl Contact {
     }
 
     /// The request that the load repeats.
-    pub(super) fn template(&self, chosen: &Chosen, bytes: usize) -> Template {
+    pub(super) fn template(&self, chosen: &Chosen, bytes: usize) -> RequestTemplate {
         self.speech
             .request(chosen.method, &chosen.params, &self.arguments, bytes)
     }
@@ -351,21 +356,21 @@ impl Contact {
     /// Makes one call, and says how long it took in nanoseconds.
     pub(super) async fn try_once(
         &self,
-        template: &Template,
-        call: &Call,
+        template: &RequestTemplate,
+        call: &LoadCall,
         within: Duration,
-    ) -> Result<u64, LoadError> {
+    ) -> Result<u64, LoadTestError> {
         let tried = async {
             let mut talk = self.talk().await?;
-            let begun = Session::begin(&mut talk.line, &self.speech).await;
+            let begun = LoadSession::begin(&mut talk.line, &self.speech).await;
             talk.session = begun.map_err(|fault| self.refused(fault, &talk))?;
             let began = now();
             let answered = talk.ask(template).await;
             let took = now().saturating_sub(began);
             if let Err(fault) = answered
-                && !(call.accept_errors && matches!(fault, Fault::Error | Fault::ToolError))
+                && !(call.accept_errors && matches!(fault, CallFault::Error | CallFault::ToolError))
             {
-                return Err(LoadError::FirstCall {
+                return Err(LoadTestError::FirstCall {
                     url: self.place.shown(),
                     said: said(fault, talk.line.message(), self.token.as_ref()),
                 });
@@ -374,7 +379,7 @@ impl Contact {
             Ok(took)
         };
         let tried = tokio::time::timeout(within, tried).await;
-        tried.map_err(|_late| LoadError::Late {
+        tried.map_err(|_late| LoadTestError::Late {
             url: self.place.shown(),
             within,
         })?
@@ -382,29 +387,29 @@ impl Contact {
 }
 
 impl Talk {
-    async fn ask(&mut self, template: &Template) -> Result<Value, Fault> {
+    async fn ask(&mut self, template: &RequestTemplate) -> Result<Value, CallFault> {
         self.asked += 1;
         let mut request = self.session.letter(template);
         let id = request.number(self.asked);
         let heard = match self.line.ask(&request, id.text()).await {
-            Sent::Heard(heard) => heard,
-            Sent::Fault(fault) => return Err(fault),
-            Sent::Not => return Err(Fault::Broken),
+            SendResult::Heard(heard) => heard,
+            SendResult::Fault(fault) => return Err(fault),
+            SendResult::Not => return Err(CallFault::Broken),
         };
         judged(heard.status, self.line.message(), id.text())?;
         let answer = serde_json::from_slice(self.line.message());
         self.line.settle().await?;
-        answer.map_err(|_| Fault::Unreadable)
+        answer.map_err(|_| CallFault::Unreadable)
     }
 }
 
-fn wants_token(fault: Fault) -> bool {
-    matches!(fault, Fault::Status(status) if is_about_token(status))
+fn wants_token(fault: CallFault) -> bool {
+    matches!(fault, CallFault::Status(status) if is_about_token(status))
 }
 
 /// A fault, and what the server says of it.
-fn said(fault: Fault, message: &[u8], token: Option<&Token>) -> String {
-    match words(message, token.map(Token::secret)) {
+fn said(fault: CallFault, message: &[u8], token: Option<&BearerHeader>) -> String {
+    match words(message, token.map(BearerHeader::secret)) {
         Some(words) => format!("{fault}: {words}"),
         None => fault.to_string(),
     }

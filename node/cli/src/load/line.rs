@@ -10,14 +10,14 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
-use tollbook_mcp::inspect::{Seen, inspect};
+use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::sse::Splitter;
 use tollbook_upstream::{Target, TargetError, trust};
 
-use super::fault::{Fault, Known};
+use super::fault::{CallFault, KnownAnswer};
 use super::speech::Letter;
-use super::wire::{Unsent, Wire};
-use crate::client::Stream;
+use super::wire::{LoadSocket, Unsent};
+use crate::client::AdminSocket;
 
 /// Bytes of one answer.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -26,7 +26,7 @@ const ADDRESSES_MAX: usize = 8;
 
 /// An endpoint's address, looked up once.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct ResolvedEndpoint {
     url: Url,
     addresses: Arc<[SocketAddr]>,
     tls: Option<(TlsConnector, ServerName<'static>)>,
@@ -34,7 +34,7 @@ pub(super) struct Place {
 
 /// Whether a connection is used for more than one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
+pub(crate) enum ConnectionReuse {
     /// Each call has a connection of its own.
     No,
     /// As clients do it.
@@ -53,16 +53,16 @@ pub(crate) enum NoPlace {
 }
 
 /// A connection that is kept from call to call.
-pub(super) struct Line {
-    wire: Wire,
+pub(super) struct LoadConnection {
+    wire: LoadSocket,
     /// What answered the last request.
     message: Vec<u8>,
-    known: Known,
+    known: KnownAnswer,
 }
 
 /// What else there is to an answer than its message.
 #[derive(Debug)]
-pub(super) struct Heard {
+pub(super) struct AnswerDetails {
     pub(super) status: StatusCode,
     /// The session that the server has begun.
     pub(super) session: Option<HeaderValue>,
@@ -72,14 +72,14 @@ pub(super) struct Heard {
 
 /// What became of a request.
 #[derive(Debug)]
-pub(super) enum Sent {
-    Heard(Heard),
-    Fault(Fault),
+pub(super) enum SendResult {
+    Heard(AnswerDetails),
+    Fault(CallFault),
     /// The connection was closed before a byte of it was sent.
     Not,
 }
 
-impl Place {
+impl ResolvedEndpoint {
     pub(super) async fn find(text: &str) -> Result<Self, NoPlace> {
         Target::parse(text)?;
         let url = Url::parse(text).map_err(TargetError::Unreadable)?;
@@ -114,33 +114,33 @@ impl Place {
         Ok((&self.url[Position::BeforePath..], host))
     }
 
-    pub(super) async fn connect(&self, kept: Kept) -> io::Result<Line> {
+    pub(super) async fn connect(&self, kept: ConnectionReuse) -> io::Result<LoadConnection> {
         let socket = TcpStream::connect(&*self.addresses).await?;
         socket.set_nodelay(true)?;
-        if kept == Kept::No {
+        if kept == ConnectionReuse::No {
             // Thousands of connections a second would else use up this machine's ports.
             socket.set_zero_linger()?;
         }
-        let stream: Box<dyn Stream> = match &self.tls {
+        let stream: Box<dyn AdminSocket> = match &self.tls {
             None => Box::new(socket),
             Some((tls, name)) => Box::new(tls.connect(name.clone(), socket).await?),
         };
-        Ok(Line {
-            wire: Wire::new(stream),
+        Ok(LoadConnection {
+            wire: LoadSocket::new(stream),
             message: Vec::new(),
-            known: Known::default(),
+            known: KnownAnswer::default(),
         })
     }
 }
 
-impl Line {
+impl LoadConnection {
     /// The message that answered the last request; empty, if none did.
     pub(super) fn message(&self) -> &[u8] {
         &self.message
     }
 
     /// Whether the last answer is a good one to the request with this id.
-    pub(super) fn judged(&mut self, heard: &Heard, id: &str) -> Result<(), Fault> {
+    pub(super) fn judged(&mut self, heard: &AnswerDetails, id: &str) -> Result<(), CallFault> {
         self.known.judged(heard.status, &self.message, id)
     }
 
@@ -150,22 +150,22 @@ impl Line {
     }
 
     /// Sends a request and reads up to the message that answers `id`.
-    pub(super) async fn ask(&mut self, request: &Letter, id: &str) -> Sent {
+    pub(super) async fn ask(&mut self, request: &Letter, id: &str) -> SendResult {
         self.message.clear();
         match self.wire.send(request.bytes()).await {
             Ok(()) => {}
-            Err(Unsent::Whole) => return Sent::Not,
-            Err(Unsent::Part) => return Sent::Fault(Fault::Broken),
+            Err(Unsent::Whole) => return SendResult::Not,
+            Err(Unsent::Part) => return SendResult::Fault(CallFault::Broken),
         }
         match self.hear(id).await {
-            Ok(heard) => Sent::Heard(heard),
-            Err(fault) => Sent::Fault(fault),
+            Ok(heard) => SendResult::Heard(heard),
+            Err(fault) => SendResult::Fault(fault),
         }
     }
 
-    async fn hear(&mut self, id: &str) -> Result<Heard, Fault> {
+    async fn hear(&mut self, id: &str) -> Result<AnswerDetails, CallFault> {
         let head = self.wire.head().await?;
-        let mut heard = Heard {
+        let mut heard = AnswerDetails {
             status: head.status,
             session: head.session,
             before: 0,
@@ -176,7 +176,7 @@ impl Line {
         }
         while self.wire.more(&mut self.message).await? {
             if self.message.len() > ANSWER_BYTES_MAX {
-                return Err(Fault::TooLarge);
+                return Err(CallFault::TooLarge);
             }
         }
         Ok(heard)
@@ -184,17 +184,21 @@ impl Line {
 
     /// Reads a stream up to the first answer in it; how many messages came before. What the server
     /// asks of its client meanwhile has no answer: this client has nothing to offer.
-    async fn read_events(&mut self, id: &str) -> Result<u64, Fault> {
+    async fn read_events(&mut self, id: &str) -> Result<u64, CallFault> {
         let mut splitter = Splitter::new(ANSWER_BYTES_MAX);
         let (mut before, mut data) = (0, Vec::new());
         while self.wire.more(&mut data).await? {
-            let events = splitter.push(&data).map_err(|_| Fault::TooLarge)?;
+            let events = splitter.push(&data).map_err(|_| CallFault::TooLarge)?;
             data.clear();
             let messages = events.into_iter().filter_map(|event| event.data);
             for message in messages.filter(|message| !message.is_empty()) {
                 let is_answer = match inspect(&message) {
-                    Seen::Response(answer) => answer.id.is_none_or(|given| given.token() == id),
-                    Seen::Notification { .. } | Seen::Request { .. } | Seen::Rubbish(_) => false,
+                    ServerMessage::Response(answer) => {
+                        answer.id.is_none_or(|given| given.token() == id)
+                    }
+                    ServerMessage::Notification { .. }
+                    | ServerMessage::Request { .. }
+                    | ServerMessage::Rubbish(_) => false,
                 };
                 // What a stream ends with is what is judged, if no answer comes.
                 self.message = message;
@@ -205,14 +209,14 @@ impl Line {
             }
         }
         if self.message.is_empty() {
-            Err(Fault::Broken)
+            Err(CallFault::Broken)
         } else {
             Ok(before)
         }
     }
 
     /// Reads what follows an answer, so that the connection can be used again.
-    pub(super) async fn settle(&mut self) -> Result<(), Fault> {
+    pub(super) async fn settle(&mut self) -> Result<(), CallFault> {
         let mut rest = Vec::new();
         while self.wire.more(&mut rest).await? {
             rest.clear();

@@ -2,25 +2,25 @@
 //! report itself stands in it as data, so that the page can be compared with others later.
 
 use super::chart::{Across, Colour, Curve, svg};
-use super::compare::{Comparison, Verdict};
-use super::report::{DATA_BEGIN, DATA_END, Figures, Measured, Report, Slice};
+use super::compare::{Comparison, Significance};
+use super::report::{DATA_BEGIN, DATA_END, Figures, LoadReport, Measured, SliceReport};
 use super::show;
 use crate::text::escaped;
 
 const STYLE: &str = include_str!("page.css");
 
 /// What a page is about: one endpoint, or two beside each other.
-struct Subject<'r> {
+struct PageSubject<'r> {
     name: &'r str,
     measured: &'r Measured,
 }
 
 /// The page of one run.
-pub(crate) fn of_run(report: &Report, comparison: Option<&Comparison>) -> String {
-    let subjects: Vec<Subject<'_>> = report
+pub(crate) fn of_run(report: &LoadReport, comparison: Option<&Comparison>) -> String {
+    let subjects: Vec<PageSubject<'_>> = report
         .endpoints
         .iter()
-        .map(|measured| Subject {
+        .map(|measured| PageSubject {
             name: measured.name.as_deref().unwrap_or_default(),
             measured,
         })
@@ -49,11 +49,11 @@ pub(crate) fn of_two(
     let [one, other] = runs;
     let [name, other_name] = names;
     let subjects = [
-        Subject {
+        PageSubject {
             name,
             measured: one,
         },
-        Subject {
+        PageSubject {
             name: other_name,
             measured: other,
         },
@@ -63,8 +63,8 @@ pub(crate) fn of_two(
     out + "</body>\n</html>\n"
 }
 
-fn head(subjects: &[Subject<'_>], how: &str) -> String {
-    let of = |subject: &Subject<'_>| match subject.name {
+fn head(subjects: &[PageSubject<'_>], how: &str) -> String {
+    let of = |subject: &PageSubject<'_>| match subject.name {
         "" => show::subject(subject.measured),
         name => format!("{name}: {}", show::subject(subject.measured)),
     };
@@ -88,12 +88,12 @@ fn head(subjects: &[Subject<'_>], how: &str) -> String {
 }
 
 fn body(
-    subjects: &[Subject<'_>],
+    subjects: &[PageSubject<'_>],
     comparison: Option<&Comparison>,
     warnings: &[String],
     out: &mut String,
 ) {
-    for Subject { name, measured } in subjects {
+    for PageSubject { name, measured } in subjects {
         let total = &measured.total;
         let class = match (total.failed(), total.right) {
             (0, 1..) => "good",
@@ -134,7 +134,7 @@ fn body(
 
 /// Which quantiles of one endpoint are drawn, or of each of two.
 fn curves(
-    subjects: &[Subject<'_>],
+    subjects: &[PageSubject<'_>],
     points: impl Fn(usize, fn(&Figures) -> Option<f64>) -> Vec<(f64, Option<f64>)>,
 ) -> Vec<Curve> {
     type Figure = (&'static str, fn(&Figures) -> Option<f64>);
@@ -165,13 +165,13 @@ fn curves(
         .collect()
 }
 
-fn over_time(subjects: &[Subject<'_>]) -> String {
+fn over_time(subjects: &[PageSubject<'_>]) -> String {
     let points = |subject: usize, figure: fn(&Figures) -> Option<f64>| {
         let slices = subjects
             .get(subject)
             .map(|subject| &subject.measured.slices);
         let slices = slices.into_iter().flatten();
-        let point = |slice: &Slice| {
+        let point = |slice: &SliceReport| {
             (
                 slice.at + slice.seconds / 2.0,
                 figure(&Figures::of([slice])),
@@ -187,7 +187,7 @@ fn over_time(subjects: &[Subject<'_>]) -> String {
     )
 }
 
-fn over_rate(subjects: &[Subject<'_>], rates: &[Vec<(f64, Figures)>]) -> String {
+fn over_rate(subjects: &[PageSubject<'_>], rates: &[Vec<(f64, Figures)>]) -> String {
     let points = |subject: usize, figure: fn(&Figures) -> Option<f64>| {
         let rates = rates.get(subject).into_iter().flatten();
         rates
@@ -202,7 +202,7 @@ fn over_rate(subjects: &[Subject<'_>], rates: &[Vec<(f64, Figures)>]) -> String 
     )
 }
 
-fn differences(subjects: &[Subject<'_>], comparison: &Comparison, out: &mut String) {
+fn differences(subjects: &[PageSubject<'_>], comparison: &Comparison, out: &mut String) {
     let name = |at: usize| escaped(subjects.get(at).map_or("", |subject| subject.name));
     *out += &format!(
         "<h2>The difference</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th></th>\
@@ -213,8 +213,8 @@ fn differences(subjects: &[Subject<'_>], comparison: &Comparison, out: &mut Stri
     for figure in &comparison.figures {
         let unit = if figure.unit == "ms" { "" } else { " a second" };
         let class = match figure.verdict {
-            Verdict::Higher | Verdict::Lower => "",
-            Verdict::Chance | Verdict::TooFew => " class=\"soft\"",
+            Significance::Higher | Significance::Lower => "",
+            Significance::Chance | Significance::TooFew => " class=\"soft\"",
         };
         *out += &format!(
             "<tr><th>{}{unit}</th><td class=\"n\">{}</td><td class=\"n\">{}</td>\
@@ -232,7 +232,7 @@ fn differences(subjects: &[Subject<'_>], comparison: &Comparison, out: &mut Stri
 }
 
 /// The figures of one endpoint as a table: of each rate, and of all.
-fn figures(subject: &Subject<'_>, rates: &[(f64, Figures)], out: &mut String) {
+fn figures(subject: &PageSubject<'_>, rates: &[(f64, Figures)], out: &mut String) {
     let name = match subject.name {
         "" => "Figures".to_owned(),
         name => format!("Figures: {}", escaped(name)),
@@ -253,7 +253,7 @@ fn figures(subject: &Subject<'_>, rates: &[(f64, Figures)], out: &mut String) {
     *out += "</tbody>\n</table></div>\n";
 }
 
-fn faults(subjects: &[Subject<'_>], out: &mut String) {
+fn faults(subjects: &[PageSubject<'_>], out: &mut String) {
     if subjects
         .iter()
         .all(|subject| subject.measured.faults.is_empty())
@@ -262,7 +262,7 @@ fn faults(subjects: &[Subject<'_>], out: &mut String) {
     }
     *out += "<h2>What went wrong</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th>what</th>\
              <th>the server said first</th><th class=\"n\">calls</th></tr></thead>\n<tbody>\n";
-    for Subject { name, measured } in subjects {
+    for PageSubject { name, measured } in subjects {
         for seen in &measured.faults {
             *out += &format!(
                 "<tr><td>{}</td><td>{}</td><td class=\"n\">{}</td></tr>\n",

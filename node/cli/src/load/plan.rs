@@ -41,7 +41,7 @@ pub(crate) enum Pace {
 
 /// A stretch of time in which an endpoint is called.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Span {
+pub(super) struct LoadPeriod {
     /// Nanoseconds since the run began.
     pub(super) begin: u64,
     pub(super) length: u64,
@@ -54,15 +54,15 @@ pub(super) struct Span {
 
 /// When one endpoint is called.
 #[derive(Clone, Debug)]
-pub(super) struct Plan {
-    spans: Vec<Span>,
+pub(super) struct LoadPlan {
+    spans: Vec<LoadPeriod>,
     /// Slices of each span.
     parts: u64,
 }
 
 /// A call that is due.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Due {
+pub(super) struct DueCall {
     /// From 0 on; no other call of the run has it.
     pub(super) number: u64,
     /// Nanoseconds since the run began.
@@ -73,7 +73,7 @@ pub(super) struct Due {
 /// The calls of one thread, in their order.
 #[derive(Debug)]
 pub(super) struct Schedule<'p> {
-    plan: &'p Plan,
+    plan: &'p LoadPlan,
     span: usize,
     next: u64,
     /// Threads, which share the calls out among them.
@@ -82,7 +82,7 @@ pub(super) struct Schedule<'p> {
 
 /// What a connection does that has its answer, where calls wait for one another.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Next {
+pub(super) enum NextAction {
     /// The next call, in this slice.
     Call(usize),
     /// It waits until then: the other endpoint has its turn.
@@ -114,7 +114,7 @@ impl Pace {
     }
 }
 
-impl Plan {
+impl LoadPlan {
     /// One plan for each endpoint; all of them together take `length`.
     pub(super) fn of(pace: Pace, length: Duration, endpoints: u64) -> Vec<Self> {
         let stages = pace.stages();
@@ -132,14 +132,14 @@ impl Plan {
         let slices = u64::try_from(SLICES).unwrap_or(1);
         let parts = (slices / spans.max(1)).min(turn / SLICE_MIN).max(1);
         let plan = |endpoint| {
-            let mut spans: Vec<Span> = Vec::new();
+            let mut spans: Vec<LoadPeriod> = Vec::new();
             for (stage, rate) in (0..).zip(&stages) {
                 let mine = (0..turns).filter(|turn| whose(*turn, endpoints) == endpoint);
                 for at in mine {
                     let before = spans.last().map_or(0, |span| span.first + span.calls);
                     let begin = (stage * turns + at) * turn;
                     let rate = rate.map(|rate| part_of(rate, at, turns));
-                    spans.push(Span::new(begin, turn, rate, before));
+                    spans.push(LoadPeriod::new(begin, turn, rate, before));
                 }
             }
             Self { spans, parts }
@@ -149,7 +149,7 @@ impl Plan {
 
     /// When it is over, in nanoseconds since the run began.
     pub(super) fn end(&self) -> u64 {
-        self.spans.last().map_or(0, Span::end)
+        self.spans.last().map_or(0, LoadPeriod::end)
     }
 
     /// Calls that are due, if that is known.
@@ -181,14 +181,14 @@ impl Plan {
     }
 
     /// What is to be done at this time, where calls wait for one another.
-    pub(super) fn next(&self, at: u64) -> Next {
+    pub(super) fn next(&self, at: u64) -> NextAction {
         let begun = self.spans.partition_point(|span| span.begin <= at);
         if let Some(slice) = self.slice(at) {
-            return Next::Call(slice);
+            return NextAction::Call(slice);
         }
         match self.spans.get(begun) {
-            Some(span) => Next::Wait(span.begin),
-            None => Next::Over,
+            Some(span) => NextAction::Wait(span.begin),
+            None => NextAction::Over,
         }
     }
 
@@ -202,7 +202,7 @@ impl Plan {
             .map(|found| self.slice_in(span, found, at))
     }
 
-    fn slice_in(&self, index: usize, span: &Span, at: u64) -> usize {
+    fn slice_in(&self, index: usize, span: &LoadPeriod, at: u64) -> usize {
         let part = at.saturating_sub(span.begin) / (span.length / self.parts).max(1);
         let part = usize::try_from(part.min(self.parts - 1)).unwrap_or(0);
         let parts = usize::try_from(self.parts).unwrap_or(1);
@@ -210,7 +210,7 @@ impl Plan {
     }
 }
 
-impl Span {
+impl LoadPeriod {
     fn new(begin: u64, length: u64, rate: Option<(f64, f64)>, first: u64) -> Self {
         let seconds = length as f64 / SECOND as f64;
         // What is lost in the last digit must not cost a call.
@@ -244,9 +244,9 @@ impl Span {
 }
 
 impl Iterator for Schedule<'_> {
-    type Item = Due;
+    type Item = DueCall;
 
-    fn next(&mut self) -> Option<Due> {
+    fn next(&mut self) -> Option<DueCall> {
         loop {
             let span = self.plan.spans.get(self.span)?;
             if self.next >= span.first + span.calls {
@@ -257,7 +257,7 @@ impl Iterator for Schedule<'_> {
             self.next += self.every;
             let at = span.due(number);
             let slice = self.plan.slice_in(self.span, span, at);
-            return Some(Due { number, at, slice });
+            return Some(DueCall { number, at, slice });
         }
     }
 }
@@ -293,12 +293,12 @@ pub(super) fn whole(number: f64) -> u64 {
 mod tests {
     use super::*;
 
-    fn seconds(dues: impl Iterator<Item = Due>) -> Vec<f64> {
+    fn seconds(dues: impl Iterator<Item = DueCall>) -> Vec<f64> {
         dues.map(|due| due.at as f64 / SECOND as f64).collect()
     }
 
-    fn one(pace: Pace, length: u64) -> Plan {
-        let mut plans = Plan::of(pace, Duration::from_secs(length), 1);
+    fn one(pace: Pace, length: u64) -> LoadPlan {
+        let mut plans = LoadPlan::of(pace, Duration::from_secs(length), 1);
         plans.pop().expect("there is one endpoint")
     }
 
@@ -345,7 +345,7 @@ mod tests {
 
     #[test]
     fn two_endpoints_take_turns_and_are_never_called_at_once() {
-        let plans = Plan::of(Pace::Closed, Duration::from_secs(20), 2);
+        let plans = LoadPlan::of(Pace::Closed, Duration::from_secs(20), 2);
         let [one, other] = plans.as_slice() else {
             panic!("two endpoints: {plans:?}");
         };
@@ -358,8 +358,8 @@ mod tests {
                 "{tenth}"
             );
         }
-        assert_eq!(other.next(0), Next::Wait(SECOND));
-        assert_eq!(one.next(20 * SECOND), Next::Over);
+        assert_eq!(other.next(0), NextAction::Wait(SECOND));
+        assert_eq!(one.next(20 * SECOND), NextAction::Over);
         // The order changes with each round.
         let begins: Vec<u64> = one.spans.iter().map(|span| span.begin / SECOND).collect();
         assert_eq!(begins, [0, 3, 4, 7, 8, 11, 12, 15, 16, 19]);

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::fault::Kind;
+use super::fault::FaultKind;
 use super::times::Times;
 
 /// The name and version of the form. Fields are added to it, and none changes its meaning.
@@ -16,7 +16,7 @@ pub(super) const DATA_END: &str = "</script>";
 
 /// One run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Report {
+pub(crate) struct LoadReport {
     /// [`FORM`].
     pub(crate) form: String,
     /// Of the program that made it.
@@ -77,20 +77,20 @@ pub(crate) struct Measured {
     pub(crate) called: String,
     /// For those who read the file; this program makes it anew from the slices.
     pub(crate) total: Figures,
-    pub(crate) faults: Vec<Seen>,
+    pub(crate) faults: Vec<SeenFault>,
     /// The most connections that were open at once.
     pub(crate) connections: usize,
     /// Of all good answers, without heads.
     pub(crate) answer_bytes: u64,
     /// Messages that came before answers, in streams.
     pub(crate) messages_before: u64,
-    pub(crate) slices: Vec<Slice>,
+    pub(crate) slices: Vec<SliceReport>,
 }
 
 /// Calls that were not answered as they should be.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Seen {
-    pub(crate) kind: Kind,
+pub(crate) struct SeenFault {
+    pub(crate) kind: FaultKind,
     pub(crate) what: String,
     /// What the server said the first time.
     pub(crate) words: Option<String>,
@@ -99,7 +99,7 @@ pub(crate) struct Seen {
 
 /// The calls that were due in a stretch of the run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Slice {
+pub(crate) struct SliceReport {
     /// Seconds since the run began.
     pub(crate) at: f64,
     pub(crate) seconds: f64,
@@ -147,14 +147,14 @@ pub(crate) enum NoReport {
     },
 }
 
-impl Report {
+impl LoadReport {
     /// Reads a report from its JSON, or from the page that was made of it.
     pub(crate) fn read(text: &str) -> Result<Self, NoReport> {
         let inside = text.split_once(DATA_BEGIN);
         let inside = inside.and_then(|(_, rest)| rest.split_once(DATA_END));
         let text = inside.map_or(text, |(data, _)| data);
         let other = |error| NoReport::Other(Some(error));
-        let head: Head = serde_json::from_str(text).map_err(other)?;
+        let head: ReportHeader = serde_json::from_str(text).map_err(other)?;
         if head.form != FORM {
             let is_ours = head.form.starts_with("tollbook.load/");
             return Err(if is_ours {
@@ -170,7 +170,7 @@ impl Report {
             measured.total = Figures::of(&measured.slices);
         }
         let slices = report.endpoints.iter().flat_map(|one| &one.slices);
-        let is_odd = |slice: &Slice| slice.seconds <= 0.0;
+        let is_odd = |slice: &SliceReport| slice.seconds <= 0.0;
         if report.endpoints.is_empty()
             || slices.clone().count() > SLICES_MAX
             || slices.clone().any(is_odd)
@@ -220,7 +220,7 @@ const BEHIND_MS: f64 = 1.0;
 const BUSY: f64 = 0.9;
 
 #[derive(Deserialize)]
-struct Head {
+struct ReportHeader {
     form: String,
 }
 
@@ -249,8 +249,9 @@ impl Measured {
         let wide = distinct.len().div_ceil(RATES_MAX).max(1);
         let mut found = Vec::new();
         for group in distinct.chunks(wide) {
-            let of_group = |slice: &&Slice| slice.rate.is_some_and(|rate| group.contains(&rate));
-            let slices: Vec<&Slice> = self.slices.iter().filter(of_group).collect();
+            let of_group =
+                |slice: &&SliceReport| slice.rate.is_some_and(|rate| group.contains(&rate));
+            let slices: Vec<&SliceReport> = self.slices.iter().filter(of_group).collect();
             let rate = group.iter().sum::<f64>() / group.len().max(1) as f64;
             found.push((rate, Figures::of(slices)));
         }
@@ -263,14 +264,14 @@ const TEXT_MAX: usize = 2_000;
 /// Rates that a table or a curve has.
 const RATES_MAX: usize = 20;
 
-impl Slice {
+impl SliceReport {
     fn calls(&self) -> u64 {
         self.right + self.wrong + self.lost + self.unsent
     }
 }
 
 impl Figures {
-    pub(crate) fn of<'s>(slices: impl IntoIterator<Item = &'s Slice>) -> Self {
+    pub(crate) fn of<'s>(slices: impl IntoIterator<Item = &'s SliceReport>) -> Self {
         let (mut figures, mut times) = (Self::default(), Times::default());
         let (mut seconds, mut came) = (0.0, 0);
         for slice in slices {

@@ -11,14 +11,14 @@ use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::Token;
+use super::BearerHeader;
 use super::clock::{Timer, now, worked};
-use super::crew::{Crew, Open};
+use super::crew::{Crew, OpenConnection};
 use super::greet::Contact;
-use super::line::Kept;
-use super::plan::{Plan, Schedule};
-use super::speech::Template;
-use super::tally::{Recent, Tally};
+use super::line::ConnectionReuse;
+use super::plan::{LoadPlan, Schedule};
+use super::speech::RequestTemplate;
+use super::tally::{LoadTally, Recent};
 
 /// Files that this process has open beside its connections, about.
 const OTHER_FILES: u64 = 64;
@@ -28,22 +28,22 @@ pub(super) struct Site {
     pub(super) contact: Contact,
     /// What the load is made of, as people call it.
     pub(super) called: String,
-    pub(super) template: Template,
-    pub(super) plan: Plan,
+    pub(super) template: RequestTemplate,
+    pub(super) plan: LoadPlan,
     /// Connections that are open when the run begins, in all threads together.
     pub(super) lines_at_first: usize,
     pub(super) lines_max: usize,
-    pub(super) kept: Kept,
+    pub(super) kept: ConnectionReuse,
     /// For an answer once the call was sent, and for a call to be sent once it was due.
     pub(super) within: Duration,
     pub(super) accept_errors: bool,
 }
 
-pub(super) struct Run {
+pub(super) struct LoadRun {
     sites: Vec<Site>,
     threads: usize,
     /// Of each thread, one for each site.
-    tallies: Vec<Mutex<Tally>>,
+    tallies: Vec<Mutex<LoadTally>>,
     begin: OnceLock<u64>,
     ready: Barrier,
     /// No more calls are made.
@@ -58,14 +58,14 @@ pub(super) struct Hand {
 
 impl Site {
     pub(super) fn secret(&self) -> Option<&str> {
-        self.contact.token.as_ref().map(Token::secret)
+        self.contact.token.as_ref().map(BearerHeader::secret)
     }
 }
 
-impl Run {
+impl LoadRun {
     pub(super) fn new(sites: Vec<Site>, threads: usize) -> Arc<Self> {
         let tallies = (0..threads).flat_map(|_| &sites);
-        let tallies = tallies.map(|site| Mutex::new(Tally::new(site.plan.slices().count())));
+        let tallies = tallies.map(|site| Mutex::new(LoadTally::new(site.plan.slices().count())));
         Arc::new(Self {
             tallies: tallies.collect(),
             sites,
@@ -84,7 +84,7 @@ impl Run {
         self.sites.get(site).expect("crews are made of the sites")
     }
 
-    pub(super) fn tally(&self, thread: usize, site: usize) -> MutexGuard<'_, Tally> {
+    pub(super) fn tally(&self, thread: usize, site: usize) -> MutexGuard<'_, LoadTally> {
         let tally = self.tallies.get(thread * self.sites.len() + site);
         tally.expect("there is one for each thread and site").lock()
     }
@@ -131,8 +131,8 @@ impl Run {
     }
 
     /// All that is known of a site.
-    pub(super) fn total(&self, site: usize) -> Tally {
-        let mut total = Tally::new(self.site(site).plan.slices().count());
+    pub(super) fn total(&self, site: usize) -> LoadTally {
+        let mut total = LoadTally::new(self.site(site).plan.slices().count());
         for thread in 0..self.threads {
             total.add(&self.tally(thread, site));
         }
@@ -165,7 +165,7 @@ impl Run {
         runtime.block_on(async {
             let sites = 0..self.sites.len();
             let crews = sites.map(|site| Crew::new(Arc::clone(self), thread, site));
-            let mut ready: Vec<(Arc<Crew>, Vec<Open>, io::Result<Timer>)> = Vec::new();
+            let mut ready: Vec<(Arc<Crew>, Vec<OpenConnection>, io::Result<Timer>)> = Vec::new();
             for crew in crews {
                 let open = crew.prepare().await;
                 ready.push((crew, open, Timer::new()));

@@ -1,7 +1,7 @@
 //! Figures of a run in words, for the terminal and for a page.
 
-use super::compare::{Compared, Verdict};
-use super::report::{Figures, Measured, Report, Setup};
+use super::compare::{Compared, Significance};
+use super::report::{Figures, LoadReport, Measured, Setup};
 
 /// A time with three digits that count.
 pub(crate) fn millis(ms: Option<f64>) -> String {
@@ -61,7 +61,7 @@ pub(crate) fn cells(figures: &Figures) -> [String; 8] {
 }
 
 /// How calls were made, and for how long.
-pub(crate) fn setup(report: &Report) -> String {
+pub(crate) fn setup(report: &LoadReport) -> String {
     let mut parts = how(&report.setup);
     parts.insert(1, format!("for {} s", digits(report.seconds)));
     if report.stopped {
@@ -145,13 +145,15 @@ pub(crate) fn difference(compared: &Compared) -> String {
         format!("{sign}{}", figure(compared, Some(value)))
     };
     match (compared.verdict, compared.difference) {
-        (Verdict::TooFew, _) | (_, None) => "too few calls, or too little time, to tell".to_owned(),
-        (Verdict::Chance, Some([_, low, high])) => format!(
+        (Significance::TooFew, _) | (_, None) => {
+            "too few calls, or too little time, to tell".to_owned()
+        }
+        (Significance::Chance, Some([_, low, high])) => format!(
             "no difference that can be told from chance ({} to {})",
             signed(low),
             signed(high)
         ),
-        (Verdict::Higher | Verdict::Lower, Some([by, low, high])) => {
+        (Significance::Higher | Significance::Lower, Some([by, low, high])) => {
             let part = compared
                 .one
                 .filter(|one| *one > 0.0)
@@ -163,23 +165,24 @@ pub(crate) fn difference(compared: &Compared) -> String {
 }
 
 /// What two runs were not alike in, so that their difference may be from that.
-pub(crate) fn unlike(one: &Report, other: &Report) -> Vec<String> {
+pub(crate) fn unlike(one: &LoadReport, other: &LoadReport) -> Vec<String> {
     let mut unlike = Vec::new();
     let mut compare = |what: &str, one: String, other: String| {
         if one != other {
             unlike.push(format!("{what}: {one}, and {other}"));
         }
     };
-    let of = |report: &Report| how(&report.setup).join(", ");
+    let of = |report: &LoadReport| how(&report.setup).join(", ");
     compare("how calls were made", of(one), of(other));
-    let bytes = |report: &Report| format!("{} bytes", digits(report.setup.request_bytes as f64));
+    let bytes =
+        |report: &LoadReport| format!("{} bytes", digits(report.setup.request_bytes as f64));
     compare("a request's size", bytes(one), bytes(other));
-    let called = |report: &Report| {
+    let called = |report: &LoadReport| {
         let first = report.endpoints.first();
         first.map_or_else(String::new, |one| one.called.clone())
     };
     compare("what was called", called(one), called(other));
-    let revision = |report: &Report| {
+    let revision = |report: &LoadReport| {
         let first = report.endpoints.first();
         first.map_or_else(String::new, |one| one.revision.clone())
     };

@@ -10,7 +10,7 @@ use tollbook_mcp::methods::{TOOLS_CALL, mirrored_param};
 use tollbook_mcp::{Era, Version};
 use tollbook_upstream::headers::{BOTH_FORMS, JSON, PROTOCOL_VERSION, SESSION_ID};
 
-use crate::connect::params::Params;
+use crate::connect::params::HeaderParams;
 
 /// The first id. Servers that keep ids in 32 bits have room for a thousand million calls.
 const FIRST_ID: u64 = 1_000_000_000;
@@ -35,7 +35,7 @@ pub(super) struct Speech {
 
 /// A request that is sent many times.
 #[derive(Clone, Debug)]
-pub(super) struct Template {
+pub(super) struct RequestTemplate {
     path: String,
     headers: HeaderMap,
     /// Before and behind the id.
@@ -82,9 +82,9 @@ impl Speech {
         &self,
         method: &str,
         params: &Value,
-        arguments: &Params,
+        arguments: &HeaderParams,
         bytes: usize,
-    ) -> Template {
+    ) -> RequestTemplate {
         let mut meta = Map::new();
         if self.revision.era() == Era::Modern {
             for (key, value) in [
@@ -111,7 +111,7 @@ impl Speech {
             meta.insert(PADDING.to_owned(), padding.into());
             text = tail(&meta);
         }
-        Template {
+        RequestTemplate {
             path: self.path.clone(),
             headers: self.headers_of(method, params, arguments),
             head: head.to_owned(),
@@ -120,16 +120,16 @@ impl Speech {
     }
 
     /// A message that nobody answers.
-    pub(super) fn notification(&self, method: &str) -> Template {
-        Template {
+    pub(super) fn notification(&self, method: &str) -> RequestTemplate {
+        RequestTemplate {
             path: self.path.clone(),
-            headers: self.headers_of(method, &Value::Null, &Params::default()),
+            headers: self.headers_of(method, &Value::Null, &HeaderParams::default()),
             head: format!(r#"{{"jsonrpc":"2.0","method":"{method}"}}"#),
             tail: String::new(),
         }
     }
 
-    fn headers_of(&self, method: &str, params: &Value, arguments: &Params) -> HeaderMap {
+    fn headers_of(&self, method: &str, params: &Value, arguments: &HeaderParams) -> HeaderMap {
         let mut headers = self.headers.clone();
         // A session's revision is not agreed on before its first answer.
         if method != "initialize" {
@@ -154,7 +154,7 @@ impl Speech {
     }
 }
 
-impl Template {
+impl RequestTemplate {
     /// Bytes of its body.
     pub(super) fn len(&self) -> usize {
         if self.tail.is_empty() {
@@ -201,8 +201,8 @@ impl Template {
 
 impl Letter {
     /// Gives it the id of this call, which is also returned.
-    pub(super) fn number(&mut self, call: u64) -> Id {
-        let id = Id::of(call);
+    pub(super) fn number(&mut self, call: u64) -> WrittenId {
+        let id = WrittenId::of(call);
         let place = self.bytes.get_mut(self.id_at..self.id_at + ID_DIGITS);
         if let Some(place) = place {
             place.copy_from_slice(&id.0);
@@ -217,9 +217,9 @@ impl Letter {
 
 /// The id of a call, as it is written.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Id([u8; ID_DIGITS]);
+pub(super) struct WrittenId([u8; ID_DIGITS]);
 
-impl Id {
+impl WrittenId {
     fn of(call: u64) -> Self {
         let mut digits = [b'0'; ID_DIGITS];
         let mut rest = FIRST_ID.saturating_add(call);
@@ -244,15 +244,15 @@ pub(super) fn client() -> Value {
 mod tests {
     use super::*;
 
-    fn template(revision: Version, name: &str, bytes: usize) -> Template {
+    fn template(revision: Version, name: &str, bytes: usize) -> RequestTemplate {
         let host = HeaderValue::from_static("shelf.example");
         let params = json!({ "name": name, "arguments": {} });
         let speech = Speech::new("/mcp", host, None).of(revision);
-        speech.request(TOOLS_CALL, &params, &Params::default(), bytes)
+        speech.request(TOOLS_CALL, &params, &HeaderParams::default(), bytes)
     }
 
     /// Head and body of the request for a call.
-    fn sent(template: &Template, call: u64) -> (String, String) {
+    fn sent(template: &RequestTemplate, call: u64) -> (String, String) {
         let mut letter = template.letter(None);
         letter.number(call);
         let text = String::from_utf8(letter.bytes().to_vec()).expect("text");

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::fault::{Fault, Kind};
+use super::fault::{CallFault, FaultKind};
 use super::times::Times;
 
 /// Calls that were due in one slice of the run.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Slice {
+pub(super) struct SliceTally {
     pub(super) right: u64,
     pub(super) wrong: u64,
     pub(super) lost: u64,
@@ -35,9 +35,9 @@ pub(super) struct Recent {
 
 /// The figures of one thread and one endpoint.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Tally {
-    pub(super) slices: Vec<Slice>,
-    pub(super) faults: BTreeMap<Fault, Met>,
+pub(super) struct LoadTally {
+    pub(super) slices: Vec<SliceTally>,
+    pub(super) faults: BTreeMap<CallFault, Met>,
     /// How late the generator itself was with each call.
     pub(super) behind: Times,
     /// Bytes of all messages that answered.
@@ -56,10 +56,10 @@ pub(super) struct Weight {
     pub(super) before: u64,
 }
 
-impl Tally {
+impl LoadTally {
     pub(super) fn new(slices: usize) -> Self {
         Self {
-            slices: vec![Slice::default(); slices],
+            slices: vec![SliceTally::default(); slices],
             ..Self::default()
         }
     }
@@ -85,14 +85,14 @@ impl Tally {
         &mut self,
         slice: usize,
         us: u64,
-        fault: Fault,
+        fault: CallFault,
         words: impl FnOnce() -> Option<String>,
     ) {
         if let Some(slice) = self.slices.get_mut(slice) {
             match fault.kind() {
-                Kind::Wrong => slice.wrong += 1,
-                Kind::Lost => slice.lost += 1,
-                Kind::Unsent => slice.unsent += 1,
+                FaultKind::Wrong => slice.wrong += 1,
+                FaultKind::Lost => slice.lost += 1,
+                FaultKind::Unsent => slice.unsent += 1,
             }
             // Leaving out those that took longest would make the others look good.
             if fault.is_slow() {

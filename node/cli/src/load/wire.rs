@@ -8,8 +8,8 @@ use http::{HeaderValue, StatusCode};
 use httparse::{EMPTY_HEADER, Header, Status, parse_chunk_size};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::fault::Fault;
-use crate::client::Stream;
+use super::fault::CallFault;
+use crate::client::AdminSocket;
 
 /// Headers of one answer.
 const HEADERS_MAX: usize = 100;
@@ -21,18 +21,18 @@ const READ_BYTES: usize = 8 << 10;
 const EVENTS: &[u8] = b"text/event-stream";
 
 /// A connection that HTTP is spoken on.
-pub(super) struct Wire {
-    stream: Box<dyn Stream>,
+pub(super) struct LoadSocket {
+    stream: Box<dyn AdminSocket>,
     /// What has come and was not read yet.
     buffer: BytesMut,
-    body: Body,
+    body: BodyPosition,
     /// The server ends the connection after this answer.
     closes: bool,
 }
 
 /// Where in an answer's body the next byte stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Body {
+enum BodyPosition {
     /// In a chunk that goes on for so long.
     Chunk(u64),
     /// Before the length of a chunk.
@@ -49,7 +49,7 @@ enum Body {
 
 /// What an answer says before its body.
 #[derive(Clone, Debug)]
-pub(super) struct Head {
+pub(super) struct ResponseHead {
     pub(super) status: StatusCode,
     pub(super) is_events: bool,
     /// The session that the server has begun.
@@ -65,19 +65,19 @@ pub(super) enum Unsent {
     Part,
 }
 
-impl Wire {
-    pub(super) fn new(stream: Box<dyn Stream>) -> Self {
+impl LoadSocket {
+    pub(super) fn new(stream: Box<dyn AdminSocket>) -> Self {
         Self {
             stream,
             buffer: BytesMut::with_capacity(READ_BYTES),
-            body: Body::Done,
+            body: BodyPosition::Done,
             closes: false,
         }
     }
 
     /// Whether the last answer was read to its end.
     pub(super) fn is_settled(&self) -> bool {
-        self.body == Body::Done
+        self.body == BodyPosition::Done
     }
 
     /// Whether another request can be sent. A server that has hung up is noticed here without
@@ -102,7 +102,7 @@ impl Wire {
     }
 
     /// Reads up to the body of the next answer.
-    pub(super) async fn head(&mut self) -> Result<Head, Fault> {
+    pub(super) async fn head(&mut self) -> Result<ResponseHead, CallFault> {
         loop {
             match self.parse_head()? {
                 // `100 Continue` and its kind.
@@ -113,21 +113,23 @@ impl Wire {
         }
     }
 
-    fn parse_head(&mut self) -> Result<Option<Head>, Fault> {
+    fn parse_head(&mut self) -> Result<Option<ResponseHead>, CallFault> {
         let mut headers = [EMPTY_HEADER; HEADERS_MAX];
         let mut answer = httparse::Response::new(&mut headers);
-        let parsed = answer.parse(&self.buffer).map_err(|_| Fault::Unreadable)?;
+        let parsed = answer
+            .parse(&self.buffer)
+            .map_err(|_| CallFault::Unreadable)?;
         let Status::Complete(length) = parsed else {
             return Ok(None);
         };
         let status = answer.code.and_then(|code| StatusCode::from_u16(code).ok());
-        let status = status.ok_or(Fault::Unreadable)?;
-        let mut head = Head {
+        let status = status.ok_or(CallFault::Unreadable)?;
+        let mut head = ResponseHead {
             status,
             is_events: false,
             session: None,
         };
-        let mut body = Body::ToEnd;
+        let mut body = BodyPosition::ToEnd;
         self.closes = answer.version == Some(0);
         for Header { name, value } in answer.headers.iter() {
             let is = |other: &str| name.eq_ignore_ascii_case(other);
@@ -141,11 +143,11 @@ impl Wire {
                 let length = std::str::from_utf8(value).ok();
                 let length = length.and_then(|text| text.trim().parse().ok());
                 // Chunks count more, wherever they stand (RFC 9112, section 6.3).
-                if body != Body::ChunkHead {
-                    body = Body::Length(length.ok_or(Fault::Unreadable)?);
+                if body != BodyPosition::ChunkHead {
+                    body = BodyPosition::Length(length.ok_or(CallFault::Unreadable)?);
                 }
             } else if is("transfer-encoding") && says("chunked") {
-                body = Body::ChunkHead;
+                body = BodyPosition::ChunkHead;
             } else if is("connection") {
                 self.closes |= says("close");
             } else if is("content-type") {
@@ -157,57 +159,57 @@ impl Wire {
         }
         let is_bare = status.is_informational()
             || [StatusCode::NO_CONTENT, StatusCode::NOT_MODIFIED].contains(&status);
-        self.body = if is_bare || body == Body::Length(0) {
-            Body::Done
+        self.body = if is_bare || body == BodyPosition::Length(0) {
+            BodyPosition::Done
         } else {
             body
         };
-        self.closes |= self.body == Body::ToEnd;
+        self.closes |= self.body == BodyPosition::ToEnd;
         self.buffer.advance(length);
         Ok(Some(head))
     }
 
     /// Adds what has come of the body to `to`, or waits for it. False: there is no more.
-    pub(super) async fn more(&mut self, to: &mut Vec<u8>) -> Result<bool, Fault> {
+    pub(super) async fn more(&mut self, to: &mut Vec<u8>) -> Result<bool, CallFault> {
         loop {
             match self.body {
-                Body::Done => return Ok(false),
-                Body::Length(left) => {
+                BodyPosition::Done => return Ok(false),
+                BodyPosition::Length(left) => {
                     let left = left - self.take(left, to).await?;
                     self.body = if left == 0 {
-                        Body::Done
+                        BodyPosition::Done
                     } else {
-                        Body::Length(left)
+                        BodyPosition::Length(left)
                     };
                     return Ok(true);
                 }
-                Body::Chunk(0) => match self.line().await? {
-                    0 => self.body = Body::ChunkHead,
-                    _ => return Err(Fault::Unreadable),
+                BodyPosition::Chunk(0) => match self.line().await? {
+                    0 => self.body = BodyPosition::ChunkHead,
+                    _ => return Err(CallFault::Unreadable),
                 },
-                Body::Chunk(left) => {
-                    self.body = Body::Chunk(left - self.take(left, to).await?);
+                BodyPosition::Chunk(left) => {
+                    self.body = BodyPosition::Chunk(left - self.take(left, to).await?);
                     return Ok(true);
                 }
-                Body::ChunkHead => match parse_chunk_size(&self.buffer) {
+                BodyPosition::ChunkHead => match parse_chunk_size(&self.buffer) {
                     Ok(Status::Complete((length, size))) => {
                         self.buffer.advance(length);
                         self.body = match size {
-                            0 => Body::Trailer,
-                            size => Body::Chunk(size),
+                            0 => BodyPosition::Trailer,
+                            size => BodyPosition::Chunk(size),
                         };
                     }
                     Ok(Status::Partial) => self.fill().await?,
-                    Err(_odd) => return Err(Fault::Unreadable),
+                    Err(_odd) => return Err(CallFault::Unreadable),
                 },
-                Body::Trailer => {
+                BodyPosition::Trailer => {
                     if self.line().await? == 0 {
-                        self.body = Body::Done;
+                        self.body = BodyPosition::Done;
                     }
                 }
-                Body::ToEnd => {
+                BodyPosition::ToEnd => {
                     if self.buffer.is_empty() && self.read().await? == 0 {
-                        self.body = Body::Done;
+                        self.body = BodyPosition::Done;
                         return Ok(false);
                     }
                     self.take(u64::MAX, to).await?;
@@ -218,7 +220,7 @@ impl Wire {
     }
 
     /// Moves at most so many bytes from the buffer to `to`, and at least one.
-    async fn take(&mut self, most: u64, to: &mut Vec<u8>) -> Result<u64, Fault> {
+    async fn take(&mut self, most: u64, to: &mut Vec<u8>) -> Result<u64, CallFault> {
         if self.buffer.is_empty() {
             self.fill().await?;
         }
@@ -230,7 +232,7 @@ impl Wire {
     }
 
     /// Passes over the rest of a line, and says how long it was.
-    async fn line(&mut self) -> Result<usize, Fault> {
+    async fn line(&mut self) -> Result<usize, CallFault> {
         loop {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 let line = self.buffer.get(..end).unwrap_or_default();
@@ -243,20 +245,20 @@ impl Wire {
     }
 
     /// Reads more of something that is not whole.
-    async fn fill(&mut self) -> Result<(), Fault> {
+    async fn fill(&mut self) -> Result<(), CallFault> {
         if self.buffer.len() > HEAD_BYTES_MAX {
-            return Err(Fault::TooLarge);
+            return Err(CallFault::TooLarge);
         }
         match self.read().await? {
-            0 => Err(Fault::Broken),
+            0 => Err(CallFault::Broken),
             _ => Ok(()),
         }
     }
 
-    async fn read(&mut self) -> Result<usize, Fault> {
+    async fn read(&mut self) -> Result<usize, CallFault> {
         self.buffer.reserve(READ_BYTES);
         let read = self.stream.read_buf(&mut self.buffer).await;
-        read.map_err(|_broken| Fault::Broken)
+        read.map_err(|_broken| CallFault::Broken)
     }
 }
 
@@ -266,9 +268,9 @@ mod tests {
 
     /// What is read of an answer that comes in pieces of so many bytes, and whether the connection
     /// can be used again.
-    async fn read(answer: &str, piece: usize) -> (Result<(u16, String), Fault>, bool) {
+    async fn read(answer: &str, piece: usize) -> (Result<(u16, String), CallFault>, bool) {
         let (near, mut far) = tokio::io::duplex(piece);
-        let mut wire = Wire::new(Box::new(near));
+        let mut wire = LoadSocket::new(Box::new(near));
         let writes = async {
             far.write_all(answer.as_bytes()).await.expect("it is read");
             far
@@ -331,10 +333,10 @@ mod tests {
     #[tokio::test]
     async fn what_is_cut_or_no_answer_is_told_apart() {
         let cut = "HTTP/1.1 200 OK\r\nX: close\r\nContent-Length: 9\r\n\r\nhell";
-        assert_eq!(read(cut, 99).await.0, Err(Fault::Broken));
+        assert_eq!(read(cut, 99).await.0, Err(CallFault::Broken));
         let odd = "SSH-2.0-OpenSSH\r\n\r\n";
-        assert_eq!(read(odd, 99).await.0, Err(Fault::Unreadable));
+        assert_eq!(read(odd, 99).await.0, Err(CallFault::Unreadable));
         let chunk = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nab\r\n";
-        assert_eq!(read(chunk, 99).await.0, Err(Fault::Unreadable));
+        assert_eq!(read(chunk, 99).await.0, Err(CallFault::Unreadable));
     }
 }

@@ -12,10 +12,10 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Either, Full, StreamBody};
 use serde_json::{Value, json};
 
-use super::Era;
+use super::SampleEra;
 
 /// A reply that is held whole, or a stream of events.
-pub(super) type Body = Either<Full<Bytes>, UnsyncBoxBody<Bytes, Infallible>>;
+pub(super) type SampleBody = Either<Full<Bytes>, UnsyncBoxBody<Bytes, Infallible>>;
 
 /// JSON-RPC codes in use.
 pub(super) mod code {
@@ -35,8 +35,8 @@ pub(super) fn server_info() -> Value {
 }
 
 /// A result, with what its era adds.
-pub(super) fn result(id: &Value, mut result: Value, era: Era) -> Value {
-    if era == Era::Modern
+pub(super) fn result(id: &Value, mut result: Value, era: SampleEra) -> Value {
+    if era == SampleEra::Modern
         && let Some(object) = result.as_object_mut()
     {
         object.insert("resultType".to_owned(), "complete".into());
@@ -47,7 +47,7 @@ pub(super) fn result(id: &Value, mut result: Value, era: Era) -> Value {
 }
 
 /// A tool's result.
-pub(super) fn tool_result(id: &Value, text: &str, is_error: bool, era: Era) -> Value {
+pub(super) fn tool_result(id: &Value, text: &str, is_error: bool, era: SampleEra) -> Value {
     let content = json!([{ "type": "text", "text": text }]);
     result(id, json!({ "content": content, "isError": is_error }), era)
 }
@@ -62,7 +62,7 @@ pub(super) fn error(id: &Value, code: i64, message: &str, data: Option<Value>) -
 }
 
 /// A message as a response.
-pub(super) fn message(status: StatusCode, message: &Value) -> Response<Body> {
+pub(super) fn message(status: StatusCode, message: &Value) -> Response<SampleBody> {
     let mut response = Response::new(Either::Left(Full::new(Bytes::from(message.to_string()))));
     *response.status_mut() = status;
     let json = HeaderValue::from_static("application/json");
@@ -71,7 +71,7 @@ pub(super) fn message(status: StatusCode, message: &Value) -> Response<Body> {
 }
 
 /// A response without body.
-pub(super) fn empty(status: StatusCode) -> Response<Body> {
+pub(super) fn empty(status: StatusCode) -> Response<SampleBody> {
     let mut response = Response::new(Either::Left(Full::new(Bytes::new())));
     *response.status_mut() = status;
     response
@@ -84,7 +84,7 @@ pub(super) fn events(
     delay: Duration,
     token: Option<Value>,
     last: &Value,
-) -> Response<Body> {
+) -> Response<SampleBody> {
     let last = format!("event: message\ndata: {last}\n\n");
     let frames = stream::unfold((1, Some(last)), move |(step, mut last)| {
         let token = token.clone();

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 /// The tools, in the order in which they are listed, with their counters.
 #[derive(Debug)]
 pub(super) struct Catalogue {
-    tools: Vec<Tool>,
+    tools: Vec<SampleTool>,
     by_name: HashMap<String, usize>,
     listed: Value,
     unknown: AtomicU64,
@@ -16,7 +16,7 @@ pub(super) struct Catalogue {
 
 /// One tool.
 #[derive(Debug)]
-pub(super) struct Tool {
+pub(super) struct SampleTool {
     pub(super) behaviour: Behaviour,
     name: String,
     schema: Value,
@@ -43,7 +43,7 @@ impl Catalogue {
     pub(super) fn new() -> Self {
         let text = include_str!("tools.json");
         let entries: Vec<Value> = serde_json::from_str(text).expect("tools.json is an array");
-        let tools: Vec<Tool> = entries.iter().map(Tool::new).collect();
+        let tools: Vec<SampleTool> = entries.iter().map(SampleTool::new).collect();
         let by_name = tools
             .iter()
             .enumerate()
@@ -64,7 +64,7 @@ impl Catalogue {
     }
 
     /// The tool of that name; its counter goes up. Unknown names are counted together.
-    pub(super) fn called(&self, name: &str) -> Option<&Tool> {
+    pub(super) fn called(&self, name: &str) -> Option<&SampleTool> {
         let tool = self.tool(name);
         let counter = tool.map_or(&self.unknown, |tool| &tool.calls);
         counter.fetch_add(1, Ordering::Relaxed);
@@ -73,12 +73,12 @@ impl Catalogue {
 
     /// Calls of one tool so far.
     pub(crate) fn calls(&self, name: &str) -> u64 {
-        self.tool(name).map_or(0, Tool::calls)
+        self.tool(name).map_or(0, SampleTool::calls)
     }
 
     /// Calls of all tools so far, unknown ones too.
     pub(super) fn total(&self) -> u64 {
-        let known: u64 = self.tools.iter().map(Tool::calls).sum();
+        let known: u64 = self.tools.iter().map(SampleTool::calls).sum();
         known.saturating_add(self.unknown.load(Ordering::Relaxed))
     }
 
@@ -92,14 +92,14 @@ impl Catalogue {
         json!({ "tools": tools, "total": self.total(), "unknown": unknown })
     }
 
-    fn tool(&self, name: &str) -> Option<&Tool> {
+    fn tool(&self, name: &str) -> Option<&SampleTool> {
         self.by_name
             .get(name)
             .and_then(|index| self.tools.get(*index))
     }
 }
 
-impl Tool {
+impl SampleTool {
     fn new(entry: &Value) -> Self {
         let text = |key: &str| {
             let value = entry.get(key).and_then(Value::as_str);

@@ -31,9 +31,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use self::answers::{Body, code};
+use self::answers::{SampleBody, code};
 use self::catalogue::Catalogue;
-use self::sessions::Sessions;
+use self::sessions::SampleSessions;
 
 /// Bytes of one request.
 const BODY_BYTES_MAX: usize = 4 << 20;
@@ -48,7 +48,7 @@ const SESSION_ID: &str = "mcp-session-id";
 
 /// Which rules a request is under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Era {
+enum SampleEra {
     /// Handshake and session.
     Legacy,
     /// 2026-07-28: each request stands alone.
@@ -57,7 +57,7 @@ enum Era {
 
 /// A legacy protocol version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Version {
+enum LegacyVersion {
     March2025,
     June2025,
     November2025,
@@ -67,12 +67,12 @@ enum Version {
 #[derive(Clone, Debug)]
 pub struct Sample {
     address: SocketAddr,
-    shared: Arc<Shared>,
+    shared: Arc<SampleShared>,
 }
 
-struct Shared {
+struct SampleShared {
     catalogue: Catalogue,
-    sessions: Sessions,
+    sessions: SampleSessions,
     stop: CancellationToken,
     /// A page in a browser on this machine may not reach in by a name of its own.
     loopback_only: bool,
@@ -81,15 +81,15 @@ struct Shared {
 /// The connection is closed without a reply.
 #[derive(Debug, thiserror::Error)]
 #[error("the sample server closes this connection")]
-struct Crash;
+struct Hangup;
 
 impl Sample {
     /// Serves on `listener` until [`Sample::stop`]; `tasks` does not end before that.
     pub fn start(listener: TcpListener, tasks: &TaskTracker) -> io::Result<Self> {
         let address = listener.local_addr()?;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SampleShared {
             catalogue: Catalogue::new(),
-            sessions: Sessions::default(),
+            sessions: SampleSessions::default(),
             stop: CancellationToken::new(),
             loopback_only: address.ip().is_loopback(),
         });
@@ -124,15 +124,15 @@ impl Sample {
     }
 }
 
-impl fmt::Debug for Shared {
+impl fmt::Debug for SampleShared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shared")
+        f.debug_struct("SampleShared")
             .field("total", &self.catalogue.total())
             .finish_non_exhaustive()
     }
 }
 
-async fn accept(listener: TcpListener, shared: Arc<Shared>, tasks: TaskTracker) {
+async fn accept(listener: TcpListener, shared: Arc<SampleShared>, tasks: TaskTracker) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let accepted = async {
@@ -154,7 +154,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, tasks: TaskTracker) 
     }
 }
 
-async fn serve(stream: TcpStream, shared: Arc<Shared>, _place: OwnedSemaphorePermit) {
+async fn serve(stream: TcpStream, shared: Arc<SampleShared>, _place: OwnedSemaphorePermit) {
     if stream.set_nodelay(true).is_err() {
         return;
     }
@@ -176,7 +176,10 @@ async fn serve(stream: TcpStream, shared: Arc<Shared>, _place: OwnedSemaphorePer
     }
 }
 
-async fn answer(shared: Arc<Shared>, request: Request<Incoming>) -> Result<Response<Body>, Crash> {
+async fn answer(
+    shared: Arc<SampleShared>,
+    request: Request<Incoming>,
+) -> Result<Response<SampleBody>, Hangup> {
     let path = request.uri().path().trim_end_matches('/');
     if !is_near(request.headers(), shared.loopback_only) {
         return Ok(answers::empty(StatusCode::FORBIDDEN));
@@ -202,7 +205,10 @@ async fn answer(shared: Arc<Shared>, request: Request<Incoming>) -> Result<Respo
     }
 }
 
-async fn post(shared: &Arc<Shared>, request: Request<Incoming>) -> Result<Response<Body>, Crash> {
+async fn post(
+    shared: &Arc<SampleShared>,
+    request: Request<Incoming>,
+) -> Result<Response<SampleBody>, Hangup> {
     let (parts, body) = request.into_parts();
     let json = parts.headers.get(CONTENT_TYPE).is_some_and(is_json);
     if !json || parts.headers.contains_key(CONTENT_ENCODING) {
@@ -220,7 +226,7 @@ async fn post(shared: &Arc<Shared>, request: Request<Incoming>) -> Result<Respon
     }
 }
 
-fn end_session(shared: &Shared, headers: &HeaderMap) -> Response<Body> {
+fn end_session(shared: &SampleShared, headers: &HeaderMap) -> Response<SampleBody> {
     let id = headers.get(SESSION_ID).map(session_id);
     answers::empty(match id {
         None => StatusCode::BAD_REQUEST,

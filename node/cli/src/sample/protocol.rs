@@ -6,9 +6,9 @@ use base64ct::{Base64, Encoding as _};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use serde_json::{Map, Value, json};
 
-use super::answers::{self, Body, code};
-use super::catalogue::{Behaviour, Tool, number_or};
-use super::{Crash, Era, SESSION_ID, Shared, Version, session_id};
+use super::answers::{self, SampleBody, code};
+use super::catalogue::{Behaviour, SampleTool, number_or};
+use super::{Hangup, LegacyVersion, SESSION_ID, SampleEra, SampleShared, session_id};
 
 pub(super) const MODERN: &str = "2026-07-28";
 pub(super) const VERSION: &str = "mcp-protocol-version";
@@ -21,16 +21,16 @@ const BATCH_MAX: usize = 64;
 
 /// One message, taken apart.
 #[derive(Debug)]
-struct Message {
+struct SampleMessage {
     id: Value,
     method: String,
     params: Map<String, Value>,
 }
 
 /// What a body holds.
-enum Kind {
+enum BodyKind {
     /// Asks for an answer.
-    Request(Message),
+    Request(SampleMessage),
     /// A notification, or the answer to a request that this server never makes.
     Silent(Map<String, Value>),
     /// Neither.
@@ -38,7 +38,7 @@ enum Kind {
 }
 
 /// What a request came to.
-enum Done {
+enum SampleResult {
     /// The connection is closed.
     Crash,
     /// An answer.
@@ -52,7 +52,7 @@ enum Done {
     },
 }
 
-impl Version {
+impl LegacyVersion {
     fn from_name(name: &str) -> Option<Self> {
         [Self::March2025, Self::June2025, Self::November2025]
             .into_iter()
@@ -70,26 +70,26 @@ impl Version {
 
 /// Answers one POST.
 pub(crate) async fn answer(
-    shared: &Shared,
+    shared: &SampleShared,
     headers: &HeaderMap,
     body: Value,
-) -> Result<Response<Body>, Crash> {
+) -> Result<Response<SampleBody>, Hangup> {
     let header = text(headers, VERSION);
-    let known = header.is_none_or(|name| Version::from_name(name).is_some());
+    let known = header.is_none_or(|name| LegacyVersion::from_name(name).is_some());
     if known && let Value::Array(messages) = body {
         return batch(shared, headers, messages).await;
     }
-    match Kind::of(body) {
-        Kind::Request(message) if known && message.meta(META_VERSION).is_none() => {
+    match BodyKind::of(body) {
+        BodyKind::Request(message) if known && message.meta(META_VERSION).is_none() => {
             legacy(shared, headers, message).await
         }
-        Kind::Request(message) => modern(shared, headers, message).await,
-        Kind::Silent(object) => Ok(silent(shared, headers, &object)),
-        Kind::Invalid => Ok(invalid("a JSON-RPC message is an object with a method")),
+        BodyKind::Request(message) => modern(shared, headers, message).await,
+        BodyKind::Silent(object) => Ok(silent(shared, headers, &object)),
+        BodyKind::Invalid => Ok(invalid("a JSON-RPC message is an object with a method")),
     }
 }
 
-impl Kind {
+impl BodyKind {
     fn of(body: Value) -> Self {
         let Value::Object(mut object) = body else {
             return Self::Invalid;
@@ -108,12 +108,14 @@ impl Kind {
             (Some(_), None) => Self::Silent(object),
             (Some(method), Some(id)) if id.is_string() || id.is_i64() || id.is_u64() => {
                 match object.remove("params") {
-                    None => Self::Request(Message {
+                    None => Self::Request(SampleMessage {
                         id,
                         method,
                         params: Map::new(),
                     }),
-                    Some(Value::Object(params)) => Self::Request(Message { id, method, params }),
+                    Some(Value::Object(params)) => {
+                        Self::Request(SampleMessage { id, method, params })
+                    }
                     Some(_) => Self::Invalid,
                 }
             }
@@ -122,7 +124,7 @@ impl Kind {
     }
 }
 
-impl Message {
+impl SampleMessage {
     fn meta(&self, key: &str) -> Option<&Value> {
         self.params.get("_meta")?.get(key)
     }
@@ -136,34 +138,34 @@ impl Message {
 }
 
 async fn legacy(
-    shared: &Shared,
+    shared: &SampleShared,
     headers: &HeaderMap,
-    message: Message,
-) -> Result<Response<Body>, Crash> {
+    message: SampleMessage,
+) -> Result<Response<SampleBody>, Hangup> {
     if message.method == "initialize" {
         return Ok(initialize(shared, &message));
     }
     match session(shared, headers) {
-        Ok(_version) => respond(request(shared, message, Era::Legacy).await, headers),
+        Ok(_version) => respond(request(shared, message, SampleEra::Legacy).await, headers),
         Err((status, error)) => Ok(answers::message(status, &error)),
     }
 }
 
-fn initialize(shared: &Shared, message: &Message) -> Response<Body> {
+fn initialize(shared: &SampleShared, message: &SampleMessage) -> Response<SampleBody> {
     let asked = message
         .params
         .get("protocolVersion")
         .and_then(Value::as_str);
     let version = asked
-        .and_then(Version::from_name)
-        .unwrap_or(Version::November2025);
+        .and_then(LegacyVersion::from_name)
+        .unwrap_or(LegacyVersion::November2025);
     let result = json!({
         "protocolVersion": version.name(),
         "capabilities": { "tools": { "listChanged": false } },
         "serverInfo": answers::server_info(),
         "instructions": "Sample tools. None of them touches anything real.",
     });
-    let result = answers::result(&message.id, result, Era::Legacy);
+    let result = answers::result(&message.id, result, SampleEra::Legacy);
     let mut response = answers::message(StatusCode::OK, &result);
     let id = shared.sessions.start(version).to_string();
     if let Ok(id) = HeaderValue::try_from(id) {
@@ -174,7 +176,10 @@ fn initialize(shared: &Shared, message: &Message) -> Response<Body> {
     response
 }
 
-fn session(shared: &Shared, headers: &HeaderMap) -> Result<Version, (StatusCode, Value)> {
+fn session(
+    shared: &SampleShared,
+    headers: &HeaderMap,
+) -> Result<LegacyVersion, (StatusCode, Value)> {
     let error = |code, text| answers::error(&Value::Null, code, text, None);
     let Some(id) = headers.get(SESSION_ID) else {
         let text = "Bad Request: Mcp-Session-Id header is required";
@@ -191,30 +196,30 @@ fn session(shared: &Shared, headers: &HeaderMap) -> Result<Version, (StatusCode,
 }
 
 async fn batch(
-    shared: &Shared,
+    shared: &SampleShared,
     headers: &HeaderMap,
     messages: Vec<Value>,
-) -> Result<Response<Body>, Crash> {
+) -> Result<Response<SampleBody>, Hangup> {
     match session(shared, headers) {
         Err((status, error)) => return Ok(answers::message(status, &error)),
-        Ok(Version::June2025 | Version::November2025) => {
+        Ok(LegacyVersion::June2025 | LegacyVersion::November2025) => {
             return Ok(invalid("batches were removed in 2025-06-18"));
         }
-        Ok(Version::March2025) => {}
+        Ok(LegacyVersion::March2025) => {}
     }
     if messages.is_empty() || messages.len() > BATCH_MAX {
         return Ok(invalid("a batch has 1 to 64 messages"));
     }
     let mut replies = Vec::with_capacity(messages.len());
     for message in messages {
-        match Kind::of(message) {
-            Kind::Request(message) => match request(shared, message, Era::Legacy).await {
-                Done::Reply(reply) => replies.push(reply),
-                Done::Stream { last, .. } => replies.push(last),
-                Done::Crash => return Err(Crash),
+        match BodyKind::of(message) {
+            BodyKind::Request(message) => match request(shared, message, SampleEra::Legacy).await {
+                SampleResult::Reply(reply) => replies.push(reply),
+                SampleResult::Stream { last, .. } => replies.push(last),
+                SampleResult::Crash => return Err(Hangup),
             },
-            Kind::Silent(_) => {}
-            Kind::Invalid => {
+            BodyKind::Silent(_) => {}
+            BodyKind::Invalid => {
                 let text = "a JSON-RPC message is an object with a method";
                 replies.push(answers::error(
                     &Value::Null,
@@ -231,7 +236,11 @@ async fn batch(
     Ok(answers::message(StatusCode::OK, &Value::from(replies)))
 }
 
-fn silent(shared: &Shared, headers: &HeaderMap, object: &Map<String, Value>) -> Response<Body> {
+fn silent(
+    shared: &SampleShared,
+    headers: &HeaderMap,
+    object: &Map<String, Value>,
+) -> Response<SampleBody> {
     let in_meta = object
         .get("params")
         .and_then(|params| params.get("_meta")?.get(META_VERSION));
@@ -245,10 +254,10 @@ fn silent(shared: &Shared, headers: &HeaderMap, object: &Map<String, Value>) -> 
 }
 
 async fn modern(
-    shared: &Shared,
+    shared: &SampleShared,
     headers: &HeaderMap,
-    message: Message,
-) -> Result<Response<Body>, Crash> {
+    message: SampleMessage,
+) -> Result<Response<SampleBody>, Hangup> {
     if let Some((code, text, data)) = objection(headers, &message) {
         let error = answers::error(&message.id, code, &text, data);
         return Ok(answers::message(StatusCode::BAD_REQUEST, &error));
@@ -261,18 +270,18 @@ async fn modern(
             "ttlMs": LIST_TTL_MS,
             "cacheScope": "public",
         });
-        let result = answers::result(&message.id, result, Era::Modern);
+        let result = answers::result(&message.id, result, SampleEra::Modern);
         return Ok(answers::message(StatusCode::OK, &result));
     }
     if !["tools/call", "tools/list"].contains(&message.method.as_str()) {
         let error = unknown_method(&message);
         return Ok(answers::message(StatusCode::NOT_FOUND, &error));
     }
-    respond(request(shared, message, Era::Modern).await, headers)
+    respond(request(shared, message, SampleEra::Modern).await, headers)
 }
 
 /// What is wrong with a modern request's `_meta` or mirrored headers.
-fn objection(headers: &HeaderMap, message: &Message) -> Option<(i64, String, Option<Value>)> {
+fn objection(headers: &HeaderMap, message: &SampleMessage) -> Option<(i64, String, Option<Value>)> {
     let params = |text: &str| Some((code::INVALID_PARAMS, text.to_owned(), None));
     let Some(version) = message.meta(META_VERSION).and_then(Value::as_str) else {
         return params("_meta lacks io.modelcontextprotocol/protocolVersion");
@@ -313,39 +322,39 @@ fn decoded(text: &str) -> Option<String> {
     }
 }
 
-async fn request(shared: &Shared, message: Message, era: Era) -> Done {
+async fn request(shared: &SampleShared, message: SampleMessage, era: SampleEra) -> SampleResult {
     match message.method.as_str() {
-        "ping" => Done::Reply(answers::result(&message.id, json!({}), era)),
+        "ping" => SampleResult::Reply(answers::result(&message.id, json!({}), era)),
         "tools/list" => {
             let mut result = json!({ "tools": shared.catalogue.listed() });
-            if let (Era::Modern, Some(result)) = (era, result.as_object_mut()) {
+            if let (SampleEra::Modern, Some(result)) = (era, result.as_object_mut()) {
                 result.insert("ttlMs".to_owned(), LIST_TTL_MS.into());
                 result.insert("cacheScope".to_owned(), "public".into());
             }
-            Done::Reply(answers::result(&message.id, result, era))
+            SampleResult::Reply(answers::result(&message.id, result, era))
         }
         "tools/call" => call(shared, message, era).await,
-        _ => Done::Reply(unknown_method(&message)),
+        _ => SampleResult::Reply(unknown_method(&message)),
     }
 }
 
-async fn call(shared: &Shared, mut message: Message, era: Era) -> Done {
+async fn call(shared: &SampleShared, mut message: SampleMessage, era: SampleEra) -> SampleResult {
     let name = message.name().to_owned();
     let id = message.id;
     let Some(tool) = shared.catalogue.called(&name) else {
         let text = format!("Unknown tool: {name}");
-        return Done::Reply(answers::error(&id, code::INVALID_PARAMS, &text, None));
+        return SampleResult::Reply(answers::error(&id, code::INVALID_PARAMS, &text, None));
     };
     let arguments = match message.params.remove("arguments") {
         None | Some(Value::Null) => Map::new(),
         Some(Value::Object(arguments)) => arguments,
         Some(_) => {
             let text = "arguments must be an object";
-            return Done::Reply(answers::error(&id, code::INVALID_PARAMS, text, None));
+            return SampleResult::Reply(answers::error(&id, code::INVALID_PARAMS, text, None));
         }
     };
     if let Some(complaint) = tool.complaint(&arguments) {
-        return Done::Reply(answers::tool_result(&id, &complaint, true, era));
+        return SampleResult::Reply(answers::tool_result(&id, &complaint, true, era));
     }
     let token = message
         .params
@@ -360,25 +369,25 @@ async fn call(shared: &Shared, mut message: Message, era: Era) -> Done {
 }
 
 async fn run(
-    shared: &Shared,
-    tool: &Tool,
+    shared: &SampleShared,
+    tool: &SampleTool,
     arguments: &Map<String, Value>,
     result: impl Fn(&str, bool) -> Value,
-) -> Done {
+) -> SampleResult {
     let text = tool.answer(arguments);
     match tool.behaviour {
-        Behaviour::Answer => Done::Reply(result(&text, false)),
-        Behaviour::Crash => Done::Crash,
-        Behaviour::Fail => Done::Reply(result(&text, true)),
+        Behaviour::Answer => SampleResult::Reply(result(&text, false)),
+        Behaviour::Crash => SampleResult::Crash,
+        Behaviour::Fail => SampleResult::Reply(result(&text, true)),
         Behaviour::Hang if arguments.contains_key("ms") => {
             tokio::time::sleep(Duration::from_millis(number_or(arguments, "ms", 0))).await;
-            Done::Reply(result(&text, false))
+            SampleResult::Reply(result(&text, false))
         }
         Behaviour::Hang => {
             shared.stop.cancelled().await;
-            Done::Crash
+            SampleResult::Crash
         }
-        Behaviour::Stream => Done::Stream {
+        Behaviour::Stream => SampleResult::Stream {
             steps: number_or(arguments, "steps", 3),
             delay: Duration::from_millis(number_or(arguments, "delay_ms", 100)),
             token: None,
@@ -387,7 +396,7 @@ async fn run(
     }
 }
 
-impl Done {
+impl SampleResult {
     fn with_token(self, given: Option<Value>) -> Self {
         match self {
             Self::Stream {
@@ -406,18 +415,18 @@ impl Done {
     }
 }
 
-fn respond(done: Done, headers: &HeaderMap) -> Result<Response<Body>, Crash> {
+fn respond(done: SampleResult, headers: &HeaderMap) -> Result<Response<SampleBody>, Hangup> {
     match done {
-        Done::Crash => Err(Crash),
-        Done::Reply(reply) => Ok(answers::message(StatusCode::OK, &reply)),
-        Done::Stream {
+        SampleResult::Crash => Err(Hangup),
+        SampleResult::Reply(reply) => Ok(answers::message(StatusCode::OK, &reply)),
+        SampleResult::Stream {
             steps,
             delay,
             token,
             last,
         } if takes_events(headers) => Ok(answers::events(steps, delay, token, &last)),
         // A client that takes no stream gets no progress.
-        Done::Stream { last, .. } => Ok(answers::message(StatusCode::OK, &last)),
+        SampleResult::Stream { last, .. } => Ok(answers::message(StatusCode::OK, &last)),
     }
 }
 
@@ -428,12 +437,12 @@ fn takes_events(headers: &HeaderMap) -> bool {
         .any(|text| text.contains("text/event-stream"))
 }
 
-fn unknown_method(message: &Message) -> Value {
+fn unknown_method(message: &SampleMessage) -> Value {
     let text = format!("Method not found: {}", message.method);
     answers::error(&message.id, code::METHOD_NOT_FOUND, &text, None)
 }
 
-fn invalid(text: &str) -> Response<Body> {
+fn invalid(text: &str) -> Response<SampleBody> {
     let error = answers::error(&Value::Null, code::INVALID_REQUEST, text, None);
     answers::message(StatusCode::BAD_REQUEST, &error)
 }

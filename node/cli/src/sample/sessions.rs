@@ -5,24 +5,24 @@ use std::collections::{HashMap, VecDeque};
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
-use super::Version;
+use super::LegacyVersion;
 
 /// Sessions at once. Beyond it the oldest ends: many clients never end theirs.
 const SESSIONS_MAX: usize = 65_536;
 
 #[derive(Debug, Default)]
-pub(super) struct Sessions {
+pub(super) struct SampleSessions {
     open: Mutex<OpenSessions>,
 }
 
 #[derive(Debug, Default)]
 struct OpenSessions {
-    versions: HashMap<Uuid, Version>,
+    versions: HashMap<Uuid, LegacyVersion>,
     order: VecDeque<Uuid>,
 }
 
-impl Sessions {
-    pub(super) fn start(&self, version: Version) -> Uuid {
+impl SampleSessions {
+    pub(super) fn start(&self, version: LegacyVersion) -> Uuid {
         let id = Uuid::new_v4();
         let mut open = self.lock();
         open.versions.insert(id, version);
@@ -35,7 +35,7 @@ impl Sessions {
         id
     }
 
-    pub(super) fn version(&self, id: &Uuid) -> Option<Version> {
+    pub(super) fn version(&self, id: &Uuid) -> Option<LegacyVersion> {
         self.lock().versions.get(id).copied()
     }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
-use tollbook_raft::{CaCertificate, Clock, ask_to_join};
+use tollbook_raft::{CaCertificate, WallClock, ask_to_join};
 use tollbook_state::command::{Micros, SPEAKS};
 use tollbook_storage::{Engine as _, FORMAT, MetaKey, Paths, Rocks};
 
@@ -117,7 +117,7 @@ async fn a_program_older_than_the_cluster_does_not_join() {
     let peer = node.json(&["cluster", "status"])["nodes"][0]["peer"].clone();
     let request = json!({ "v": 1, "token": "", "name": "old", "data": "", "peer": "",
         "verifier_key": "", "public": "", "proof": "" });
-    let clock: Clock = Arc::new(|| {
+    let clock: WallClock = Arc::new(|| {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap();
         Micros(now.as_micros().try_into().unwrap())
     });

@@ -6,7 +6,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use tollbook_policy::goregex::{GoRegex, Limits};
+use tollbook_policy::goregex::{GoRegex, PatternLimits};
 use tollbook_policy::{Finding, Severity, check};
 
 use crate::{code, data, run, stdout};
@@ -148,7 +148,7 @@ impl At<'_> {
             "maxLength" => length.is_none_or(|length| length <= self.wanted_size()),
             "pattern" => value.as_str().is_none_or(|text| {
                 let pattern = self.wanted.as_str().unwrap();
-                GoRegex::new(pattern, &Limits::default())
+                GoRegex::new(pattern, &PatternLimits::default())
                     .unwrap()
                     .is_match(text)
                     .unwrap()

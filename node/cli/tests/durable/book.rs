@@ -6,8 +6,8 @@ use std::path::Path;
 use serde_json::Value;
 
 use tollbook::trial::Trial;
-use tollbook_audit::dir::{Options, Records, verify};
-use tollbook_control::node::Start;
+use tollbook_audit::dir::{Records, VerifyOptions, verify};
+use tollbook_control::node::StartOptions;
 use tollbook_upstream::clock::Clock;
 
 use crate::line::Line;
@@ -34,16 +34,19 @@ pub(crate) fn outcomes(records: &[Value]) -> BTreeMap<String, String> {
 }
 
 pub(crate) fn verdict(dir: &Path) -> String {
-    verify(dir, &Options::default()).verdict.name().to_owned()
+    verify(dir, &VerifyOptions::default())
+        .verdict
+        .name()
+        .to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_book_closed_in_good_order_is_valid_and_no_flipped_byte_of_it_passes() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("node");
-    let start = Start {
+    let start = StartOptions {
         clock: Clock::default(),
-        ..Start::default()
+        ..StartOptions::default()
     };
     let trial = Trial::start(&dir, 0, start).await.unwrap();
     trial.apply("echo", POLICY).await.unwrap();
@@ -76,7 +79,7 @@ async fn a_book_closed_in_good_order_is_valid_and_no_flipped_byte_of_it_passes()
             let mut bad = good.clone();
             bad[at] ^= 1 << (at % 8);
             write(&segment, &bad);
-            let report = verify(&dir, &Options::default());
+            let report = verify(&dir, &VerifyOptions::default());
             assert_eq!(report.verdict.name(), "tampered", "byte {at}");
             let finding = report.finding.unwrap();
             assert!(

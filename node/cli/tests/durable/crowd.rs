@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tollbook::trial::Trial;
-use tollbook_control::node::Start;
+use tollbook_control::node::StartOptions;
 use tollbook_upstream::clock::Clock;
 
 use crate::book::{outcomes, records, verdict};
@@ -20,9 +20,9 @@ const ARGUMENTS: &str = r#"{"text":"hello"}"#;
 async fn of_200_calls_at_once_on_a_limit_of_50_exactly_50_reach_the_server() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("node");
-    let start = Start {
+    let start = StartOptions {
         clock: Clock::away_from_the_hour(),
-        ..Start::default()
+        ..StartOptions::default()
     };
     let trial = Trial::start(&dir, 0, start).await.unwrap();
     trial.apply("fifty", FIFTY).await.unwrap();
@@ -78,7 +78,9 @@ async fn of_200_calls_at_once_on_a_limit_of_50_exactly_50_reach_the_server() {
 async fn after_a_revocation_is_acknowledged_no_intent_of_its_grant_commits() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("node");
-    let trial = Trial::start(&dir, 0, Start::default()).await.unwrap();
+    let trial = Trial::start(&dir, 0, StartOptions::default())
+        .await
+        .unwrap();
     trial.apply("all", ALL).await.unwrap();
     let grant = trial
         .grant("leaver", trial.server, Some("all"))

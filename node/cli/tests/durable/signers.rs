@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use tollbook_audit::dir::{Options as Verifying, verify};
+use tollbook_audit::dir::{VerifyOptions, verify};
 use tollbook_audit::note::Note;
 use tollbook_audit::trust::{Trust, cluster_text};
 use tollbook_control::config::Config;
 use tollbook_control::dir::{Dir, DirError};
-use tollbook_control::node::{NodeError, Running, Start};
-use tollbook_raft::{Cluster, Options};
+use tollbook_control::node::{NodeError, Running, StartOptions};
+use tollbook_raft::{Cluster, ClusterOptions};
 use tollbook_state::command::{Command, Genesis};
 use tollbook_storage::{Paths, Rocks};
 use tollbook_upstream::clock::Clock;
@@ -25,7 +25,7 @@ fn made(home: &Path) -> (Dir, Config) {
 }
 
 async fn lived(dir: &Dir, config: &Config) -> Result<(), NodeError> {
-    let running = Running::start(dir.clone(), config.clone(), Start::default()).await?;
+    let running = Running::start(dir.clone(), config.clone(), StartOptions::default()).await?;
     running.stop().await;
     Ok(())
 }
@@ -46,7 +46,7 @@ fn check_signed(dir: &Dir) {
         let all = records(dir.root());
         assert_eq!(u64::try_from(all.len()).unwrap(), size);
     }
-    let report = verify(dir.root(), &Verifying::default());
+    let report = verify(dir.root(), &VerifyOptions::default());
     assert_eq!(report.verdict.name(), "valid");
     assert!(report.single_signer);
 }
@@ -105,7 +105,7 @@ async fn a_cluster_of_an_earlier_program_is_told_the_nodes_key() {
         segments: dir.log().join("seg"),
     };
     let clock = Arc::new(|| Clock::default().wall());
-    let mut options = Options::new(1, 7, clock);
+    let mut options = ClusterOptions::new(1, 7, clock);
     options.cluster.clone_from(&config.cluster.origin);
     let engine = Rocks::open(&paths).unwrap();
     let cluster = Cluster::start(options, engine).await.unwrap();
@@ -120,7 +120,7 @@ async fn a_cluster_of_an_earlier_program_is_told_the_nodes_key() {
     cluster.shutdown().await;
     drop(cluster);
 
-    let running = Running::start(dir.clone(), config.clone(), Start::default()).await;
+    let running = Running::start(dir.clone(), config.clone(), StartOptions::default()).await;
     let running = running.unwrap();
     let key = dir.node_key().unwrap().verifier().to_string();
     let told = || running.node.cluster.status().members[&1].peer.verifier_key == key;

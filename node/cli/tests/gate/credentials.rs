@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use tollbook::trial::Granted;
 use tollbook_control::dir::{Dir, read_token};
-use tollbook_gate::token::Class;
+use tollbook_gate::token::TokenClass;
 use tollbook_state::command::{Command, CredentialId, CredentialPut, VaultCommand};
 use tollbook_state::sealed_by;
 
@@ -24,7 +24,7 @@ async fn server() -> Fake {
 
 async fn admin(gate: &Gate, method: &str, path: &str, body: &Value) -> Response {
     let file = Dir::at(gate.node_dir()).admin_token_file();
-    let token = read_token(&file, Class::Admin).unwrap();
+    let token = read_token(&file, TokenClass::Admin).unwrap();
     let body = if body.is_null() {
         String::new()
     } else {

@@ -11,11 +11,11 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 use tollbook::trial::{Granted, Trial};
-use tollbook_audit::dir::{Options, Records, verify};
+use tollbook_audit::dir::{Records, VerifyOptions, verify};
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, read_token};
-use tollbook_control::node::Start;
-use tollbook_gate::token::Class;
+use tollbook_control::node::StartOptions;
+use tollbook_gate::token::TokenClass;
 use tollbook_state::command::ServerId;
 use tollbook_upstream::clock::Clock;
 
@@ -74,16 +74,16 @@ impl Gate {
         let clock = Clock::away_from_the_hour();
         Self::open(
             edit,
-            Start {
+            StartOptions {
                 clock,
-                ..Start::default()
+                ..StartOptions::default()
             },
         )
         .await
     }
 
     /// A gate, all told.
-    pub(crate) async fn open(edit: impl FnOnce(&mut Config), start: Start) -> Self {
+    pub(crate) async fn open(edit: impl FnOnce(&mut Config), start: StartOptions) -> Self {
         let home = Home(TempDir::with_prefix("tollbook-gate-").expect("a directory"));
         let mut config = Config::default();
         let any_port = || Address::parse("127.0.0.1:0").expect("an address");
@@ -168,7 +168,7 @@ impl Gate {
     /// The text of `/metrics`.
     pub(crate) async fn metrics(&self) -> String {
         let file = Dir::at(self.node_dir()).admin_token_file();
-        let token = read_token(&file, Class::Admin).expect("an admin token");
+        let token = read_token(&file, TokenClass::Admin).expect("an admin token");
         let head = "GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\nAuthorization: Bearer ";
         let request = format!("{head}{}\r\n\r\n", token.expose());
         let mut client = Client::connect(self.trial.running.admin).await;
@@ -227,7 +227,7 @@ impl Gate {
         timeout(PATIENCE, trial.stop())
             .await
             .expect("a stop in time");
-        let report = verify(&home.node(), &Options::default());
+        let report = verify(&home.node(), &VerifyOptions::default());
         assert_eq!(report.verdict.name(), "valid", "{report}");
         look(&home.node());
     }
@@ -258,13 +258,13 @@ struct Held {
 
 impl Barrier {
     /// A start with this barrier in it.
-    pub(crate) fn start(&self) -> Start {
+    pub(crate) fn start(&self) -> StartOptions {
         let held = Arc::clone(&self.0);
         let on_frames = move |_index: u64, _frames: &[tollbook_audit::Frame]| held.pass();
-        Start {
+        StartOptions {
             clock: Clock::away_from_the_hour(),
             on_frames: Some(Arc::new(on_frames)),
-            ..Start::default()
+            ..StartOptions::default()
         }
     }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use tollbook::trial::{Granted, Trial, policy_put};
-use tollbook_control::node::Start;
-use tollbook_gate::token::{Class, Token};
+use tollbook_control::node::StartOptions;
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, GrantId, GrantPut, Micros};
 use tollbook_upstream::clock::Clock;
@@ -218,7 +218,7 @@ async fn a_call_decided_under_a_policy_that_has_changed_is_decided_again_or_refu
         let mut client = Client::connect(gate.address()).await;
         client.send(&echo(&grant).bytes()).await;
         // The call was decided once a second one, sent after it, has been looked at.
-        let nobody = Token::generate(Class::Grant).unwrap();
+        let nobody = Token::generate(TokenClass::Grant).unwrap();
         let ask_nobody = echo(&grant).set("Authorization", &format!("Bearer {}", nobody.expose()));
         assert_eq!(gate.ask(&ask_nobody).await.status, 401);
         assert!(client.is_silent_for(Duration::from_millis(150)).await);
@@ -350,9 +350,9 @@ async fn a_clock_that_jumps_freezes_no_window_and_expires_no_grant() {
     let clock = Clock::away_from_the_hour().moved_by(moved);
     let gate = Gate::open(
         |_config| {},
-        Start {
+        StartOptions {
             clock,
-            ..Start::default()
+            ..StartOptions::default()
         },
     )
     .await;
@@ -393,9 +393,9 @@ async fn a_clock_that_was_set_right_is_followed_and_the_book_says_so() {
     let clock = Clock::away_from_the_hour().moved_by(moved);
     let gate = Gate::open(
         |_config| {},
-        Start {
+        StartOptions {
             clock,
-            ..Start::default()
+            ..StartOptions::default()
         },
     )
     .await;
@@ -434,7 +434,7 @@ async fn a_grant_holds_only_between_its_two_times() {
         (Some(now + hour), None, 401),
         (Some(now - hour), Some(now + hour), 200),
     ] {
-        let token = Token::generate(Class::Grant).unwrap();
+        let token = Token::generate(TokenClass::Grant).unwrap();
         let id = GrantId(token.id());
         let put = GrantPut {
             actor: "test".to_owned(),
@@ -497,12 +497,16 @@ async fn a_grant_without_a_policy_or_with_one_that_is_not_there_denies_all() {
 async fn two_nodes_do_not_share_a_directory_or_a_port() {
     let home = tempfile::TempDir::with_prefix("tollbook-gate-").unwrap();
     let root = home.path().join("node");
-    let trial = Trial::start(&root, 0, Start::default()).await.unwrap();
-    let error = Trial::start(&root, 0, Start::default()).await.unwrap_err();
+    let trial = Trial::start(&root, 0, StartOptions::default())
+        .await
+        .unwrap();
+    let error = Trial::start(&root, 0, StartOptions::default())
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("in use"), "{error}");
     let other = tempfile::TempDir::with_prefix("tollbook-gate-").unwrap();
     let port = trial.running.data.port();
-    let error = Trial::start(&other.path().join("node"), port, Start::default())
+    let error = Trial::start(&other.path().join("node"), port, StartOptions::default())
         .await
         .unwrap_err();
     let wanted = format!("cannot listen on `127.0.0.1:{port}`");

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tollbook::trial::Granted;
-use tollbook_control::node::Start;
-use tollbook_gate::token::{Class, Token};
+use tollbook_control::node::StartOptions;
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, GrantRotate, Micros};
 use tollbook_upstream::clock::Clock;
@@ -16,7 +16,7 @@ const SECOND_US: u64 = 1_000_000;
 
 /// The grant with a new token; the one before stays valid for `overlap_us`.
 async fn rotate(gate: &Gate, grant: &Granted, overlap_us: u64) -> Granted {
-    let token = Token::generate_for(Class::Grant, grant.id.0).unwrap();
+    let token = Token::generate_for(TokenClass::Grant, grant.id.0).unwrap();
     let node = &gate.trial.running.node;
     let rotate = GrantRotate {
         actor: "test".to_owned(),
@@ -45,9 +45,9 @@ async fn call(gate: &Gate, grant: &Granted) -> u16 {
 async fn both_tokens_open_the_gate_until_the_overlap_ends_and_then_one() {
     let moved: &'static AtomicU64 = Box::leak(Box::new(AtomicU64::new(0)));
     let clock = Clock::away_from_the_hour().moved_by(moved);
-    let start = Start {
+    let start = StartOptions {
         clock,
-        ..Start::default()
+        ..StartOptions::default()
     };
     let gate = Gate::open(|_config| {}, start).await;
     let first = gate.grant(ALLOW).await;
@@ -89,7 +89,7 @@ async fn without_an_overlap_the_former_token_ends_and_a_revoke_ends_both() {
     rotate(&gate, &lost, 3600 * SECOND_US).await;
     let forged = Granted {
         id: lost.id,
-        token: Token::generate_for(Class::Grant, lost.id.0).unwrap(),
+        token: Token::generate_for(TokenClass::Grant, lost.id.0).unwrap(),
         endpoint: lost.endpoint,
     };
     assert_eq!(call(&gate, &forged).await, 401);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use tollbook::trial::Granted;
-use tollbook_audit::dir::{Options, verify};
+use tollbook_audit::dir::{VerifyOptions, verify};
 
 use crate::answers::UNKNOWN;
 use crate::client::{Ask, Client};
@@ -536,9 +536,9 @@ async fn a_client_is_told_on_request_where_its_call_stands_and_can_hold_the_book
         (&of_another, "diverged"),
     ];
     for (seen, verdict) in cases {
-        let options = Options {
+        let options = VerifyOptions {
             seen: Some(seen.parse().unwrap()),
-            ..Options::default()
+            ..VerifyOptions::default()
         };
         let report = verify(&fed.gate.node_dir(), &options);
         assert_eq!(report.verdict.name(), verdict, "{report}");

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use tollbook::trial::Granted;
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::ServerId;
 
 use crate::client::{Ask, Client, META, Response, legacy_call, modern_call};
@@ -152,7 +152,7 @@ impl Place {
         BTreeMap::from([
             ("away", path(away)),
             ("damaged", damaged),
-            ("admin", secret(Class::Admin)),
+            ("admin", secret(TokenClass::Admin)),
             ("foreign", foreign),
             ("forged", forged),
             ("host", gate.address().to_string()),
@@ -161,7 +161,7 @@ impl Place {
             ("path", path(grant)),
             ("revoked", leaver.token.expose().to_owned()),
             ("session", session.to_owned()),
-            ("stranger", secret(Class::Grant)),
+            ("stranger", secret(TokenClass::Grant)),
             ("token", token.to_owned()),
             (
                 "uuid",

@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use super::{Change, Moved, arguments, authorization, prompt};
-use crate::client::{Client, Reference};
+use super::{Moved, TextEdit, arguments, authorization, prompt};
+use crate::client::{Client, TokenReference};
 use crate::judge::{ADDRESSES, address_of};
-use crate::tree::{Member, Node, Value};
+use crate::tree::{TreeMember, TreeNode, TreeValue};
 
 /// What happens to a member of a moved entry.
 enum Fate {
@@ -15,7 +15,12 @@ enum Fate {
 }
 
 /// The changes that make an entry lead to the gate.
-pub(super) fn change(client: Client, text: &str, moved: &Moved<'_, '_>, changes: &mut Vec<Change>) {
+pub(super) fn change(
+    client: Client,
+    text: &str,
+    moved: &Moved<'_, '_>,
+    changes: &mut Vec<TextEdit>,
+) {
     let members = moved.entry.node.members();
     let Ok(Some(address)) = address_of(&moved.entry.node) else {
         return;
@@ -48,19 +53,19 @@ pub(super) fn change(client: Client, text: &str, moved: &Moved<'_, '_>, changes:
                 (place.start, next, String::new())
             }
         };
-        changes.push(Change { start, end, new });
+        changes.push(TextEdit { start, end, new });
     }
 }
 
 /// What takes the place of the address, with what the entry lacks to send a token.
-fn way(client: Client, text: &str, moved: &Moved<'_, '_>, address: &Member<'_>) -> String {
+fn way(client: Client, text: &str, moved: &Moved<'_, '_>, address: &TreeMember<'_>) -> String {
     let has = |name: &str| {
         let mut members = moved.entry.node.members().iter();
         members.any(|member| &*member.name == name)
     };
     let (name, to) = match client.reference() {
-        Reference::Connect => ("command", &moved.link.program),
-        Reference::Prompt | Reference::Variable(..) | Reference::VariableByName => {
+        TokenReference::Connect => ("command", &moved.link.program),
+        TokenReference::Prompt | TokenReference::Variable(..) | TokenReference::VariableByName => {
             // An address in `url` would be one of the older kind.
             let is_gemini = client == Client::Gemini;
             let name = if is_gemini { "httpUrl" } else { &*address.name };
@@ -81,7 +86,7 @@ fn way(client: Client, text: &str, moved: &Moved<'_, '_>, address: &Member<'_>) 
 
 /// The member by which the client sends the token.
 fn token(client: Client, moved: &Moved<'_, '_>) -> String {
-    if client.reference() == Reference::Connect {
+    if client.reference() == TokenReference::Connect {
         return format!("\"args\": {}", arguments(&moved.link));
     }
     let value = quoted(&authorization(client, moved.name, &moved.link));
@@ -89,8 +94,8 @@ fn token(client: Client, moved: &Moved<'_, '_>) -> String {
 }
 
 /// What happens to a member that is not the address.
-fn fate(client: Client, moved: &Moved<'_, '_>, member: &Member<'_>) -> Fate {
-    let starts_program = client.reference() == Reference::Connect;
+fn fate(client: Client, moved: &Moved<'_, '_>, member: &TreeMember<'_>) -> Fate {
+    let starts_program = client.reference() == TokenReference::Connect;
     match &*member.name {
         "headers" => Fate::Becomes(token(client, moved)),
         // A program has none of these, and has the two others already.
@@ -117,9 +122,13 @@ fn gap(text: &str, at: usize) -> &str {
 }
 
 /// VS Code asks for a token once and keeps it: one more question for each server that moved.
-pub(super) fn prompts(text: &str, root: &Node<'_>, moved: &[Moved<'_, '_>]) -> Option<Change> {
+pub(super) fn prompts(
+    text: &str,
+    root: &TreeNode<'_>,
+    moved: &[Moved<'_, '_>],
+) -> Option<TextEdit> {
     let inputs = root.member("inputs").map(|member| &member.node);
-    let asked = inputs.into_iter().flat_map(Node::elements);
+    let asked = inputs.into_iter().flat_map(TreeNode::elements);
     let mut ids: HashSet<String> = asked
         .filter_map(|input| Some(input.member("id")?.node.scalar()?.to_owned()))
         .collect();
@@ -132,13 +141,13 @@ pub(super) fn prompts(text: &str, root: &Node<'_>, moved: &[Moved<'_, '_>]) -> O
     if questions.is_empty() {
         return None;
     }
-    let Some(Node { place, value }) = inputs else {
+    let Some(TreeNode { place, value }) = inputs else {
         let at = root.member(Client::VsCode.servers())?.start;
         let new = format!("\"inputs\": [{}],{}", questions.join(", "), gap(text, at));
         let (start, end) = (at, at);
-        return Some(Change { start, end, new });
+        return Some(TextEdit { start, end, new });
     };
-    let Value::List(elements) = value else {
+    let TreeValue::List(elements) = value else {
         return None;
     };
     let (at, new) = match elements.last() {
@@ -150,7 +159,7 @@ pub(super) fn prompts(text: &str, root: &Node<'_>, moved: &[Moved<'_, '_>]) -> O
         None => (place.start + 1, questions.join(", ")),
     };
     let (start, end) = (at, at);
-    Some(Change { start, end, new })
+    Some(TextEdit { start, end, new })
 }
 
 /// One of VS Code's inputs.

@@ -1,22 +1,23 @@
 //! Entries in Codex's TOML. An entry is a table of its own, lines with dotted names, or stands in
 //! braces within a line.
 
-use super::{Change, Moved, quoted};
+use super::{Moved, TextEdit, quoted};
 use crate::client::Client;
-use crate::tree::{Member, Node};
+use crate::tree::{TreeMember, TreeNode};
 
 /// The changes that make an entry lead to the gate.
 pub(super) fn change(
     text: &str,
-    root: &Node<'_>,
+    root: &TreeNode<'_>,
     moved: &Moved<'_, '_>,
-    changes: &mut Vec<Change>,
+    changes: &mut Vec<TextEdit>,
 ) {
     let entry = &moved.entry.node;
     let Some(url) = entry.member("url") else {
         return;
     };
-    let mut put = |start: usize, end: usize, new: String| changes.push(Change { start, end, new });
+    let mut put =
+        |start: usize, end: usize, new: String| changes.push(TextEdit { start, end, new });
     let address = &url.node.place;
     put(address.start, address.end, quoted(&moved.link.endpoint));
     let token = format!("bearer_token_env_var = {}", quoted(&moved.link.variable));
@@ -50,7 +51,12 @@ pub(super) fn change(
 }
 
 /// Adds a line below the address, with the same indentation and table.
-fn add_line(text: &str, url: &Member<'_>, line: &str, put: &mut impl FnMut(usize, usize, String)) {
+fn add_line(
+    text: &str,
+    url: &TreeMember<'_>,
+    line: &str,
+    put: &mut impl FnMut(usize, usize, String),
+) {
     let dotted = text.get(line_start(text, url.start)..url.start);
     let dotted = dotted.unwrap_or_default();
     let end = line_end(text, url.node.place.end);
@@ -63,7 +69,7 @@ fn add_line(text: &str, url: &Member<'_>, line: &str, put: &mut impl FnMut(usize
 }
 
 /// Removes headers that have lines of their own. Comments between them stay.
-fn remove_lines(text: &str, headers: &Member<'_>, put: &mut impl FnMut(usize, usize, String)) {
+fn remove_lines(text: &str, headers: &TreeMember<'_>, put: &mut impl FnMut(usize, usize, String)) {
     let mut remove = |from: usize, to: usize| {
         put(line_start(text, from), line_end(text, to), String::new());
     };
@@ -89,7 +95,7 @@ fn remove_lines(text: &str, headers: &Member<'_>, put: &mut impl FnMut(usize, us
 /// `http_headers.NAME = "…"`.
 fn in_braces(
     text: &str,
-    headers: &Member<'_>,
+    headers: &TreeMember<'_>,
     token: String,
     put: &mut impl FnMut(usize, usize, String),
 ) {
@@ -114,7 +120,7 @@ fn in_braces(
     }
 }
 
-fn begins(text: &str, node: &Node<'_>, with: char) -> bool {
+fn begins(text: &str, node: &TreeNode<'_>, with: char) -> bool {
     text.get(node.place.start..)
         .is_some_and(|rest| rest.starts_with(with))
 }

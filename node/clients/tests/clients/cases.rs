@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tollbook_clients::{Client, Does, Link, Why, read};
+use tollbook_clients::{Client, Does, GateLink, SkipReason, read};
 
 use crate::common::{GATE, link, said};
 
@@ -62,7 +62,7 @@ fn what_has_moved_is_behind_the_gate_and_shows_nothing() {
             continue;
         };
         let edited = import.edit(|server| {
-            Some(Link {
+            Some(GateLink {
                 endpoint: format!("https://{GATE}/mcp/0197d3c8-4a10-7c3e-9a55-1f2e3d4c5b6a/"),
                 token_file: format!("/home/me/.tollbook/{}.token", server.name()),
                 ..link(server.name())
@@ -72,7 +72,10 @@ fn what_has_moved_is_behind_the_gate_and_shows_nothing() {
         let again = read(client, &edited, &[GATE]).expect("it was read before");
         for (old, new) in import.entries().iter().zip(again.entries()) {
             if matches!(old.does, Does::Move(_)) {
-                assert!(matches!(new.does, Does::List(Why::BehindGate)), "{new:?}");
+                assert!(
+                    matches!(new.does, Does::List(SkipReason::BehindGate)),
+                    "{new:?}"
+                );
                 assert!(new.secrets.is_empty(), "{new:?}");
             }
         }

@@ -2,14 +2,14 @@
 
 use serde_json::{Value, json};
 
-use tollbook_clients::{Client, Does, Entry, Import, Link, OpenSecret, read, variable};
+use tollbook_clients::{Client, Does, GateLink, Import, OpenSecret, ServerEntry, read, variable};
 
 /// The host of the gate in all files.
 pub(crate) const GATE: &str = "gate.acme.example";
 
 /// A way to the gate whose parts are easy to find in a file.
-pub(crate) fn link(server: &str) -> Link {
-    Link {
+pub(crate) fn link(server: &str) -> GateLink {
+    GateLink {
         endpoint: format!("@{{endpoint:{server}}}"),
         variable: variable(server),
         program: "@{tollbook}".to_owned(),
@@ -47,7 +47,7 @@ pub(crate) fn said(client: Client, text: &str) -> (Value, Option<String>) {
     (said, (after != text).then_some(after))
 }
 
-fn entry(entry: &Entry) -> Value {
+fn entry(entry: &ServerEntry) -> Value {
     let secret = |one: &OpenSecret| json!({ "at": one.at, "value": one.value.expose() });
     let secrets: Vec<Value> = entry.secrets.iter().map(secret).collect();
     match &entry.does {

@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
-use tollbook_clients::{Client, Does, Folders, Link, System, Why, read, snippet, variable};
+use tollbook_clients::{
+    Client, Does, Folders, GateLink, SkipReason, System, read, snippet, variable,
+};
 
-fn link() -> Link {
-    Link {
+fn link() -> GateLink {
+    GateLink {
         endpoint: "https://gate.acme.example/mcp/0197d3c8-4a10-7c3e-9a55-1f2e3d4c5b6a/".to_owned(),
         variable: variable("my shop"),
         program: "C:\\Tools\\tollbook.exe".to_owned(),
@@ -26,7 +28,7 @@ fn each_client_reads_its_snippet_and_finds_the_gate() {
         let Does::List(why) = entry.does else {
             panic!("{client}: it leads to the gate, and is no server to move");
         };
-        assert_eq!(why, Why::BehindGate, "{client}");
+        assert_eq!(why, SkipReason::BehindGate, "{client}");
         assert!(!import.lies_open(), "{client}: {import:?}");
         assert!(snippet.place.contains('`') && snippet.place.ends_with('.'));
         assert!(snippet.token.contains("token") && snippet.token.ends_with('.'));

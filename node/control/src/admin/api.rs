@@ -38,7 +38,7 @@ pub use tollbook_state::command::{OnChange, SecondPerson, StaffRole};
 /// A header, or a variable, by reference; never a secret itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Header {
+pub struct HeaderReference {
     /// Its name.
     pub name: String,
     /// `file:PATH`, `env:VAR` or `cred:NAME`.
@@ -59,14 +59,14 @@ pub struct OpeningOf {
 
 /// What opens one commitment.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Opening {
+pub struct CommitmentOpening {
     /// 32 bytes as hex. Whoever has it can try out values.
     pub opening: String,
 }
 
-impl std::fmt::Debug for Opening {
+impl std::fmt::Debug for CommitmentOpening {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Opening(..)")
+        f.write_str("CommitmentOpening(..)")
     }
 }
 
@@ -124,7 +124,7 @@ pub struct ServerNew {
     pub program: Option<Program>,
     /// Sent with every request to an URL.
     #[serde(default)]
-    pub headers: Vec<Header>,
+    pub headers: Vec<HeaderReference>,
     /// How messages travel to an URL.
     #[serde(default, skip_serializing_if = "Transport::is_usual")]
     pub transport: Transport,
@@ -165,7 +165,7 @@ pub struct Program {
     pub command: Vec<String>,
     /// Variables of its environment, by reference.
     #[serde(default)]
-    pub environment: Vec<Header>,
+    pub environment: Vec<HeaderReference>,
     /// Folders that it may write to, beside its own.
     #[serde(default)]
     pub writes: Vec<String>,
@@ -387,7 +387,7 @@ pub enum Severity {
 
 /// How the node does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
+pub struct HealthReport {
     /// The log's origin; none before the first entry.
     pub origin: Option<String>,
     /// Version of the program.

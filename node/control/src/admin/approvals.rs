@@ -16,9 +16,9 @@ use tollbook_state::{
 
 use super::api::{AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed};
 use super::credentials::{check_version, seen};
-use super::guard::Admin;
-use super::problem::{self, Refused};
-use super::respond::Json;
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
 use super::{Plane, changes, evidence, respond};
 use crate::times;
 
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
         .route("/owners/{name}/review", post(review))
 }
 
-async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let now = respond::now(&plane);
     let all: Vec<_> = plane.replica.read(|state| {
@@ -55,9 +55,9 @@ async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
 
 async fn show(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(id): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     if changes::is_id(&id) {
         return changes::show(&plane, &id).await;
     }
@@ -65,7 +65,7 @@ async fn show(
     let mut parts = plane
         .vault
         .open_parts(&request)
-        .map_err(Refused::Sealed)?
+        .map_err(AdminRefusal::Sealed)?
         .into_iter();
     if !request.parts.is_empty() {
         evidence::told(
@@ -96,7 +96,7 @@ async fn give(
     State(plane): State<Arc<Plane>>,
     Extension(staff): Extension<Option<Staff>>,
     Path(id): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     decide(&plane, staff, &id, None).await
 }
 
@@ -104,8 +104,8 @@ async fn refuse(
     State(plane): State<Arc<Plane>>,
     Extension(staff): Extension<Option<Staff>>,
     Path(id): Path<String>,
-    Json(RefusalReason { reason }): Json<RefusalReason>,
-) -> Result<Response, Refused> {
+    JsonBody(RefusalReason { reason }): JsonBody<RefusalReason>,
+) -> Result<Response, AdminRefusal> {
     check_reason(&reason)?;
     decide(&plane, staff, &id, Some(reason)).await
 }
@@ -115,8 +115,10 @@ async fn decide(
     staff: Option<Staff>,
     id: &str,
     refusal: Option<String>,
-) -> Result<Response, Refused> {
-    let person = staff.ok_or(Refused::NotDecided(NotDecided::NoRole))?.person;
+) -> Result<Response, AdminRefusal> {
+    let person = staff
+        .ok_or(AdminRefusal::NotDecided(NotDecided::NoRole))?
+        .person;
     if changes::is_id(id) {
         return changes::decide(plane, person, id, refusal).await;
     }
@@ -128,7 +130,7 @@ async fn decide(
     };
     let result = plane.replica.commit(&decision.into()).await?;
     if result == CommandResult::NotFound {
-        return Err(Refused::RequestUnknown);
+        return Err(AdminRefusal::RequestUnknown);
     }
     problem::recorded(result)?;
     // An agent that tries often has used the approval up already.
@@ -142,17 +144,17 @@ async fn decide(
 
 async fn review(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(owner): Path<String>,
-    Json(Review { label, reason }): Json<Review>,
-) -> Result<Response, Refused> {
+    JsonBody(Review { label, reason }): JsonBody<Review>,
+) -> Result<Response, AdminRefusal> {
     check_reason(&reason)?;
     if !is_label(&label) {
-        return Err(Refused::Label);
+        return Err(AdminRefusal::Label);
     }
     check_version(&plane, TOOL_CONTROL)?;
     respond::catch_up(&plane).await?;
-    let unknown = |name| Refused::OwnerUnknown { name };
+    let unknown = |name| AdminRefusal::OwnerUnknown { name };
     let account = plane
         .replica
         .read(|state| state.account_named(&owner))
@@ -169,19 +171,19 @@ async fn review(
 }
 
 /// The book must have all of it.
-pub(super) fn check_reason(reason: &str) -> Result<(), Refused> {
+pub(super) fn check_reason(reason: &str) -> Result<(), AdminRefusal> {
     let is_good = !reason.trim().is_empty() && tollbook_audit::fits(reason, limits::REASON_BYTES);
-    is_good.then_some(()).ok_or(Refused::Reason)
+    is_good.then_some(()).ok_or(AdminRefusal::Reason)
 }
 
-async fn find(plane: &Plane, id: &str) -> Result<ApprovalRequest, Refused> {
+async fn find(plane: &Plane, id: &str) -> Result<ApprovalRequest, AdminRefusal> {
     respond::catch_up(plane).await?;
     let request = plane
         .replica
         .read(|state| state.request(&id.to_ascii_lowercase()).cloned());
     request
         .filter(|request| respond::now(plane) < request.until)
-        .ok_or(Refused::RequestUnknown)
+        .ok_or(AdminRefusal::RequestUnknown)
 }
 
 fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCall {

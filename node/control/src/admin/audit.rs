@@ -23,8 +23,8 @@ use tollbook_state::limits::QUERY_BYTES;
 use tollbook_state::{Grant, Server};
 
 pub(super) use self::pages::page;
-use super::guard::Admin;
-use super::problem::Refused;
+use super::guard::Actor;
+use super::problem::AdminRefusal;
 use super::{Plane, evidence};
 use crate::book::Book;
 
@@ -35,7 +35,7 @@ const CHUNK_RECORDS: usize = 16_384;
 /// How long a reader waits for the record of it.
 const NOTED_WITHIN: Duration = Duration::from_secs(2);
 /// How long a follower waits before it looks again, news or not.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const NEW_RECORDS_CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// What is asked for.
 #[derive(Debug, Default, Deserialize)]
@@ -79,7 +79,7 @@ struct Filter {
 /// A record's fields that are filtered by.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Fields<'r> {
+struct FilterFields<'r> {
     #[serde(borrow)]
     k: Cow<'r, str>,
     t: u64,
@@ -96,7 +96,7 @@ struct Fields<'r> {
 }
 
 /// Reads on from where the last chunk ended.
-struct Reader {
+struct ChunkReader {
     book: Arc<Book>,
     records: Records,
     /// Records from here on are not asked for: what is written while one reads has no end.
@@ -113,20 +113,20 @@ struct Turn {
 
 pub(super) async fn records(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     RawQuery(query): RawQuery,
     asked: Result<Query<RecordsWanted>, QueryRejection>,
-) -> Result<Response, Refused> {
-    let Query(asked) = asked.map_err(|error| Refused::Query {
+) -> Result<Response, AdminRefusal> {
+    let Query(asked) = asked.map_err(|error| AdminRefusal::Query {
         reason: error.body_text(),
     })?;
     if asked.before.is_some() || asked.limit.is_some() {
-        return Err(Refused::Query {
+        return Err(AdminRefusal::Query {
             reason: "`before` and `limit` are for `/audit/pages`".to_owned(),
         });
     }
     let permit = Arc::clone(&plane.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| Refused::ReadersBusy)?;
+    let permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
     let (filter, size) = plane.replica.read(|book| {
         let filter = Filter::new(asked, book.grants(), book.servers());
         (filter, book.head().map_or(0, tollbook_audit::Head::size))
@@ -145,12 +145,12 @@ pub(super) async fn records(
     });
     let opened = opened.await;
     let records = opened
-        .map_err(|_panicked| Refused::Internal)?
+        .map_err(|_panicked| AdminRefusal::Internal)?
         .map_err(|error| {
             tracing::error!(%error, "the book cannot be opened for reading");
-            Refused::Log
+            AdminRefusal::Log
         })?;
-    let reader = Reader {
+    let reader = ChunkReader {
         book: Arc::clone(&plane.book),
         records,
         end: if filter.asked.follow { u64::MAX } else { size },
@@ -172,7 +172,7 @@ pub(super) async fn records(
 
 /// Who reads is on record, but for a cluster without a majority: it must be looked into all the
 /// more.
-pub(super) async fn note_reading(plane: &Plane, admin: &Admin, mut query: String) {
+pub(super) async fn note_reading(plane: &Plane, admin: &Actor, mut query: String) {
     query.truncate(query.floor_char_boundary(QUERY_BYTES));
     let told = evidence::told(plane, admin, "read", query);
     let noted = tokio::time::timeout(NOTED_WITHIN, told).await;
@@ -184,7 +184,7 @@ pub(super) async fn note_reading(plane: &Plane, admin: &Admin, mut query: String
     }
 }
 
-impl Reader {
+impl ChunkReader {
     /// The next lines, and the reader unless they are the last; nothing at the end.
     async fn chunk(mut self) -> Result<Option<(Bytes, Option<Self>)>, io::Error> {
         let mut progress = self.book.cluster.applied();
@@ -210,7 +210,7 @@ impl Reader {
             }
             tokio::select! {
                 () = self.book.gate.health.stopping.cancelled() => return Ok(None),
-                () = tokio::time::sleep(LOOK_AGAIN) => {}
+                () = tokio::time::sleep(NEW_RECORDS_CHECK_EVERY) => {}
                 changed = progress.changed() => if changed.is_err() { return Ok(None) },
             }
         }
@@ -253,7 +253,7 @@ fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<Turn, io::Er
 /// A record with its index before its own fields, which are byte for byte as they were hashed. A
 /// seal has its index already.
 fn push_line(index: u64, record: &[u8], lines: &mut Vec<u8>) {
-    let has_index = serde_json::from_slice::<Fields<'_>>(record).is_ok_and(|f| f.k == "seal");
+    let has_index = serde_json::from_slice::<FilterFields<'_>>(record).is_ok_and(|f| f.k == "seal");
     match record.strip_prefix(b"{") {
         Some(fields) if !has_index => {
             lines.extend_from_slice(format!("{{\"index\":{index},").as_bytes());
@@ -292,7 +292,7 @@ impl Filter {
     }
 
     fn wants(&self, record: &[u8]) -> bool {
-        let Ok(fields) = serde_json::from_slice::<Fields<'_>>(record) else {
+        let Ok(fields) = serde_json::from_slice::<FilterFields<'_>>(record) else {
             return false;
         };
         let is = |wanted: Option<&str>, found: Option<&str>| wanted.is_none() || wanted == found;

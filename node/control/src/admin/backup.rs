@@ -19,8 +19,8 @@ use tollbook_audit::layout;
 use tollbook_raft::CommitError;
 
 use super::api::BackupParts;
-use super::guard::Admin;
-use super::problem::Refused;
+use super::guard::Actor;
+use super::problem::AdminRefusal;
 use super::{Plane, audit, evidence, respond};
 use crate::dir::read_secret;
 
@@ -28,9 +28,9 @@ use crate::dir::read_secret;
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// What there is beside the state.
-pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     if !plane.book.cluster.reach().borrow().whole {
-        return Err(Refused::BookPartial);
+        return Err(AdminRefusal::BookPartial);
     }
     let dir = plane.identity.dir.clone();
     let read = tokio::task::spawn_blocking(move || {
@@ -49,10 +49,10 @@ pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, R
             edge,
         })
     });
-    let parts = read.await.map_err(|_panicked| Refused::Internal)?;
+    let parts = read.await.map_err(|_panicked| AdminRefusal::Internal)?;
     let parts = parts.map_err(|error| {
         tracing::error!(%error, "the book's files cannot be read");
-        Refused::Log
+        AdminRefusal::Log
     })?;
     respond::object(StatusCode::OK, &parts, None)
 }
@@ -61,8 +61,8 @@ pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, R
 /// before the call.
 pub(super) async fn state(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-) -> Result<Response, Refused> {
+    Extension(admin): Extension<Actor>,
+) -> Result<Response, AdminRefusal> {
     // It holds the keys of grants' days too.
     evidence::told(&plane, &admin, "backup", String::new()).await?;
     respond::catch_up(&plane).await?;
@@ -73,36 +73,36 @@ pub(super) async fn state(
         let applied = state.applied().map_or(0, |applied| applied.log_index);
         (state.to_bytes(), applied)
     });
-    let (bytes, applied) = read.await.map_err(|_panicked| Refused::Internal)?;
+    let (bytes, applied) = read.await.map_err(|_panicked| AdminRefusal::Internal)?;
     // The newest entry's frames are written after the state is changed, and before this is told.
     let mut progress = plane.replica.applied();
     let written = progress
         .wait_for(|progress| progress.index >= applied)
         .await;
-    written.map_err(|_ended| Refused::Commit(CommitError::Stopping))?;
+    written.map_err(|_ended| AdminRefusal::Commit(CommitError::Stopping))?;
     Ok(octets(Body::from(bytes)))
 }
 
 /// A segment's file, as far as it is written.
 pub(super) async fn segment(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     first_index: Result<Path<u64>, PathRejection>,
-) -> Result<Response, Refused> {
-    let Path(first_index) = first_index.map_err(|_no_number| Refused::PathUnknown)?;
+) -> Result<Response, AdminRefusal> {
+    let Path(first_index) = first_index.map_err(|_no_number| AdminRefusal::PathUnknown)?;
     audit::note_reading(&plane, &admin, format!("segment={first_index}")).await;
     let permit = Arc::clone(&plane.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| Refused::ReadersBusy)?;
+    let permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
     let folder = plane.identity.dir.log().join(layout::SEGMENTS);
     let path = folder.join(layout::segment_name(first_index));
     let opened = tokio::task::spawn_blocking(move || File::open(path)).await;
-    let file = opened.map_err(|_panicked| Refused::Internal)?;
+    let file = opened.map_err(|_panicked| AdminRefusal::Internal)?;
     let file = file.map_err(|error| {
         if error.kind() == io::ErrorKind::NotFound {
-            Refused::PathUnknown
+            AdminRefusal::PathUnknown
         } else {
             tracing::error!(%error, "a segment cannot be read");
-            Refused::Log
+            AdminRefusal::Log
         }
     })?;
     let pieces = stream::unfold(Some((file, permit)), |reading| async move {
@@ -114,10 +114,10 @@ pub(super) async fn segment(
     Ok(octets(Body::from_stream(pieces)))
 }
 
-type Reading = (File, OwnedSemaphorePermit);
+type FileInTransfer = (File, OwnedSemaphorePermit);
 
 /// The next bytes; none at the end.
-async fn piece((mut file, permit): Reading) -> io::Result<Option<(Bytes, Reading)>> {
+async fn piece((mut file, permit): FileInTransfer) -> io::Result<Option<(Bytes, FileInTransfer)>> {
     let read = tokio::task::spawn_blocking(move || {
         let mut bytes = Vec::with_capacity(CHUNK_BYTES);
         let limit = u64::try_from(CHUNK_BYTES).unwrap_or(u64::MAX);

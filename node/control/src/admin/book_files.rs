@@ -23,8 +23,8 @@ use tollbook_audit::{dir, evidence, layout};
 
 use super::api::{BookFile, BookFiles};
 use super::audit::note_reading;
-use super::guard::Admin;
-use super::problem::Refused;
+use super::guard::Actor;
+use super::problem::AdminRefusal;
 use super::respond::{Queried, blocking, unreadable};
 use super::{Plane, respond};
 use crate::spare_time;
@@ -41,15 +41,15 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
         .route("/audit/report", get(report))
 }
 
-fn place(plane: &Plane) -> Result<OwnedSemaphorePermit, Refused> {
+fn place(plane: &Plane) -> Result<OwnedSemaphorePermit, AdminRefusal> {
     Arc::clone(&plane.readers)
         .try_acquire_owned()
-        .map_err(|_| Refused::ReadersBusy)
+        .map_err(|_| AdminRefusal::ReadersBusy)
 }
 
-async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     if !plane.book.cluster.reach().borrow().whole {
-        return Err(Refused::BookPartial);
+        return Err(AdminRefusal::BookPartial);
     }
     let permit = place(&plane)?;
     let files = blocking(move || {
@@ -118,16 +118,16 @@ fn walk(log: &FilePath, folder: &str, files: &mut Vec<BookFile>) -> io::Result<(
 
 async fn part(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(path): Path<String>,
     headers: HeaderMap,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let is_plain = |name: &str| {
         name.starts_with(char::is_alphanumeric)
             && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '.')
     };
     if !path.split('/').all(is_plain) {
-        return Err(Refused::PathUnknown);
+        return Err(AdminRefusal::PathUnknown);
     }
     let range = headers.get(RANGE).and_then(|range| {
         let (first, last) = range
@@ -139,7 +139,7 @@ async fn part(
     });
     let (first, last) = range
         .filter(|(first, last)| first <= last && last - first < RANGE_BYTES_MAX)
-        .ok_or(Refused::Range)?;
+        .ok_or(AdminRefusal::Range)?;
     let now = plane.identity.clock.moment();
     let is_noted = {
         let mut noted = plane.console.noted.lock();
@@ -159,11 +159,11 @@ async fn part(
         let size = fs::symlink_metadata(&path)
             .ok()
             .filter(fs::Metadata::is_file)
-            .ok_or(Refused::PathUnknown)?
+            .ok_or(AdminRefusal::PathUnknown)?
             .len();
         let last = (first < size)
             .then(|| last.min(size - 1))
-            .ok_or(Refused::Range)?;
+            .ok_or(AdminRefusal::Range)?;
         let mut bytes = vec![0; usize::try_from(last - first + 1).unwrap_or(0)];
         File::open(path)
             .and_then(|file| file.read_exact_at(&mut bytes, first))
@@ -180,16 +180,17 @@ async fn part(
 
 async fn proof(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(index): Path<String>,
-) -> Result<String, Refused> {
+) -> Result<String, AdminRefusal> {
     let (index, _permit) = (
-        index.parse().map_err(|_| Refused::PathUnknown)?,
+        index.parse().map_err(|_| AdminRefusal::PathUnknown)?,
         place(&plane)?,
     );
     note_reading(&plane, &admin, format!("proof={index}")).await;
-    let proof = blocking(move || dir::prove(&plane.identity.dir.log(), &dir::Wanted::Index(index)));
-    Ok(proof.await?.map_err(Refused::NoProof)?.to_string())
+    let proof =
+        blocking(move || dir::prove(&plane.identity.dir.log(), &dir::RecordToProve::Index(index)));
+    Ok(proof.await?.map_err(AdminRefusal::NoProof)?.to_string())
 }
 
 #[derive(Deserialize)]
@@ -204,14 +205,14 @@ struct ReportWanted {
 /// It verifies the whole book first, and is sent while it is written.
 async fn report(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     RawQuery(query): RawQuery,
     Queried(asked): Queried<ReportWanted>,
-) -> Result<Response, Refused> {
-    let wrong = |reason: &dyn ToString| Refused::Query {
+) -> Result<Response, AdminRefusal> {
+    let wrong = |reason: &dyn ToString| AdminRefusal::Query {
         reason: reason.to_string(),
     };
-    let wanted = evidence::Wanted::new(
+    let wanted = evidence::EvidenceQuery::new(
         asked.grant.as_deref(),
         asked.from.as_deref(),
         asked.to.as_deref(),
@@ -228,7 +229,7 @@ async fn report(
     .await;
     let verified = spare_time::run("report", move || {
         (
-            evidence::report(&root, &wanted, &dir::Options::default()),
+            evidence::report(&root, &wanted, &dir::VerifyOptions::default()),
             permit,
         )
     });

@@ -15,9 +15,9 @@ use tollbook_state::{ApprovalStatus, ChangeRequest, CommandResult};
 use super::api::{AskedCall, AskedCallInFull, SecondPersonNew, SecondPersonSetting};
 use super::approvals::check_reason;
 use super::credentials::check_version;
-use super::guard::Admin;
-use super::problem::{self, Refused};
-use super::respond::Json;
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
 use super::{Plane, drafts, respond};
 use crate::times;
 
@@ -28,23 +28,23 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
     Router::new().route("/second-person", get(setting).put(set))
 }
 
-async fn setting(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+async fn setting(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     answer(&plane, None)
 }
 
 async fn set(
     State(plane): State<Arc<Plane>>,
-    Extension(Admin(actor)): Extension<Admin>,
+    Extension(Actor(actor)): Extension<Actor>,
     Extension(staff): Extension<Option<Staff>>,
-    Json(SecondPersonNew {
+    JsonBody(SecondPersonNew {
         setting,
         break_glass,
-    }): Json<SecondPersonNew>,
-) -> Result<Response, Refused> {
+    }): JsonBody<SecondPersonNew>,
+) -> Result<Response, AdminRefusal> {
     check_version(&plane, CONSOLE)?;
     respond::catch_up(&plane).await?;
     let (result, request) = match break_glass {
-        Some(_) if staff.is_some() => return Err(Refused::BreakGlass),
+        Some(_) if staff.is_some() => return Err(AdminRefusal::BreakGlass),
         Some(reason) => {
             check_reason(&reason)?;
             tracing::error!(
@@ -77,12 +77,12 @@ async fn set(
         }
     };
     if request.is_none() {
-        problem::put(result, "", |_| Refused::Internal, None)?;
+        problem::put(result, "", |_| AdminRefusal::Internal, None)?;
     }
     answer(&plane, request)
 }
 
-fn answer(plane: &Plane, request: Option<String>) -> Result<Response, Refused> {
+fn answer(plane: &Plane, request: Option<String>) -> Result<Response, AdminRefusal> {
     let status = request
         .as_ref()
         .map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
@@ -101,10 +101,10 @@ pub(super) async fn propose(
     plane: &Plane,
     change: ProposedChange,
     kind: ChangeKind,
-) -> Result<(CommandResult, Option<String>), Refused> {
+) -> Result<(CommandResult, Option<String>), AdminRefusal> {
     check_version(plane, CONSOLE)?;
     let mut random = [0; ID_BYTES];
-    getrandom::fill(&mut random).map_err(|_| Refused::Random)?;
+    getrandom::fill(&mut random).map_err(|_| AdminRefusal::Random)?;
     let id = plane.replica.read(|state| {
         state
             .change_requests()
@@ -123,7 +123,7 @@ pub(super) fn is_id(id: &str) -> bool {
     id.len() == 2 * ID_BYTES
 }
 
-fn find(plane: &Plane, id: &str) -> Result<ChangeRequest, Refused> {
+fn find(plane: &Plane, id: &str) -> Result<ChangeRequest, AdminRefusal> {
     plane
         .replica
         .read(|state| {
@@ -132,10 +132,10 @@ fn find(plane: &Plane, id: &str) -> Result<ChangeRequest, Refused> {
                 .find(|one| one.id.eq_ignore_ascii_case(id))
                 .cloned()
         })
-        .ok_or(Refused::RequestUnknown)
+        .ok_or(AdminRefusal::RequestUnknown)
 }
 
-pub(super) async fn show(plane: &Plane, id: &str) -> Result<Response, Refused> {
+pub(super) async fn show(plane: &Plane, id: &str) -> Result<Response, AdminRefusal> {
     respond::catch_up(plane).await?;
     let request = find(plane, id)?;
     let mut full = AskedCallInFull {
@@ -154,7 +154,7 @@ pub(super) async fn decide(
     person: String,
     id: &str,
     refusal: Option<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let request = find(plane, id)?.id;
     let result = plane
         .replica
@@ -168,7 +168,7 @@ pub(super) async fn decide(
         )
         .await?;
     if result == CommandResult::NotFound {
-        return Err(Refused::RequestUnknown);
+        return Err(AdminRefusal::RequestUnknown);
     }
     problem::recorded(result)?;
     respond::object(StatusCode::OK, &shown(&find(plane, id)?), None)

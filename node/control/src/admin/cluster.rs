@@ -9,14 +9,14 @@ use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use http::StatusCode;
 
-use tollbook_gate::token::{Class, Token};
-use tollbook_raft::{Change, Member, NodeId, Status};
+use tollbook_gate::token::{Token, TokenClass};
+use tollbook_raft::{Member, MemberChange, MemberStatus, NodeId};
 use tollbook_state::command::{Command, JoinTokenId, JoinTokenPut, Micros};
 
 use super::api::{self, ClusterNode, ClusterRole, ClusterStatus, JoinTokenMade, TransferTo};
-use super::guard::Admin;
-use super::problem::{self, Refused};
-use super::respond::Json;
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
 use super::{Plane, respond};
 use crate::cluster::authority;
 use crate::cluster::join_token::Invitation;
@@ -30,12 +30,12 @@ const TOKEN_US: u64 = 15 * 60 * 1_000_000;
 /// Makes a token that one node may join with, once.
 pub(super) async fn token(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-) -> Result<Response, Refused> {
+    Extension(admin): Extension<Actor>,
+) -> Result<Response, AdminRefusal> {
     let identity = &plane.identity;
     let authority = identity.dir.authority(&identity.config.cluster.origin);
-    let authority = authority.map_err(Refused::NoAuthority)?;
-    let token = Token::generate(Class::Join).map_err(|_| Refused::Random)?;
+    let authority = authority.map_err(AdminRefusal::NoAuthority)?;
+    let token = Token::generate(TokenClass::Join).map_err(|_| AdminRefusal::Random)?;
     let made = Invitation {
         token,
         authority: authority.certificate().fingerprint(),
@@ -49,7 +49,12 @@ pub(super) async fn token(
         expires,
     };
     let result = plane.replica.commit(&Command::JoinTokenPut(put)).await?;
-    problem::put(result, made.token.id_text(), |_| Refused::Internal, None)?;
+    problem::put(
+        result,
+        made.token.id_text(),
+        |_| AdminRefusal::Internal,
+        None,
+    )?;
     let status = plane.members.status();
     let me = status.members.get(&status.node);
     let shown = JoinTokenMade {
@@ -61,7 +66,7 @@ pub(super) async fn token(
     respond::object(StatusCode::CREATED, &shown, None)
 }
 
-pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let told = plane.probe.ask_all().await;
     respond::object(StatusCode::OK, &shown(&plane, &told), None)
 }
@@ -69,11 +74,11 @@ pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, 
 /// Gives a learner a vote.
 pub(super) async fn promote(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, Refused> {
-    change(&plane, &admin, &name, "promote", |node| Change::Promote {
-        node,
+) -> Result<Response, AdminRefusal> {
+    change(&plane, &admin, &name, "promote", |node| {
+        MemberChange::Promote { node }
     })
     .await
 }
@@ -81,22 +86,22 @@ pub(super) async fn promote(
 /// Takes a node out for good.
 pub(super) async fn remove(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, Refused> {
-    change(&plane, &admin, &name, "remove", |node| Change::Remove {
-        node,
+) -> Result<Response, AdminRefusal> {
+    change(&plane, &admin, &name, "remove", |node| {
+        MemberChange::Remove { node }
     })
     .await
 }
 
 async fn change(
     plane: &Plane,
-    admin: &Admin,
+    admin: &Actor,
     name: &str,
     what: &'static str,
-    change: fn(NodeId) -> Change,
-) -> Result<Response, Refused> {
+    change: fn(NodeId) -> MemberChange,
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(plane).await?;
     let (node, member) = find(plane.members.status(), name)?;
     tracing::info!(actor = admin.0, node, what, "the members shall change");
@@ -114,15 +119,15 @@ async fn change(
 /// Hands leadership over, and returns when the other leads.
 pub(super) async fn transfer(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-    Json(TransferTo { to }): Json<TransferTo>,
-) -> Result<Response, Refused> {
+    Extension(admin): Extension<Actor>,
+    JsonBody(TransferTo { to }): JsonBody<TransferTo>,
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let to = match to {
         Some(name) => find(plane.members.status(), &name)?.0,
         None => membership::successor(&plane.probe)
             .await
-            .ok_or(Refused::NoOtherVoter)?,
+            .ok_or(AdminRefusal::NoOtherVoter)?,
     };
     tracing::info!(actor = admin.0, to, "leadership shall be handed over");
     let from = plane.members.status().leader;
@@ -134,8 +139,8 @@ pub(super) async fn transfer(
 /// Gives all members certificates of another authority. Safe to repeat.
 pub(super) async fn renew_authority(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-) -> Result<Response, Refused> {
+    Extension(admin): Extension<Actor>,
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     tracing::info!(actor = admin.0, "the certificates' authority shall change");
     let fingerprint = authority::renew(&plane.identity, &plane.members).await?;
@@ -149,8 +154,8 @@ pub(super) async fn renew_authority(
 /// Takes no new calls from here on, and leads no more if another can. Safe to repeat.
 pub(super) async fn drain(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-) -> Result<Response, Refused> {
+    Extension(admin): Extension<Actor>,
+) -> Result<Response, AdminRefusal> {
     tracing::info!(
         actor = admin.0,
         "the node takes no new calls until it is started again"
@@ -171,16 +176,16 @@ pub(super) async fn drain(
     respond::object(StatusCode::OK, &drained, None)
 }
 
-async fn hand_over(plane: &Plane, to: NodeId) -> Result<(), Refused> {
+async fn hand_over(plane: &Plane, to: NodeId) -> Result<(), AdminRefusal> {
     if membership::hand_over(&plane.members, to).await? {
         Ok(())
     } else {
-        Err(Refused::NotHandedOver { node: to })
+        Err(AdminRefusal::NotHandedOver { node: to })
     }
 }
 
 /// By id, else by name.
-fn find(status: Status, text: &str) -> Result<(NodeId, Member), Refused> {
+fn find(status: MemberStatus, text: &str) -> Result<(NodeId, Member), AdminRefusal> {
     let by_id = text
         .parse()
         .ok()
@@ -190,12 +195,12 @@ fn find(status: Status, text: &str) -> Result<(NodeId, Member), Refused> {
         Some(wanted) => *id == wanted,
         None => member.peer.name == text,
     });
-    found.ok_or_else(|| Refused::NodeUnknown {
+    found.ok_or_else(|| AdminRefusal::NodeUnknown {
         name: text.chars().filter(|c| !c.is_control()).take(64).collect(),
     })
 }
 
-fn role(status: &Status, id: NodeId, member: &Member) -> ClusterRole {
+fn role(status: &MemberStatus, id: NodeId, member: &Member) -> ClusterRole {
     if status.leader == Some(id) {
         ClusterRole::Leader
     } else if member.voter {

@@ -11,13 +11,13 @@ use base64ct::{Base64UrlUnpadded, Encoding as _};
 use http::{HeaderMap, Method, StatusCode};
 use sha2::{Digest as _, Sha256};
 
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{ConsoleCommand, Staff, StaffRole, Ticket, TicketHolder, TokenHash};
 
 use super::api::{ConsoleLink, Me, SessionNew, SignInWays};
-use super::guard::{self, Admin};
-use super::problem::{self, Refused};
-use super::respond::Json;
+use super::guard::{self, Actor};
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
 use super::sessions::{self, Bearer, SESSION_FOR};
 use super::{Plane, respond, static_files};
 use crate::tickets::TicketPurpose;
@@ -40,9 +40,9 @@ pub(super) fn open_routes() -> Router<Arc<Plane>> {
 }
 
 async fn me(
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Extension(staff): Extension<Option<Staff>>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let me = Me {
         name: admin.0,
         is_person: staff.is_some(),
@@ -56,9 +56,9 @@ async fn link(
     State(plane): State<Arc<Plane>>,
     Extension(bearer): Extension<Bearer>,
     headers: HeaderMap,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     if !headers.contains_key(http::header::AUTHORIZATION) {
-        return Err(Refused::TokenMissing);
+        return Err(AdminRefusal::TokenMissing);
     }
     respond::object(
         StatusCode::OK,
@@ -69,7 +69,7 @@ async fn link(
     )
 }
 
-pub(super) async fn ways(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn ways(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let ways = SignInWays {
         people: plane.broker.people.url.clone(),
         has_provider: plane.replica.read(|state| state.sign_in_rules().is_some()),
@@ -80,13 +80,13 @@ pub(super) async fn ways(State(plane): State<Arc<Plane>>) -> Result<Response, Re
 async fn begin(
     State(plane): State<Arc<Plane>>,
     headers: HeaderMap,
-    Json(asked): Json<SessionNew>,
-) -> Result<Response, Refused> {
+    JsonBody(asked): JsonBody<SessionNew>,
+) -> Result<Response, AdminRefusal> {
     guard::check_names(&plane, &headers)?;
     guard::check_own_page(&Method::POST, &headers)?;
     let bearer = match (asked.token, asked.code, asked.verifier) {
-        (Some(token), None, None) => Token::parse_as(Class::Admin, token.trim())
-            .map_err(Refused::TokenWrong)
+        (Some(token), None, None) => Token::parse_as(TokenClass::Admin, token.trim())
+            .map_err(AdminRefusal::TokenWrong)
             .and_then(|token| guard::bearer_of(&plane, &token)),
         (None, Some(code), None) => plane.console.sessions.use_link(&code),
         (None, Some(code), Some(verifier)) => {
@@ -96,7 +96,7 @@ async fn begin(
             )
             .await
         }
-        _ => Err(Refused::TokenMissing),
+        _ => Err(AdminRefusal::TokenMissing),
     };
     let bearer = bearer
         .inspect_err(|error| tracing::warn!(%error, "a sign-in to the console was refused"))?;
@@ -111,7 +111,10 @@ async fn begin(
     ))
 }
 
-async fn end(State(plane): State<Arc<Plane>>, headers: HeaderMap) -> Result<Response, Refused> {
+async fn end(
+    State(plane): State<Arc<Plane>>,
+    headers: HeaderMap,
+) -> Result<Response, AdminRefusal> {
     guard::check_own_page(&Method::DELETE, &headers)?;
     let name = guard::cookie_name(&headers);
     if let Some(session) = sessions::of_cookie(&headers, &name) {
@@ -126,15 +129,15 @@ async fn end(State(plane): State<Arc<Plane>>, headers: HeaderMap) -> Result<Resp
 }
 
 /// The role of somebody who comes back from the company's provider.
-async fn confirmed(plane: &Plane, code: TokenHash) -> Result<Bearer, Refused> {
+async fn confirmed(plane: &Plane, code: TokenHash) -> Result<Bearer, AdminRefusal> {
     let TicketHolder::Person(person) = ticket_holder(plane, code)? else {
-        return Err(Refused::LinkUnknown);
+        return Err(AdminRefusal::LinkUnknown);
     };
     use_ticket(plane, code, None).await?;
     let token = plane
         .replica
         .read(|state| Some(state.staff_member(&person)?.token));
-    token.map(Bearer::Person).ok_or(Refused::RoleOver)
+    token.map(Bearer::Person).ok_or(AdminRefusal::RoleOver)
 }
 
 /// RFC 7636, `S256`.
@@ -142,11 +145,11 @@ pub(super) fn challenge(verifier: &str) -> String {
     Base64UrlUnpadded::encode_string(&Sha256::digest(verifier))
 }
 
-pub(super) fn ticket_holder(plane: &Plane, hash: TokenHash) -> Result<TicketHolder, Refused> {
+pub(super) fn ticket_holder(plane: &Plane, hash: TokenHash) -> Result<TicketHolder, AdminRefusal> {
     match plane.replica.read(|state| state.ticket(&hash).cloned()) {
-        None => Err(Refused::LinkUnknown),
-        Some(ticket) if ticket.is_used => Err(Refused::LinkUsed),
-        Some(ticket) if ticket.until <= respond::now(plane) => Err(Refused::LinkLate),
+        None => Err(AdminRefusal::LinkUnknown),
+        Some(ticket) if ticket.is_used => Err(AdminRefusal::LinkUsed),
+        Some(ticket) if ticket.until <= respond::now(plane) => Err(AdminRefusal::LinkLate),
         Some(ticket) => Ok(ticket.holder),
     }
 }
@@ -156,10 +159,10 @@ pub(super) async fn use_ticket(
     plane: &Plane,
     hash: TokenHash,
     next: Option<Ticket>,
-) -> Result<(), Refused> {
+) -> Result<(), AdminRefusal> {
     let result = plane
         .replica
         .commit(&ConsoleCommand::TicketUse(hash, next).into())
         .await?;
-    problem::put(result, "", |_| Refused::LinkUsed, None).map(drop)
+    problem::put(result, "", |_| AdminRefusal::LinkUsed, None).map(drop)
 }

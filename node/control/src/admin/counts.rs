@@ -17,8 +17,8 @@ use serde::Deserialize;
 use tollbook_audit::Head;
 
 use super::api::{CallCounts, CountRow, LiveCall, LiveCalls};
-use super::guard::Admin;
-use super::problem::Refused;
+use super::guard::Actor;
+use super::problem::AdminRefusal;
 use super::respond::Queried;
 use super::{Plane, audit, respond};
 use crate::counts::Counts;
@@ -51,7 +51,7 @@ struct CountsWanted {
 async fn counts(
     State(plane): State<Arc<Plane>>,
     Queried(asked): Queried<CountsWanted>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let since = respond::ago(&plane, asked.since.as_deref().unwrap_or("1h"))?.0;
     let step = asked.step.as_deref().map(respond::micros).transpose()?;
     if asked
@@ -60,7 +60,7 @@ async fn counts(
         .any(|name| !NAMES.contains(&name))
         || step.is_some_and(|step| step == 0 || step % MINUTE_US != 0)
     {
-        return Err(Refused::Query {
+        return Err(AdminRefusal::Query {
             reason: format!(
                 "`step` is whole minutes, and `by` some of {}",
                 NAMES.join(",")
@@ -152,12 +152,12 @@ struct LiveWanted {
 
 async fn live(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Queried(asked): Queried<LiveWanted>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let view = Arc::clone(&plane.console.live_views)
         .try_acquire_owned()
-        .map_err(|_| Refused::ReadersBusy)?;
+        .map_err(|_| AdminRefusal::ReadersBusy)?;
     audit::note_reading(&plane, &admin, "live".to_owned()).await;
     let lines = stream::unfold(
         (plane, asked.after, true, view),

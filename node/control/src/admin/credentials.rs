@@ -13,9 +13,9 @@ use tollbook_state::{CommandResult, Credential, SHARED, State as ClusterState, s
 use tollbook_upstream::secret::{Reference, given};
 
 use super::api::{self, CredentialSet, CredentialValue, Owner, OwnerRemoved};
-use super::guard::Admin;
-use super::problem::{self, Refused};
-use super::respond::Json;
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
 use super::{Plane, grants, respond};
 use crate::oauth::provider::is_owner;
 use crate::times;
@@ -27,11 +27,11 @@ const TRIES: usize = 8;
 /// Whose credential is meant; none: everybody's.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Of {
+pub(super) struct OwnerFilter {
     pub(super) owner: Option<String>,
 }
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let mut all: Vec<api::Credential> = plane.replica.read(|state| all(state).map(shown).collect());
     all.sort_by(|one, other| (&one.name, &one.owner).cmp(&(&other.name, &other.owner)));
     respond::object(StatusCode::OK, &all, None)
@@ -40,8 +40,8 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Re
 pub(super) async fn show(
     State(plane): State<Arc<Plane>>,
     Path(name): Path<String>,
-    Query(of): Query<Of>,
-) -> Result<Response, Refused> {
+    Query(of): Query<OwnerFilter>,
+) -> Result<Response, AdminRefusal> {
     let credential = find(&plane, &name, &of)?;
     respond::object(StatusCode::OK, &credential, Some(credential.version))
 }
@@ -49,19 +49,19 @@ pub(super) async fn show(
 /// Seals a value and puts it into the log. Answers once all members that can be reached have it.
 pub(super) async fn set(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Query(of): Query<Of>,
-    Json(new): Json<CredentialValue>,
-) -> Result<Response, Refused> {
+    Query(of): Query<OwnerFilter>,
+    JsonBody(new): JsonBody<CredentialValue>,
+) -> Result<Response, AdminRefusal> {
     respond::check_name("credential", &name)?;
     let is_wrong = |owner: &str| !is_owner(owner) || owner == SHARED;
     if of.owner.as_deref().is_some_and(is_wrong) {
-        return Err(Refused::Owner);
+        return Err(AdminRefusal::Owner);
     }
     check_version(&plane, VAULT)?;
     let value = given(new.value.as_bytes(), &Reference::Stored(name.clone()));
-    let value = value.map_err(Refused::CredentialValue)?;
+    let value = value.map_err(AdminRefusal::CredentialValue)?;
     respond::catch_up(&plane).await?;
     begin_vault(&plane, &admin).await?;
     for _ in 0..TRIES {
@@ -73,7 +73,7 @@ pub(super) async fn set(
             value.as_bytes(),
             vault.version(&name, owner),
         );
-        let put = put.map_err(Refused::Sealed)?;
+        let put = put.map_err(AdminRefusal::Sealed)?;
         let version = put.expected.saturating_add(1);
         let put = Command::Vault(VaultCommand::CredentialPut(put));
         let result = plane.replica.commit(&put).await?;
@@ -95,11 +95,11 @@ pub(super) async fn set(
         };
         return respond::object(StatusCode::OK, &set, Some(version));
     }
-    Err(Refused::Conflict { revision: 0 })
+    Err(AdminRefusal::Conflict { revision: 0 })
 }
 
 /// Makes the keys that seal credentials, unless there are some.
-pub(super) async fn begin_vault(plane: &Plane, admin: &Admin) -> Result<(), Refused> {
+pub(super) async fn begin_vault(plane: &Plane, admin: &Actor) -> Result<(), AdminRefusal> {
     let is_missing = || plane.replica.read(|state| state.vault().is_none());
     if is_missing() {
         let begun = rotate(&plane.vault, &plane.members, admin.0.clone(), false).await;
@@ -107,7 +107,7 @@ pub(super) async fn begin_vault(plane: &Plane, admin: &Admin) -> Result<(), Refu
         if let Err(error) = begun
             && is_missing()
         {
-            return Err(Refused::Vault(error));
+            return Err(AdminRefusal::Vault(error));
         }
     }
     Ok(())
@@ -118,7 +118,7 @@ pub(super) fn all(state: &ClusterState) -> impl Iterator<Item = &Credential> {
     state.credentials().filter(|one| !one.is_oauth())
 }
 
-fn find(plane: &Plane, name: &str, of: &Of) -> Result<api::Credential, Refused> {
+fn find(plane: &Plane, name: &str, of: &OwnerFilter) -> Result<api::Credential, AdminRefusal> {
     let found = plane.replica.read(|state| {
         state
             .credential(of.owner.as_deref(), name)
@@ -130,10 +130,10 @@ fn find(plane: &Plane, name: &str, of: &Of) -> Result<api::Credential, Refused> 
 
 pub(super) async fn remove(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Query(of): Query<Of>,
-) -> Result<Response, Refused> {
+    Query(of): Query<OwnerFilter>,
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let credential = find(&plane, &name, &of)?;
     let remove = Command::Vault(VaultCommand::CredentialRemove {
@@ -154,7 +154,7 @@ pub(super) async fn remove(
 pub(super) async fn owner(
     State(plane): State<Arc<Plane>>,
     Path(name): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let now = respond::now(&plane);
     let owner = plane.replica.read(|state| {
         let theirs = |owner: Option<&String>| owner == Some(&name);
@@ -177,7 +177,7 @@ pub(super) async fn owner(
         && owner.seen.is_empty()
         && owner.role.is_none()
     {
-        return Err(Refused::OwnerUnknown { name });
+        return Err(AdminRefusal::OwnerUnknown { name });
     }
     respond::object(StatusCode::OK, &owner, None)
 }
@@ -185,9 +185,9 @@ pub(super) async fn owner(
 /// Cuts a person off: from the record that it answers with on, no call of theirs is admitted.
 pub(super) async fn owner_remove(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     check_version(&plane, VAULT)?;
     respond::catch_up(&plane).await?;
     let count = |state: &ClusterState| {
@@ -206,7 +206,7 @@ pub(super) async fn owner_remove(
             || state.staff_member(&name).is_some()
     });
     if grants + credentials == 0 && !has_account {
-        return Err(Refused::OwnerUnknown { name });
+        return Err(AdminRefusal::OwnerUnknown { name });
     }
     let tokens = plane.broker.tokens_of_owner(&name);
     let remove = Command::Vault(VaultCommand::OwnerRemove {
@@ -231,7 +231,7 @@ pub(super) async fn owner_remove(
 }
 
 /// All members must know such commands.
-pub(super) fn check_version(plane: &Plane, version: u16) -> Result<(), Refused> {
+pub(super) fn check_version(plane: &Plane, version: u16) -> Result<(), AdminRefusal> {
     let old = plane.replica.read(|state| {
         let speaks = |node| state.started(node).map_or(0, |started| started.speaks);
         let members = state.members().nodes.iter();
@@ -243,12 +243,12 @@ pub(super) fn check_version(plane: &Plane, version: u16) -> Result<(), Refused> 
     });
     match old {
         None => Ok(()),
-        Some(node) => Err(Refused::TooOld { node }),
+        Some(node) => Err(AdminRefusal::TooOld { node }),
     }
 }
 
-fn unknown(name: String) -> Refused {
-    Refused::CredentialUnknown { name }
+fn unknown(name: String) -> AdminRefusal {
+    AdminRefusal::CredentialUnknown { name }
 }
 
 fn shown(credential: &Credential) -> api::Credential {

@@ -15,8 +15,8 @@ use tollbook_policy::{Direction, diff};
 use tollbook_state::command::{ChangeKind, PolicyPut};
 
 use super::api::{DraftChecked, PolicyDifference, PolicyText};
-use super::guard::Admin;
-use super::problem::Refused;
+use super::guard::Actor;
+use super::problem::AdminRefusal;
 use super::respond::Queried;
 use super::{Plane, evidence, policies, respond};
 use crate::rehearsal::RehearsalJob;
@@ -36,7 +36,7 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
 async fn revision(
     State(plane): State<Arc<Plane>>,
     Path((name, revision)): Path<(String, String)>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let found = plane.replica.read(|state| {
         let (policy, revision) = (state.policy(&name)?, revision.parse().ok()?);
         let (digest, text) = if policy.revision == revision {
@@ -58,17 +58,17 @@ async fn revision(
     });
     respond::object(
         StatusCode::OK,
-        &found.ok_or(Refused::RevisionUnknown)?,
+        &found.ok_or(AdminRefusal::RevisionUnknown)?,
         None,
     )
 }
 
 async fn check(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     request: Request,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let (put, policy) = policies::read(&plane, &admin, &name, request).await?;
     let (differences, kind) = compare(&plane, &put).await?;
     let waits = plane
@@ -90,7 +90,7 @@ async fn check(
 pub(super) async fn compare(
     plane: &Plane,
     put: &PolicyPut,
-) -> Result<(Vec<PolicyDifference>, ChangeKind), Refused> {
+) -> Result<(Vec<PolicyDifference>, ChangeKind), AdminRefusal> {
     let (digest, old) = plane
         .replica
         .read(|state| {
@@ -144,19 +144,19 @@ struct RehearsalWanted {
 
 async fn rehearse(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     Queried(asked): Queried<RehearsalWanted>,
     request: Request,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let (put, draft) = policies::read(&plane, &admin, &name, request).await?;
     let since = respond::ago(&plane, asked.since.as_deref().unwrap_or("7d"))?;
     if !plane.book.cluster.reach().borrow().whole {
-        return Err(Refused::BookPartial);
+        return Err(AdminRefusal::BookPartial);
     }
     let turn = Arc::clone(&plane.console.rehearsals)
         .try_acquire_owned()
-        .map_err(|_| Refused::RehearsalBusy)?;
+        .map_err(|_| AdminRefusal::RehearsalBusy)?;
     // Verdicts say something about arguments, so this is on record before it begins.
     evidence::told(
         &plane,
@@ -170,7 +170,7 @@ async fn rehearse(
     )
     .await?;
     if plane.replica.read(|state| state.policy(&name).is_none()) {
-        return Err(Refused::PolicyUnknown { name });
+        return Err(AdminRefusal::PolicyUnknown { name });
     }
     let abandoned = plane.gate.health.stopping.child_token();
     let _until_answered = abandoned.clone().drop_guard();

@@ -16,10 +16,10 @@ use tollbook_gate::commitments::day_of;
 use tollbook_state::command::{CallId, Command, EVIDENCE, GrantId, LASTING};
 use tollbook_state::{CommandResult, Grant, Pruned, State as ClusterState};
 
-use super::api::{Erased, Erasure, Opening, OpeningOf, Prunable, Pruning};
-use super::guard::Admin;
-use super::problem::{self, Refused};
-use super::respond::Json;
+use super::api::{CommitmentOpening, Erased, Erasure, OpeningOf, Prunable, Pruning};
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
 use super::{Plane, grants, respond};
 
 /// For tiles to be written up to the newest segment.
@@ -30,16 +30,16 @@ const TILED_AGAIN: Duration = Duration::from_millis(200);
 /// What opens one commitment of one call. On record before it is given out.
 pub(super) async fn open(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-    Json(OpeningOf { grant, call, path }): Json<OpeningOf>,
-) -> Result<Response, Refused> {
-    let id = Uuid::try_parse(&call).map_err(|_| Refused::CallUnknown)?;
+    Extension(admin): Extension<Actor>,
+    JsonBody(OpeningOf { grant, call, path }): JsonBody<OpeningOf>,
+) -> Result<Response, AdminRefusal> {
+    let id = Uuid::try_parse(&call).map_err(|_| AdminRefusal::CallUnknown)?;
     let (call, day) = (id.to_string(), day_of(&CallId(id.into_bytes())));
     respond::catch_up(&plane).await?;
     let key = plane.replica.read(|state| {
         let grant = meant(state, &grant, day)?;
         let key = state.day_key(&grant, day).copied();
-        key.ok_or(Refused::CallUnknown)
+        key.ok_or(AdminRefusal::CallUnknown)
     })?;
     let query = format!("call={call}&path={path}");
     told(&plane, &admin, "disclose", query).await?;
@@ -47,10 +47,10 @@ pub(super) async fn open(
     let key = plane.replica.read(|state| {
         let grant = meant(state, &grant, day)?;
         let kept = state.day_key(&grant, day).filter(|kept| **kept == key);
-        kept.copied().ok_or(Refused::CallUnknown)
+        kept.copied().ok_or(AdminRefusal::CallUnknown)
     })?;
     let opening = hex(&Openings::new(&key.0, &call).of(&path));
-    respond::object(StatusCode::OK, &Opening { opening }, None)
+    respond::object(StatusCode::OK, &CommitmentOpening { opening }, None)
 }
 
 /// A grant that the nodes have forgotten, whose calls of that day can still be opened. Only its id
@@ -61,7 +61,7 @@ fn forgotten(state: &ClusterState, text: &str, day: u32) -> Option<GrantId> {
     is_left.then_some(id)
 }
 
-fn meant(state: &ClusterState, text: &str, day: u32) -> Result<GrantId, Refused> {
+fn meant(state: &ClusterState, text: &str, day: u32) -> Result<GrantId, AdminRefusal> {
     match forgotten(state, text, day) {
         Some(id) => Ok(id),
         None => grants::find(state, text).map(|grant| grant.id),
@@ -71,14 +71,14 @@ fn meant(state: &ClusterState, text: &str, day: u32) -> Result<GrantId, Refused>
 /// Destroys the key of a grant's day: from here on nobody opens a commitment of it.
 pub(super) async fn erase(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-    Json(Erasure { grant, day }): Json<Erasure>,
-) -> Result<Response, Refused> {
-    let date: Date = day.parse().map_err(|_| Refused::Day)?;
+    Extension(admin): Extension<Actor>,
+    JsonBody(Erasure { grant, day }): JsonBody<Erasure>,
+) -> Result<Response, AdminRefusal> {
+    let date: Date = day.parse().map_err(|_| AdminRefusal::Day)?;
     let since = date
         .since(Date::constant(1970, 1, 1))
-        .map_err(|_| Refused::Day)?;
-    let days = u32::try_from(since.get_days()).map_err(|_| Refused::Day)?;
+        .map_err(|_| AdminRefusal::Day)?;
+    let days = u32::try_from(since.get_days()).map_err(|_| AdminRefusal::Day)?;
     respond::catch_up(&plane).await?;
     // All that had the name: a live one may have taken it over from the one that is meant.
     let ids: Vec<GrantId> = plane.replica.read(|state| {
@@ -106,7 +106,7 @@ pub(super) async fn erase(
         }
     }
     if records.is_empty() {
-        return Err(Refused::NothingToErase { grant, day });
+        return Err(AdminRefusal::NothingToErase { grant, day });
     }
     let erased = Erased {
         grant,
@@ -119,16 +119,16 @@ pub(super) async fn erase(
 /// Lets the nodes delete old records. Each does once a checkpoint covers the record of it.
 pub(super) async fn prune(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-    Json(Pruning { before_us, sure }): Json<Pruning>,
-) -> Result<Response, Refused> {
+    Extension(admin): Extension<Actor>,
+    JsonBody(Pruning { before_us, sure }): JsonBody<Pruning>,
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let (pruned, since) = prunable(&plane, Micros(before_us)).await?;
     let first_kept = pruned.before;
     let is_more =
         |state: &ClusterState| first_kept > state.pruned().map_or(0, |pruned| pruned.before);
     if !plane.replica.read(is_more) {
-        return Err(Refused::NothingToPrune);
+        return Err(AdminRefusal::NothingToPrune);
     }
     let record = if sure {
         let actor = admin.0.clone();
@@ -144,7 +144,7 @@ pub(super) async fn prune(
         let done = plane.replica.commit(&prune).await?;
         // Another administrator was faster.
         if matches!(done, CommandResult::NotFound) {
-            return Err(Refused::NothingToPrune);
+            return Err(AdminRefusal::NothingToPrune);
         }
         Some(problem::recorded(done)?)
     } else {
@@ -155,7 +155,7 @@ pub(super) async fn prune(
 
 /// What is that old, with the edge of its tree, and the time of what stays. Tiles follow a
 /// checkpoint, which comes once a second.
-async fn prunable(plane: &Plane, time: Micros) -> Result<(Pruned, Micros), Refused> {
+async fn prunable(plane: &Plane, time: Micros) -> Result<(Pruned, Micros), AdminRefusal> {
     let mut tries = TILED_WITHIN.as_millis() / TILED_AGAIN.as_millis();
     loop {
         let log = plane.identity.dir.log();
@@ -170,9 +170,9 @@ async fn prunable(plane: &Plane, time: Micros) -> Result<(Pruned, Micros), Refus
             Ok(Err(_)) if tries > 0 => tokio::time::sleep(TILED_AGAIN).await,
             Ok(Err(error)) => {
                 tracing::error!(%error, "the book's segments or tiles cannot be read");
-                return Err(Refused::Log);
+                return Err(AdminRefusal::Log);
             }
-            Err(_panicked) => return Err(Refused::Internal),
+            Err(_panicked) => return Err(AdminRefusal::Internal),
         }
         tries -= 1;
     }
@@ -181,10 +181,10 @@ async fn prunable(plane: &Plane, time: Micros) -> Result<(Pruned, Micros), Refus
 /// Puts on record that somebody reads. An error: it is not, and nothing may be given out.
 pub(super) async fn told(
     plane: &Plane,
-    admin: &Admin,
+    admin: &Actor,
     action: &str,
     query: String,
-) -> Result<(), Refused> {
+) -> Result<(), AdminRefusal> {
     if plane.replica.read(|state| state.version() < EVIDENCE) {
         return Ok(());
     }

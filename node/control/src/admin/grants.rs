@@ -9,31 +9,31 @@ use http::StatusCode;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{CONSOLE, Command, GrantId, GrantPut, GrantRotate, Micros};
 use tollbook_state::{CommandResult, Grant, State as ClusterState};
 
 use super::api::{self, GrantMade, GrantNew, GrantRotated, GrantStatus, GrantTime, GrantTurn};
 use super::credentials::check_version;
-use super::guard::Admin;
-use super::problem::{self, Refused};
-use super::respond::{IfMatch, Json};
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::{IfMatch, JsonBody};
 use super::servers;
 use super::{Plane, own_access, respond};
 use crate::config::read_duration;
 use crate::oauth::provider::is_owner;
 use crate::times;
 
-const EXPIRES: Duration = Duration::from_secs(90 * 24 * 3600);
+const GRANT_LIFE_DEFAULT: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Longer than anyone remembers what a grant was for.
-const EXPIRES_MAX: Duration = Duration::from_secs(3653 * 24 * 3600);
+const GRANT_LIFE_MAX: Duration = Duration::from_secs(3653 * 24 * 3600);
 
 /// How long a former token stays valid where nobody says so.
-const OVERLAP: Duration = Duration::from_secs(3600);
+const TOKEN_OVERLAP_DEFAULT: Duration = Duration::from_secs(3600);
 /// As the state bounds it.
 const OVERLAP_US_MAX: u64 = tollbook_state::limits::TOKEN_OVERLAP_US;
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let mut grants = plane.replica.read(|state| {
         state
             .grants()
@@ -47,7 +47,7 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Re
 pub(super) async fn show(
     State(plane): State<Arc<Plane>>,
     Path(name): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let found = |state: &ClusterState| find(state, &name).map(|grant| shown(&plane, state, grant));
     let grant = plane.replica.read(found)?;
     respond::object(StatusCode::OK, &grant, Some(grant.revision))
@@ -55,25 +55,30 @@ pub(super) async fn show(
 
 pub(super) async fn create(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-    Json(new): Json<GrantNew>,
-) -> Result<Response, Refused> {
+    Extension(admin): Extension<Actor>,
+    JsonBody(new): JsonBody<GrantNew>,
+) -> Result<Response, AdminRefusal> {
     respond::check_name("grant", &new.name)?;
     if new.owner.as_deref().is_some_and(|owner| !is_owner(owner)) {
-        return Err(Refused::Owner);
+        return Err(AdminRefusal::Owner);
     }
     if new.collect {
-        plane.broker.people.url.as_ref().ok_or(Refused::PeopleOff)?;
+        plane
+            .broker
+            .people
+            .url
+            .as_ref()
+            .ok_or(AdminRefusal::PeopleOff)?;
         check_version(&plane, CONSOLE)?;
     }
     respond::catch_up(&plane).await?;
     let (server, server_name) = plane.replica.read(|state| {
         let server = servers::find(state, &new.server)?;
         check_free(state, &new)?;
-        Ok::<_, Refused>((server.id, server.name.clone()))
+        Ok::<_, AdminRefusal>((server.id, server.name.clone()))
     })?;
     let expires = expires(new.expires.as_deref(), respond::now(&plane))?;
-    let token = Token::generate(Class::Grant).map_err(|_| Refused::Random)?;
+    let token = Token::generate(TokenClass::Grant).map_err(|_| AdminRefusal::Random)?;
     let put = GrantPut {
         actor: admin.0,
         grant: GrantId(token.id()),
@@ -90,7 +95,7 @@ pub(super) async fn create(
     let result = plane.replica.commit(&Command::GrantPut(put)).await?;
     // Another node gave the name away between the look and the commit.
     if let CommandResult::LabelTaken { .. } = result {
-        return Err(Refused::GrantNameTaken { name: new.name });
+        return Err(AdminRefusal::GrantNameTaken { name: new.name });
     }
     // Unknown: server or policy went away between the look and the commit.
     let (revision, _) = problem::put(result, &new.server, servers::unknown, None)?;
@@ -117,10 +122,10 @@ pub(super) async fn create(
 /// Takes a grant back for good. Safe to repeat.
 pub(super) async fn revoke(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     if_match: IfMatch,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let grant = plane.replica.read(|state| find(state, &name).cloned())?;
     let held_to = if_match.check(grant.revision)?;
@@ -137,11 +142,11 @@ pub(super) async fn revoke(
 /// Says anew until when a grant is valid, also where that is over. Its tokens stay.
 pub(super) async fn extend(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     if_match: IfMatch,
-    Json(time): Json<GrantTime>,
-) -> Result<Response, Refused> {
+    JsonBody(time): JsonBody<GrantTime>,
+) -> Result<Response, AdminRefusal> {
     let (grant, held_to) = unrevoked(&plane, &name, &if_match).await?;
     let id = grant.id;
     let put = GrantPut {
@@ -165,14 +170,15 @@ pub(super) async fn extend(
 /// Gives a grant a new token; the former one stays valid for the time that was asked for.
 pub(super) async fn rotate(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     if_match: IfMatch,
-    Json(turn): Json<GrantTurn>,
-) -> Result<Response, Refused> {
+    JsonBody(turn): JsonBody<GrantTurn>,
+) -> Result<Response, AdminRefusal> {
     let overlap = overlap(turn.overlap.as_deref())?;
     let (grant, held_to) = unrevoked(&plane, &name, &if_match).await?;
-    let token = Token::generate_for(Class::Grant, grant.id.0).map_err(|_| Refused::Random)?;
+    let token =
+        Token::generate_for(TokenClass::Grant, grant.id.0).map_err(|_| AdminRefusal::Random)?;
     // The state measures its bound from the log's time, which may be behind this clock.
     let log_time = plane.replica.read(ClusterState::now);
     let latest = log_time.0.saturating_add(OVERLAP_US_MAX);
@@ -207,43 +213,48 @@ async fn unrevoked(
     plane: &Plane,
     name: &str,
     if_match: &IfMatch,
-) -> Result<(Grant, Option<u64>), Refused> {
+) -> Result<(Grant, Option<u64>), AdminRefusal> {
     respond::catch_up(plane).await?;
     let grant = plane.replica.read(|state| find(state, name).cloned())?;
     if grant.revoked_at.is_some() {
         let name = name.to_owned();
-        return Err(Refused::GrantRevoked { name });
+        return Err(AdminRefusal::GrantRevoked { name });
     }
     // A token of its own would outlast the account.
     if grant.is_of_sign_ins() {
-        return Err(Refused::GrantOfSignIns);
+        return Err(AdminRefusal::GrantOfSignIns);
     }
     let held_to = if_match.check(grant.revision)?;
     Ok((grant, held_to))
 }
 
 /// A grant as it stands after a change.
-fn changed(plane: &Plane, id: &GrantId, revision: u64, name: String) -> Result<Response, Refused> {
+fn changed(
+    plane: &Plane,
+    id: &GrantId,
+    revision: u64,
+    name: String,
+) -> Result<Response, AdminRefusal> {
     let shown = |state: &ClusterState| state.grant(id).map(|grant| shown(plane, state, grant));
     let grant = plane.replica.read(shown).ok_or_else(|| unknown(name))?;
     respond::object(StatusCode::OK, &grant, Some(revision))
 }
 
 /// How long a former token stays valid, in microseconds.
-fn overlap(text: Option<&str>) -> Result<u64, Refused> {
+fn overlap(text: Option<&str>) -> Result<u64, AdminRefusal> {
     let time = match text {
         Some(text) => read_duration(text),
-        None => Some(OVERLAP),
+        None => Some(TOKEN_OVERLAP_DEFAULT),
     };
     let micros = time.and_then(|time| u64::try_from(time.as_micros()).ok());
     let micros = micros.filter(|micros| *micros <= OVERLAP_US_MAX);
-    micros.ok_or_else(|| Refused::Overlap {
+    micros.ok_or_else(|| AdminRefusal::Overlap {
         found: text.unwrap_or_default().chars().take(64).collect(),
     })
 }
 
 /// By id; else the live one of that name; else the newest that had it.
-pub(super) fn find<'b>(state: &'b ClusterState, text: &str) -> Result<&'b Grant, Refused> {
+pub(super) fn find<'b>(state: &'b ClusterState, text: &str) -> Result<&'b Grant, AdminRefusal> {
     let id = text.as_bytes().try_into().ok().map(GrantId);
     let by_id = id.and_then(|id| state.grant(&id));
     let by_name = || {
@@ -255,28 +266,28 @@ pub(super) fn find<'b>(state: &'b ClusterState, text: &str) -> Result<&'b Grant,
         .ok_or_else(|| unknown(text.to_owned()))
 }
 
-fn unknown(name: String) -> Refused {
-    Refused::GrantUnknown { name }
+fn unknown(name: String) -> AdminRefusal {
+    AdminRefusal::GrantUnknown { name }
 }
 
-fn check_free(state: &ClusterState, new: &GrantNew) -> Result<(), Refused> {
+fn check_free(state: &ClusterState, new: &GrantNew) -> Result<(), AdminRefusal> {
     let named = |grant: &Grant| grant.label == new.name && grant.revoked_at.is_none();
     if state.grants().any(named) {
-        return Err(Refused::GrantNameTaken {
+        return Err(AdminRefusal::GrantNameTaken {
             name: new.name.clone(),
         });
     }
     match &new.policy {
         Some(name) if state.policy(name).is_none() => {
-            Err(Refused::PolicyUnknown { name: name.clone() })
+            Err(AdminRefusal::PolicyUnknown { name: name.clone() })
         }
         Some(_) | None => Ok(()),
     }
 }
 
 /// A time from now, or a moment. Always to come, never out of sight.
-pub(super) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, Refused> {
-    let wrong = || Refused::Expires {
+pub(super) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, AdminRefusal> {
+    let wrong = || AdminRefusal::Expires {
         found: text.unwrap_or_default().chars().take(64).collect(),
     };
     let after = |time: Duration| {
@@ -285,7 +296,7 @@ pub(super) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, Refused
             .and_then(|micros| now.0.checked_add(micros))
     };
     let moment = match text {
-        None => after(EXPIRES),
+        None => after(GRANT_LIFE_DEFAULT),
         Some(text) => match read_duration(text) {
             Some(time) => after(time),
             None => {
@@ -294,7 +305,7 @@ pub(super) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, Refused
             }
         },
     };
-    let latest = after(EXPIRES_MAX).ok_or_else(wrong)?;
+    let latest = after(GRANT_LIFE_MAX).ok_or_else(wrong)?;
     moment
         .filter(|at| *at > now.0 && *at <= latest)
         .map(Micros)

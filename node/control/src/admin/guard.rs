@@ -14,10 +14,10 @@ use http::header::X_CONTENT_TYPE_OPTIONS;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, HOST, HeaderName, HeaderValue, ORIGIN};
 use http::{HeaderMap, Method};
 
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{Staff, StaffRole, TokenHash};
 
-use super::problem::Refused;
+use super::problem::AdminRefusal;
 use super::roles::least_role;
 use super::sessions::{self, Bearer};
 use super::{Plane, respond};
@@ -31,7 +31,7 @@ const STREAM_CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// The actor of a request's changes: a person's name, or the public id of a directory's token.
 #[derive(Clone, Debug)]
-pub(super) struct Admin(pub(super) String);
+pub(super) struct Actor(pub(super) String);
 
 /// Lets requests pass that carry an admin token, and notes whose.
 pub(super) async fn admins_only(
@@ -43,7 +43,7 @@ pub(super) async fn admins_only(
     let needed = least_role(request.method(), request.uri().path());
     let admitted = async {
         let (bearer, session) = identified?;
-        Ok::<_, Refused>((authorize(&plane, &bearer, needed).await?, bearer, session))
+        Ok::<_, AdminRefusal>((authorize(&plane, &bearer, needed).await?, bearer, session))
     };
     let mut response = match admitted.await {
         Ok(((admin, staff), bearer, session)) => {
@@ -86,7 +86,7 @@ fn identify(
     plane: &Plane,
     method: &Method,
     headers: &HeaderMap,
-) -> Result<(Bearer, Option<TokenHash>), Refused> {
+) -> Result<(Bearer, Option<TokenHash>), AdminRefusal> {
     check_names(plane, headers)?;
     let session = sessions::of_cookie(headers, &cookie_name(headers))
         .filter(|_| !headers.contains_key(AUTHORIZATION));
@@ -103,7 +103,7 @@ fn identify(
     ))
 }
 
-pub(super) fn bearer_of(plane: &Plane, token: &Token) -> Result<Bearer, Refused> {
+pub(super) fn bearer_of(plane: &Plane, token: &Token) -> Result<Bearer, AdminRefusal> {
     if plane.admins.knows(token) {
         return Ok(Bearer::Directory(token.id_text().to_owned()));
     }
@@ -113,7 +113,7 @@ pub(super) fn bearer_of(plane: &Plane, token: &Token) -> Result<Bearer, Refused>
         .read(|state| state.staff().any(|staff| staff.token == token.hash()));
     is_known
         .then(|| Bearer::Person(token.hash()))
-        .ok_or(Refused::TokenUnknown)
+        .ok_or(AdminRefusal::TokenUnknown)
 }
 
 fn has_own_origin(headers: &HeaderMap) -> bool {
@@ -124,22 +124,22 @@ fn has_own_origin(headers: &HeaderMap) -> bool {
 }
 
 /// A cookie counts only from our own page. `SameSite` does not keep out other ports of this host.
-pub(super) fn check_own_page(method: &Method, headers: &HeaderMap) -> Result<(), Refused> {
+pub(super) fn check_own_page(method: &Method, headers: &HeaderMap) -> Result<(), AdminRefusal> {
     let is_near = headers
         .get("sec-fetch-site")
         .is_none_or(|site| site == "same-origin" || site == "none");
     let needs_origin = !method.is_safe() || headers.contains_key(ORIGIN);
     (is_near && (!needs_origin || has_own_origin(headers)))
         .then_some(())
-        .ok_or(Refused::OriginForbidden)
+        .ok_or(AdminRefusal::OriginForbidden)
 }
 
 /// A page in a browser on the operator's machine reaches a loopback listener too, under a name of
 /// its own choice. It has no token, but need not get as far as being asked for one.
-pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Refused> {
+pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), AdminRefusal> {
     let host = once(headers, &HOST)
         .and_then(Result::ok)
-        .ok_or(Refused::HostUnknown)?;
+        .ok_or(AdminRefusal::HostUnknown)?;
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         Some(_) | None => host,
@@ -154,25 +154,25 @@ pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Refu
         .host()
         .trim_matches(['[', ']']);
     if !names.hosts.contains(&name) && !own.eq_ignore_ascii_case(&name) {
-        return Err(Refused::HostUnknown);
+        return Err(AdminRefusal::HostUnknown);
     }
     match once(headers, &ORIGIN) {
         None => Ok(()),
         Some(_) if has_own_origin(headers) => Ok(()),
         Some(Ok(origin)) if names.origins.iter().any(|ours| ours == origin) => Ok(()),
-        Some(_) => Err(Refused::OriginForbidden),
+        Some(_) => Err(AdminRefusal::OriginForbidden),
     }
 }
 
-fn presented(headers: &HeaderMap) -> Result<Token, Refused> {
-    let value = once(headers, &AUTHORIZATION).ok_or(Refused::TokenMissing)?;
-    let value = value.map_err(|_repeated| Refused::TokenMissing)?;
-    let (scheme, token) = value.split_once(' ').ok_or(Refused::TokenMissing)?;
+fn presented(headers: &HeaderMap) -> Result<Token, AdminRefusal> {
+    let value = once(headers, &AUTHORIZATION).ok_or(AdminRefusal::TokenMissing)?;
+    let value = value.map_err(|_repeated| AdminRefusal::TokenMissing)?;
+    let (scheme, token) = value.split_once(' ').ok_or(AdminRefusal::TokenMissing)?;
     if !scheme.eq_ignore_ascii_case("bearer") {
-        return Err(Refused::TokenMissing);
+        return Err(AdminRefusal::TokenMissing);
     }
     // A token of the data plane ends here, before anything is looked up.
-    Token::parse_as(Class::Admin, token).map_err(Refused::TokenWrong)
+    Token::parse_as(TokenClass::Admin, token).map_err(AdminRefusal::TokenWrong)
 }
 
 /// Who asks. A directory's token is an administrator's, and no person's.
@@ -180,9 +180,9 @@ pub(super) async fn authorize(
     plane: &Plane,
     bearer: &Bearer,
     needed: StaffRole,
-) -> Result<(Admin, Option<Staff>), Refused> {
+) -> Result<(Actor, Option<Staff>), AdminRefusal> {
     let token = match bearer {
-        Bearer::Directory(id) => return Ok((Admin(id.clone()), None)),
+        Bearer::Directory(id) => return Ok((Actor(id.clone()), None)),
         Bearer::Person(token) => *token,
     };
     // The role may have ended at another node a moment ago. Metrics are needed most without a
@@ -194,23 +194,23 @@ pub(super) async fn authorize(
     }
     let staff = holder(plane, token)?;
     if staff.role < needed {
-        return Err(Refused::Role {
+        return Err(AdminRefusal::Role {
             needed: needed.name(),
             has: staff.role.name(),
         });
     }
-    Ok((Admin(staff.person.clone()), Some(staff)))
+    Ok((Actor(staff.person.clone()), Some(staff)))
 }
 
 /// The time that comparing hashes takes says nothing of a token.
-fn holder(plane: &Plane, token: TokenHash) -> Result<Staff, Refused> {
+fn holder(plane: &Plane, token: TokenHash) -> Result<Staff, AdminRefusal> {
     let staff = plane
         .replica
         .read(|state| state.staff().find(|staff| staff.token == token).cloned());
-    let staff = staff.ok_or(Refused::RoleOver)?;
+    let staff = staff.ok_or(AdminRefusal::RoleOver)?;
     (respond::now(plane) < staff.expires)
         .then_some(staff)
-        .ok_or(Refused::TokenExpired)
+        .ok_or(AdminRefusal::TokenExpired)
 }
 
 /// Breaks a stream off when its reader's role or session ends.

@@ -7,7 +7,7 @@ use axum::response::Response;
 use http::StatusCode;
 use serde_json::json;
 
-use super::problem::Refused;
+use super::problem::AdminRefusal;
 use super::{Plane, api, respond};
 use crate::times;
 
@@ -20,7 +20,7 @@ pub(super) async fn alive() -> Response {
 }
 
 /// Whether the node should get calls, and if not, why.
-pub(super) async fn ready(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn ready(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let reasons = plane.gate.health.unready();
     let ready = reasons.is_empty();
     let status = if ready {
@@ -35,7 +35,7 @@ pub(crate) async fn metrics(State(plane): State<Arc<Plane>>) -> Response {
     respond::text(StatusCode::OK, METRICS, plane.gate.metrics_text())
 }
 
-pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let not_ready = plane
         .gate
         .health
@@ -45,7 +45,7 @@ pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, 
         .collect();
     let status = plane.replica.read(|state| {
         let applied = state.applied();
-        api::Status {
+        api::HealthReport {
             origin: state.genesis().map(|genesis| genesis.origin.clone()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             applied: applied.map_or(0, |applied| applied.log_index),

@@ -22,15 +22,15 @@ use tollbook_upstream::secret::{Reference, given};
 
 use super::api::{BrowserAnswer, ConnectBegun, Disconnected};
 use super::credentials::{begin_vault, check_version};
-use super::guard::Admin;
-use super::problem::{self, Refused};
-use super::respond::Json;
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
 use super::{Plane, respond, servers};
 use crate::oauth::client::{Attempt, IssuerClient, Tokens};
 use crate::oauth::connector::{ConnectOptions, KnownClients, discover};
 use crate::oauth::error::OAuthError;
 use crate::oauth::form::Parameters;
-use crate::oauth::store::Slot;
+use crate::oauth::store::TokenSlot;
 use crate::vault::new_id;
 
 /// For all requests of a discovery together.
@@ -58,7 +58,7 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
     )
 }
 
-async fn server(plane: &Plane, name: &str) -> Result<Server, Refused> {
+async fn server(plane: &Plane, name: &str) -> Result<Server, AdminRefusal> {
     check_version(plane, OAUTH)?;
     respond::catch_up(plane).await?;
     plane
@@ -68,19 +68,19 @@ async fn server(plane: &Plane, name: &str) -> Result<Server, Refused> {
 
 async fn begin(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Json(mut options): Json<ConnectOptions>,
-) -> Result<Response, Refused> {
+    JsonBody(mut options): JsonBody<ConnectOptions>,
+) -> Result<Response, AdminRefusal> {
     let (server, broker, each_owner) = (
         server(&plane, &name).await?,
         &plane.broker,
         options.each_owner,
     );
     let target =
-        servers::oauth_target(Route::new(&server.upstream).map_err(Refused::ServerInvalid)?)?;
+        servers::oauth_target(Route::new(&server.upstream).map_err(AdminRefusal::ServerInvalid)?)?;
     if each_owner {
-        broker.people.url.as_ref().ok_or(Refused::PeopleOff)?;
+        broker.people.url.as_ref().ok_or(AdminRefusal::PeopleOff)?;
         broker.provider()?;
         options.redirect = broker.url("/connected");
     }
@@ -89,7 +89,7 @@ async fn begin(
             secret.as_bytes(),
             &Reference::Stored("client-secret".to_owned()),
         );
-        *secret = String::from_utf8_lossy(plain.map_err(Refused::CredentialValue)?.as_bytes())
+        *secret = String::from_utf8_lossy(plain.map_err(AdminRefusal::CredentialValue)?.as_bytes())
             .into_owned();
     }
     let found = Box::pin(discover(
@@ -144,10 +144,10 @@ fn known(plane: &Plane, server: ServerId) -> KnownClients {
 
 async fn finish(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Json(answer): Json<BrowserAnswer>,
-) -> Result<Response, Refused> {
+    JsonBody(answer): JsonBody<BrowserAnswer>,
+) -> Result<Response, AdminRefusal> {
     let (id, now) = (
         server(&plane, &name).await?.id,
         plane.identity.clock.moment(),
@@ -172,7 +172,7 @@ async fn finish(
 /// Without tokens, each person brings their own.
 async fn store(
     plane: &Plane,
-    admin: &Admin,
+    admin: &Actor,
     server: &Server,
     client: &IssuerClient,
     tokens: Option<&Tokens>,
@@ -200,7 +200,7 @@ async fn store(
             credentials.push(plane.vault.seal(&admin.0, &name, None, secret, None)?);
         }
         if let Some(tokens) = tokens {
-            credentials.push(store.seal(&Slot::Server(server.id, None), tokens, None)?);
+            credentials.push(store.seal(&TokenSlot::Server(server.id, None), tokens, None)?);
         }
         Ok(OAuthCommand::ConnectorPut {
             actor: admin.0.clone(),
@@ -215,9 +215,9 @@ async fn store(
 
 async fn disconnect(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let server = server(&plane, &name).await?.id;
     let tokens = plane.broker.tokens_of_server(server);
     let remove = OAuthCommand::ConnectorRemove {
@@ -226,7 +226,7 @@ async fn disconnect(
     };
     let result = plane.replica.commit(&remove.into()).await?;
     if result == CommandResult::NotFound {
-        return Err(Refused::OAuthUnknown);
+        return Err(AdminRefusal::OAuthUnknown);
     }
     problem::recorded(result)?;
     plane.probe.wait_until_applied().await;

@@ -12,7 +12,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::Value;
 
-use tollbook_clients::{Client, Link, System, snippet, variable};
+use tollbook_clients::{Client, GateLink, System, snippet, variable};
 use tollbook_state::command::{ConsoleCommand, GrantId, Micros, TicketHolder, TokenHash};
 use tollbook_state::{Grant, State as ClusterState};
 use tollbook_upstream::routes::Route;
@@ -20,9 +20,9 @@ use tollbook_upstream::secret::Reference;
 
 use super::api::{ClientLines, CredentialValue, GrantTurn, OwnGrant, SessionNew};
 use super::console::{self, ticket_holder, use_ticket};
-use super::guard::{self, Admin};
-use super::problem::{self, Refused};
-use super::respond::{IfMatch, Json};
+use super::guard::{self, Actor};
+use super::problem::{self, AdminRefusal};
+use super::respond::{IfMatch, JsonBody};
 use super::{Plane, credentials, grants, respond, sessions, static_files, usage};
 use crate::tickets::TicketPurpose;
 
@@ -42,7 +42,7 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
 }
 
 /// The link by which a grant's token is collected.
-pub(super) async fn link(plane: &Plane, grant: GrantId) -> Result<String, Refused> {
+pub(super) async fn link(plane: &Plane, grant: GrantId) -> Result<String, AdminRefusal> {
     let (code, ticket) =
         TicketPurpose::Access("").draw(TicketHolder::Grant(grant), respond::now(plane), LINK_FOR);
     problem::put(
@@ -51,7 +51,7 @@ pub(super) async fn link(plane: &Plane, grant: GrantId) -> Result<String, Refuse
             .commit(&ConsoleCommand::TicketPut(ticket).into())
             .await?,
         "",
-        |_| Refused::Internal,
+        |_| AdminRefusal::Internal,
         None,
     )?;
     Ok(plane.broker.url("/me/#code=") + &code)
@@ -64,12 +64,16 @@ struct Visitor {
 }
 
 impl FromRequestParts<Arc<Plane>> for Visitor {
-    type Rejection = Refused;
+    type Rejection = AdminRefusal;
 
-    async fn from_request_parts(parts: &mut Parts, plane: &Arc<Plane>) -> Result<Self, Refused> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        plane: &Arc<Plane>,
+    ) -> Result<Self, AdminRefusal> {
         check_page(plane, &parts.method, &parts.headers)?;
-        let session = sessions::of_cookie(&parts.headers, COOKIE).ok_or(Refused::SessionOver)?;
-        let find = || ticket_holder(plane, session).map_err(|_| Refused::SessionOver);
+        let session =
+            sessions::of_cookie(&parts.headers, COOKIE).ok_or(AdminRefusal::SessionOver)?;
+        let find = || ticket_holder(plane, session).map_err(|_| AdminRefusal::SessionOver);
         // Strangers do not get as far as a question to the leader.
         find()?;
         respond::catch_up(plane).await?;
@@ -81,11 +85,11 @@ impl FromRequestParts<Arc<Plane>> for Visitor {
 }
 
 /// Behind a proxy, or over HTTP/2, `Host` does not say what the browser sees.
-fn check_page(plane: &Plane, method: &Method, headers: &HeaderMap) -> Result<(), Refused> {
+fn check_page(plane: &Plane, method: &Method, headers: &HeaderMap) -> Result<(), AdminRefusal> {
     match headers.get(http::header::ORIGIN) {
         Some(origin) => (*origin == plane.broker.url(""))
             .then_some(())
-            .ok_or(Refused::OriginForbidden),
+            .ok_or(AdminRefusal::OriginForbidden),
         None => guard::check_own_page(method, headers),
     }
 }
@@ -110,7 +114,7 @@ impl Visitor {
     }
 
     /// One of them, and the actor that records name. A link does not prove who has it.
-    fn grant(&self, plane: &Plane, id: &str) -> Result<(Grant, Extension<Admin>), Refused> {
+    fn grant(&self, plane: &Plane, id: &str) -> Result<(Grant, Extension<Actor>), AdminRefusal> {
         let found = plane.replica.read(|state| {
             self.grants(state)
                 .into_iter()
@@ -122,10 +126,10 @@ impl Visitor {
             TicketHolder::Person(name) => name.clone(),
         };
         Ok((
-            found.ok_or_else(|| Refused::GrantUnknown {
+            found.ok_or_else(|| AdminRefusal::GrantUnknown {
                 name: id.to_owned(),
             })?,
-            Extension(Admin(actor)),
+            Extension(Actor(actor)),
         ))
     }
 }
@@ -133,8 +137,8 @@ impl Visitor {
 async fn begin(
     State(plane): State<Arc<Plane>>,
     headers: HeaderMap,
-    Json(asked): Json<SessionNew>,
-) -> Result<Response, Refused> {
+    JsonBody(asked): JsonBody<SessionNew>,
+) -> Result<Response, AdminRefusal> {
     check_page(&plane, &Method::POST, &headers)?;
     let challenge = asked
         .verifier
@@ -157,7 +161,7 @@ async fn begin(
     ))
 }
 
-async fn end(State(plane): State<Arc<Plane>>, visitor: Visitor) -> Result<Response, Refused> {
+async fn end(State(plane): State<Arc<Plane>>, visitor: Visitor) -> Result<Response, AdminRefusal> {
     use_ticket(&plane, visitor.session, None).await?;
     Ok(sessions::with_cookie(
         console::ways(State(plane)).await?,
@@ -171,7 +175,7 @@ async fn list(
     State(plane): State<Arc<Plane>>,
     visitor: Visitor,
     headers: HeaderMap,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let browser = headers
         .get(http::header::USER_AGENT)
         .and_then(|name| name.to_str().ok())
@@ -225,7 +229,7 @@ fn shown(plane: &Plane, grant: &Grant, system: System, now: Micros) -> OwnGrant 
         tools.remove(hidden);
     }
     let server = &usage.grant.server;
-    let link = Link {
+    let link = GateLink {
         endpoint: usage.grant.endpoint.clone(),
         variable: variable(server),
         program: "tollbook".to_owned(),
@@ -268,14 +272,14 @@ async fn token(
     plane: State<Arc<Plane>>,
     visitor: Visitor,
     id: Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let (_, actor) = visitor.grant(&plane, &id)?;
     grants::rotate(
         plane,
         actor,
         id,
         IfMatch::Absent,
-        Json(GrantTurn {
+        JsonBody(GrantTurn {
             overlap: Some("0s".to_owned()),
         }),
     )
@@ -286,7 +290,7 @@ async fn give_back(
     plane: State<Arc<Plane>>,
     visitor: Visitor,
     id: Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let (_, actor) = visitor.grant(&plane, &id)?;
     grants::revoke(plane, actor, id, IfMatch::Absent).await
 }
@@ -295,20 +299,20 @@ async fn store_key(
     plane: State<Arc<Plane>>,
     visitor: Visitor,
     Path((id, name)): Path<(String, String)>,
-    value: Json<CredentialValue>,
-) -> Result<Response, Refused> {
+    value: JsonBody<CredentialValue>,
+) -> Result<Response, AdminRefusal> {
     let (grant, actor) = visitor.grant(&plane, &id)?;
     if !plane
         .replica
         .read(|state| key_names(state, &grant).contains(&name))
     {
-        return Err(Refused::CredentialUnknown { name });
+        return Err(AdminRefusal::CredentialUnknown { name });
     }
     credentials::set(
         plane,
         actor,
         Path(name),
-        Query(credentials::Of { owner: grant.owner }),
+        Query(credentials::OwnerFilter { owner: grant.owner }),
         value,
     )
     .await

@@ -15,13 +15,13 @@ use tollbook_state::{CommandResult, PastRevision, Policy};
 
 use super::api::{self, PolicyApplied};
 use super::credentials::{begin_vault, check_version};
-use super::guard::Admin;
-use super::problem::{self, Refused};
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
 use super::respond::IfMatch;
 use super::{Plane, changes, drafts, respond};
 use crate::times;
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let policies = plane
         .replica
         .read(|state| state.policies().map(shown).collect::<Vec<_>>());
@@ -31,7 +31,7 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Re
 pub(super) async fn show(
     State(plane): State<Arc<Plane>>,
     Path(name): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let found = plane.replica.read(|state| {
         let policy = state.policy(&name)?;
         Some(api::Policy {
@@ -46,22 +46,22 @@ pub(super) async fn show(
 
 pub(super) async fn apply(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     if_match: IfMatch,
     request: Request,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     change(plane, admin, name, if_match, request, None).await
 }
 
 /// The same, but it waits for a second person under every setting.
 pub(super) async fn propose(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     if_match: IfMatch,
     request: Request,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     change(
         plane,
         admin,
@@ -76,26 +76,26 @@ pub(super) async fn propose(
 /// The policy that a request's body is.
 pub(super) async fn read(
     plane: &Plane,
-    admin: &Admin,
+    admin: &Actor,
     name: &str,
     request: Request,
-) -> Result<(PolicyPut, tollbook_policy::Policy), Refused> {
+) -> Result<(PolicyPut, tollbook_policy::Policy), AdminRefusal> {
     respond::check_name("policy", name)?;
     let (limits, deadlines) = (&plane.gate.limits, &plane.gate.deadlines);
     let bytes = respond::body(request, limits.policy_bytes, deadlines.body).await?;
-    let text = String::from_utf8(bytes.into()).map_err(|_| Refused::Utf8)?;
+    let text = String::from_utf8(bytes.into()).map_err(|_| AdminRefusal::Utf8)?;
     let labels = plane.gate.labels_beside(name).await;
     compiled(admin.clone(), name.to_owned(), text, labels).await
 }
 
 async fn change(
     plane: Arc<Plane>,
-    admin: Admin,
+    admin: Actor,
     name: String,
     if_match: IfMatch,
     request: Request,
     mut kind: Option<ChangeKind>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let (mut put, policy) = read(&plane, &admin, &name, request).await?;
     let warnings = findings(policy.warnings());
     let digest = hex(&put.digest.0);
@@ -146,10 +146,10 @@ async fn change(
 
 pub(super) async fn remove(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     if_match: IfMatch,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let found = plane.replica.read(|state| state.policy(&name).map(shown));
     let policy = found.ok_or_else(|| unknown(name.clone()))?;
@@ -162,31 +162,31 @@ pub(super) async fn remove(
     let result = plane.replica.commit(&remove).await?;
     if let CommandResult::InUse { grant, count } = result {
         let first = grant.0.iter().copied().map(char::from).collect();
-        return Err(Refused::PolicyInUse { count, first });
+        return Err(AdminRefusal::PolicyInUse { count, first });
     }
     problem::put(result, &name, unknown, held_to)?;
     respond::object(StatusCode::OK, &policy, None)
 }
 
-fn unknown(name: String) -> Refused {
-    Refused::PolicyUnknown { name }
+fn unknown(name: String) -> AdminRefusal {
+    AdminRefusal::PolicyUnknown { name }
 }
 
 /// Checks a policy off the runtime's threads: automata take milliseconds to build.
 async fn compiled(
-    admin: Admin,
+    admin: Actor,
     name: String,
     text: String,
     labels: BTreeSet<String>,
-) -> Result<(PolicyPut, tollbook_policy::Policy), Refused> {
+) -> Result<(PolicyPut, tollbook_policy::Policy), AdminRefusal> {
     let check = move || {
         let policy = check_among(&text, &|label| labels.contains(label))
-            .map_err(|found| Refused::Findings(findings(&found)))?;
+            .map_err(|found| AdminRefusal::Findings(findings(&found)))?;
         Ok((policy_put(&admin.0, &name, &text, &policy), policy))
     };
     tokio::task::spawn_blocking(check)
         .await
-        .map_err(|_panicked| Refused::Internal)?
+        .map_err(|_panicked| AdminRefusal::Internal)?
 }
 
 pub(super) fn findings(found: &[tollbook_policy::Finding]) -> Vec<api::Finding> {

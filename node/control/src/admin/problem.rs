@@ -24,7 +24,7 @@ use crate::vault::RotateError;
 
 /// Why an admin request is refused.
 #[derive(Debug, Error)]
-pub(super) enum Refused {
+pub(super) enum AdminRefusal {
     #[error("the certificates' authority was not changed everywhere; do it again")]
     Authority(#[from] AuthorityError),
     #[error("the body did not come in time")]
@@ -225,12 +225,12 @@ pub(super) enum Refused {
     ToolUnknown { name: String },
 }
 
-pub(super) async fn path_unknown() -> Refused {
-    Refused::PathUnknown
+pub(super) async fn path_unknown() -> AdminRefusal {
+    AdminRefusal::PathUnknown
 }
 
-pub(super) async fn method_unknown() -> Refused {
-    Refused::MethodUnknown
+pub(super) async fn method_unknown() -> AdminRefusal {
+    AdminRefusal::MethodUnknown
 }
 
 /// The revision that a change made, and whether it changed anything; else why it was refused.
@@ -239,26 +239,26 @@ pub(super) async fn method_unknown() -> Refused {
 pub(super) fn put(
     result: CommandResult,
     name: &str,
-    unknown: fn(String) -> Refused,
+    unknown: fn(String) -> AdminRefusal,
     held_to: Option<u64>,
-) -> Result<(u64, bool), Refused> {
+) -> Result<(u64, bool), AdminRefusal> {
     match result {
         CommandResult::Put { revision, changed } => Ok((revision, changed)),
         CommandResult::Conflict { revision } => Err(match held_to {
-            Some(_) => Refused::PreconditionFailed { revision },
-            None => Refused::Conflict { revision },
+            Some(_) => AdminRefusal::PreconditionFailed { revision },
+            None => AdminRefusal::Conflict { revision },
         }),
-        CommandResult::Full(bound) => Err(Refused::Full(bound)),
+        CommandResult::Full(bound) => Err(AdminRefusal::Full(bound)),
         CommandResult::InUse { grant, count } => {
             let first = grant.0.iter().copied().map(char::from).collect();
-            Err(Refused::ServerInUse { count, first })
+            Err(AdminRefusal::ServerInUse { count, first })
         }
-        CommandResult::NameTaken { .. } => Err(Refused::ServerNameTaken {
+        CommandResult::NameTaken { .. } => Err(AdminRefusal::ServerNameTaken {
             name: name.to_owned(),
         }),
-        CommandResult::NotDecided(why) => Err(Refused::NotDecided(why)),
+        CommandResult::NotDecided(why) => Err(AdminRefusal::NotDecided(why)),
         CommandResult::NotFound => Err(unknown(name.to_owned())),
-        CommandResult::Rejected(rejection) => Err(Refused::Rejected(rejection)),
+        CommandResult::Rejected(rejection) => Err(AdminRefusal::Rejected(rejection)),
         other @ (CommandResult::Admitted(_)
         | CommandResult::Denied(_)
         | CommandResult::JoinRefused(_)
@@ -274,20 +274,20 @@ pub(super) fn put(
         | CommandResult::StartRefused { .. }
         | CommandResult::Unauthorised(_)) => {
             tracing::error!(?other, "a change came to what no change comes to");
-            Err(Refused::Internal)
+            Err(AdminRefusal::Internal)
         }
     }
 }
 
 /// Index of the first record that a command made; else why it was refused.
-pub(super) fn recorded(result: CommandResult) -> Result<u64, Refused> {
+pub(super) fn recorded(result: CommandResult) -> Result<u64, AdminRefusal> {
     if let CommandResult::Recorded { first, .. } = result {
         return Ok(first);
     }
-    put(result, "", |_| Refused::Internal, None).and(Err(Refused::Internal))
+    put(result, "", |_| AdminRefusal::Internal, None).and(Err(AdminRefusal::Internal))
 }
 
-impl Refused {
+impl AdminRefusal {
     #[expect(clippy::too_many_lines, reason = "the one table of codes")]
     fn code_and_status(&self) -> (&'static str, StatusCode) {
         use StatusCode as S;
@@ -406,7 +406,7 @@ impl Refused {
     }
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for AdminRefusal {
     fn into_response(self) -> Response {
         let (code, status) = self.code_and_status();
         let detail = self.detail();

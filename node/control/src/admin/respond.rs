@@ -18,7 +18,7 @@ use tollbook_state::State;
 use tollbook_state::command::{Micros, ServerId};
 
 use super::Plane;
-use super::problem::Refused;
+use super::problem::AdminRefusal;
 use crate::config::{is_name, read_duration};
 
 /// Bytes of a body that asks for a server or a grant.
@@ -29,8 +29,8 @@ pub(super) fn object(
     status: StatusCode,
     object: &impl Serialize,
     revision: Option<u64>,
-) -> Result<Response, Refused> {
-    let body = serde_json::to_vec(object).map_err(|_| Refused::Internal)?;
+) -> Result<Response, AdminRefusal> {
+    let body = serde_json::to_vec(object).map_err(|_| AdminRefusal::Internal)?;
     let mut response = (status, body).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -45,7 +45,7 @@ pub(super) fn made(
     path: &str,
     object: &impl Serialize,
     revision: u64,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let mut response = self::object(StatusCode::CREATED, object, Some(revision))?;
     if let Ok(location) = HeaderValue::try_from(format!("/api/v1/{path}")) {
         response.headers_mut().insert(LOCATION, location);
@@ -54,16 +54,16 @@ pub(super) fn made(
 }
 
 /// A body that must be an object.
-pub(super) struct Json<T>(pub(super) T);
+pub(super) struct JsonBody<T>(pub(super) T);
 
-impl<T: DeserializeOwned> FromRequest<Arc<Plane>> for Json<T> {
-    type Rejection = Refused;
+impl<T: DeserializeOwned> FromRequest<Arc<Plane>> for JsonBody<T> {
+    type Rejection = AdminRefusal;
 
-    async fn from_request(request: Request, plane: &Arc<Plane>) -> Result<Self, Refused> {
+    async fn from_request(request: Request, plane: &Arc<Plane>) -> Result<Self, AdminRefusal> {
         let bytes = body(request, OBJECT_BYTES_MAX, plane.gate.deadlines.body).await?;
         serde_json::from_slice(&bytes)
             .map(Self)
-            .map_err(Refused::Json)
+            .map_err(AdminRefusal::Json)
     }
 }
 
@@ -71,12 +71,12 @@ impl<T: DeserializeOwned> FromRequest<Arc<Plane>> for Json<T> {
 pub(super) struct Queried<T>(pub(super) T);
 
 impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Queried<T> {
-    type Rejection = Refused;
+    type Rejection = AdminRefusal;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refused> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, AdminRefusal> {
         Query::try_from_uri(&parts.uri)
             .map(|Query(asked)| Self(asked))
-            .map_err(|error| Refused::Query {
+            .map_err(|error| AdminRefusal::Query {
                 reason: error.body_text(),
             })
     }
@@ -85,34 +85,38 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Queried<T> {
 /// Does what may wait or take long off the runtime's threads.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Refused> {
+) -> Result<T, AdminRefusal> {
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|_panicked| Refused::Internal)
+        .map_err(|_panicked| AdminRefusal::Internal)
 }
 
 /// The book cannot be read; the node's log says why.
-pub(super) fn unreadable(error: impl std::fmt::Display) -> Refused {
+pub(super) fn unreadable(error: impl std::fmt::Display) -> AdminRefusal {
     tracing::error!(%error, "the book cannot be read");
-    Refused::Log
+    AdminRefusal::Log
 }
 
 /// So long ago, as `7d`.
-pub(super) fn ago(plane: &Plane, text: &str) -> Result<Micros, Refused> {
+pub(super) fn ago(plane: &Plane, text: &str) -> Result<Micros, AdminRefusal> {
     Ok(Micros(now(plane).0.saturating_sub(micros(text)?)))
 }
 
 /// A time of a query, as `1m`.
-pub(super) fn micros(text: &str) -> Result<u64, Refused> {
+pub(super) fn micros(text: &str) -> Result<u64, AdminRefusal> {
     read_duration(text)
         .and_then(|time| time.as_micros().try_into().ok())
-        .ok_or_else(|| Refused::Query {
+        .ok_or_else(|| AdminRefusal::Query {
             reason: format!("`{}` is no time such as `1h`", shortened(text)),
         })
 }
 
 /// Reads a body of JSON, at most `limit` bytes of it, within `time`.
-pub(super) async fn body(request: Request, limit: usize, time: Duration) -> Result<Bytes, Refused> {
+pub(super) async fn body(
+    request: Request,
+    limit: usize,
+    time: Duration,
+) -> Result<Bytes, AdminRefusal> {
     let headers = request.headers();
     let kind = headers
         .get(CONTENT_TYPE)
@@ -124,19 +128,21 @@ pub(super) async fn body(request: Request, limit: usize, time: Duration) -> Resu
         "application/json" | "application/json;charset=utf-8"
     );
     if !plain || headers.contains_key(CONTENT_ENCODING) {
-        return Err(Refused::TypeUnsupported);
+        return Err(AdminRefusal::TypeUnsupported);
     }
     let whole = Limited::new(request.into_body(), limit).collect();
     match tokio::time::timeout(time, whole).await {
         Ok(Ok(whole)) => Ok(whole.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Refused::BodyTooLarge { limit }),
-        Ok(Err(_)) | Err(_) => Err(Refused::BodyLate),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => {
+            Err(AdminRefusal::BodyTooLarge { limit })
+        }
+        Ok(Err(_)) | Err(_) => Err(AdminRefusal::BodyLate),
     }
 }
 
 /// Until this node has applied all that was committed anywhere so far: what a change is decided on
 /// must not be older than what its author was told. Outlasts an election.
-pub(super) async fn catch_up(plane: &Plane) -> Result<(), Refused> {
+pub(super) async fn catch_up(plane: &Plane) -> Result<(), AdminRefusal> {
     Ok(plane.probe.catch_up().await?)
 }
 
@@ -159,33 +165,35 @@ pub(super) enum IfMatch {
 impl IfMatch {
     /// Refuses a change of another revision than the ones that may be replaced; 0 is none. The
     /// revision that the change is then held to, whatever happens meanwhile.
-    pub(super) fn check(&self, revision: u64) -> Result<Option<u64>, Refused> {
+    pub(super) fn check(&self, revision: u64) -> Result<Option<u64>, AdminRefusal> {
         match self {
             Self::Absent => Ok(None),
             Self::Any if revision > 0 => Ok(None),
             Self::OneOf(wanted) if wanted.contains(&revision) => Ok(Some(revision)),
-            Self::Any | Self::OneOf(_) => Err(Refused::PreconditionFailed { revision }),
+            Self::Any | Self::OneOf(_) => Err(AdminRefusal::PreconditionFailed { revision }),
         }
     }
 }
 
 impl<S: Sync> FromRequestParts<S> for IfMatch {
-    type Rejection = Refused;
+    type Rejection = AdminRefusal;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refused> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, AdminRefusal> {
         if_match(&parts.headers)
     }
 }
 
 /// Reads `If-Match`: `*`, or a list of tags (RFC 9110, 13.1.1).
-fn if_match(headers: &HeaderMap) -> Result<IfMatch, Refused> {
+fn if_match(headers: &HeaderMap) -> Result<IfMatch, AdminRefusal> {
     let mut wanted = Vec::new();
     for value in headers.get_all(IF_MATCH) {
-        let text = value.to_str().map_err(|_| Refused::PreconditionInvalid)?;
+        let text = value
+            .to_str()
+            .map_err(|_| AdminRefusal::PreconditionInvalid)?;
         if text == "*" {
             return Ok(IfMatch::Any);
         }
-        tags(text, &mut wanted).ok_or(Refused::PreconditionInvalid)?;
+        tags(text, &mut wanted).ok_or(AdminRefusal::PreconditionInvalid)?;
     }
     if headers.contains_key(IF_MATCH) {
         Ok(IfMatch::OneOf(wanted))
@@ -216,12 +224,12 @@ fn tags(mut text: &str, revisions: &mut Vec<u64>) -> Option<()> {
 }
 
 /// Refuses a name that could be taken for an id, or that a path or a terminal would mangle.
-pub(super) fn check_name(what: &'static str, name: &str) -> Result<(), Refused> {
+pub(super) fn check_name(what: &'static str, name: &str) -> Result<(), AdminRefusal> {
     let good = is_name(name) && Uuid::try_parse(name).is_err();
     if good {
         Ok(())
     } else {
-        Err(Refused::Name {
+        Err(AdminRefusal::Name {
             what,
             name: shortened(name),
         })

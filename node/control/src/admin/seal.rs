@@ -11,12 +11,12 @@ use tollbook_state::command::{Command, VAULT, VaultCommand};
 
 use super::api::{RecoveryKey, SealStatus};
 use super::credentials::{all, check_version};
-use super::guard::Admin;
-use super::problem::{self, Refused};
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
 use super::{Plane, respond};
-use crate::vault::{Standing, rotate};
+use crate::vault::{SealStanding, rotate};
 
-pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let (keys, credentials, recovery_shown) = plane.replica.read(|state| {
         let vault = state.vault();
         let keys = vault.map(|row| row.keys.iter().map(|key| key.number).collect());
@@ -24,7 +24,7 @@ pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, 
         (keys.unwrap_or_default(), all(state).count(), shown)
     });
     let status = SealStatus {
-        opens: !matches!(plane.vault.standing(), Standing::Closed),
+        opens: !matches!(plane.vault.standing(), SealStanding::Closed),
         keys,
         credentials,
         recovery_shown,
@@ -34,7 +34,7 @@ pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, 
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Why {
+pub(super) struct RotationReason {
     /// Whether somebody else may have the keys of today.
     #[serde(default)]
     leaked: bool,
@@ -43,29 +43,31 @@ pub(super) struct Why {
 /// Puts another data key to use. What there was is sealed anew in the background.
 pub(super) async fn change(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-    Query(why): Query<Why>,
-) -> Result<Response, Refused> {
+    Extension(admin): Extension<Actor>,
+    Query(why): Query<RotationReason>,
+) -> Result<Response, AdminRefusal> {
     check_version(&plane, VAULT)?;
     respond::catch_up(&plane).await?;
     let changed = rotate(&plane.vault, &plane.members, admin.0, why.leaked).await;
-    changed.map_err(Refused::Vault)?;
+    changed.map_err(AdminRefusal::Vault)?;
     status(State(plane)).await
 }
 
 /// Shows the key for emergencies, until somebody says that it is kept.
-pub(super) async fn recovery_key(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn recovery_key(
+    State(plane): State<Arc<Plane>>,
+) -> Result<Response, AdminRefusal> {
     check_version(&plane, VAULT)?;
     respond::catch_up(&plane).await?;
     let shown = plane
         .replica
         .read(|state| state.vault().map(|row| row.shown));
     match shown {
-        None => return Err(Refused::NoVault),
-        Some(true) => return Err(Refused::RecoveryShown),
+        None => return Err(AdminRefusal::NoVault),
+        Some(true) => return Err(AdminRefusal::RecoveryShown),
         Some(false) => {}
     }
-    let key = plane.vault.recovery_key().map_err(Refused::Sealed)?;
+    let key = plane.vault.recovery_key().map_err(AdminRefusal::Sealed)?;
     respond::object(StatusCode::OK, &RecoveryKey { key }, None)
 }
 
@@ -73,11 +75,11 @@ pub(super) async fn recovery_key(State(plane): State<Arc<Plane>>) -> Result<Resp
 /// again.
 pub(super) async fn recovery_kept(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-) -> Result<Response, Refused> {
+    Extension(admin): Extension<Actor>,
+) -> Result<Response, AdminRefusal> {
     check_version(&plane, VAULT)?;
     let kept = Command::Vault(VaultCommand::RecoveryShown { actor: admin.0 });
     let result = plane.replica.commit(&kept).await?;
-    problem::put(result, "", |_| Refused::NoVault, None)?;
+    problem::put(result, "", |_| AdminRefusal::NoVault, None)?;
     status(State(plane)).await
 }

@@ -20,9 +20,9 @@ use tollbook_upstream::Target;
 use tollbook_upstream::routes::Route;
 
 use super::credentials::check_version;
-use super::guard::Admin;
-use super::problem::{self, Refused};
-use super::respond::{IfMatch, Json};
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::{IfMatch, JsonBody};
 use super::{Plane, api, respond};
 use crate::config::ProgramMode;
 use crate::oauth::broker;
@@ -31,7 +31,7 @@ use crate::times;
 /// How long a change of a server waits for its tools. The gate goes on asking after that.
 const TOOLS_WAIT: Duration = Duration::from_secs(5);
 
-pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let mut servers = plane.replica.read(|state| {
         state
             .servers()
@@ -45,7 +45,7 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Re
 pub(super) async fn show(
     State(plane): State<Arc<Plane>>,
     Path(name): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let server = plane
         .replica
         .read(|state| find(state, &name).map(|s| shown(&plane, state, s)))?;
@@ -54,9 +54,9 @@ pub(super) async fn show(
 
 pub(super) async fn create(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-    Json(new): Json<api::ServerNew>,
-) -> Result<Response, Refused> {
+    Extension(admin): Extension<Actor>,
+    JsonBody(new): JsonBody<api::ServerNew>,
+) -> Result<Response, AdminRefusal> {
     let id = ServerId(Uuid::new_v4().into_bytes());
     let server = put(&plane, admin, id, new, 0, None).await?;
     respond::made(&format!("servers/{}", server.id), &server, server.revision)
@@ -64,11 +64,11 @@ pub(super) async fn create(
 
 pub(super) async fn replace(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     if_match: IfMatch,
-    Json(new): Json<api::ServerNew>,
-) -> Result<Response, Refused> {
+    JsonBody(new): JsonBody<api::ServerNew>,
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let Server { id, revision, .. } = plane.replica.read(|state| find(state, &name).cloned())?;
     let held_to = if_match.check(revision)?;
@@ -79,10 +79,10 @@ pub(super) async fn replace(
 
 pub(super) async fn remove(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     if_match: IfMatch,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let found = plane
         .replica
@@ -100,7 +100,7 @@ pub(super) async fn remove(
 }
 
 /// By id, else by name.
-pub(super) fn find<'b>(state: &'b ClusterState, text: &str) -> Result<&'b Server, Refused> {
+pub(super) fn find<'b>(state: &'b ClusterState, text: &str) -> Result<&'b Server, AdminRefusal> {
     let by_id = Uuid::try_parse(text)
         .ok()
         .and_then(|id| state.server(&ServerId(id.into_bytes())));
@@ -110,33 +110,34 @@ pub(super) fn find<'b>(state: &'b ClusterState, text: &str) -> Result<&'b Server
 }
 
 /// Where a server is, if it is of a kind at which the gate can sign in.
-pub(super) fn oauth_target(route: Route) -> Result<Target, Refused> {
+pub(super) fn oauth_target(route: Route) -> Result<Target, AdminRefusal> {
     let Route::Http { target, fixed } = route else {
-        return Err(Refused::OAuthServer);
+        return Err(AdminRefusal::OAuthServer);
     };
     let has_key = !target.references().is_empty()
         || fixed.iter().any(|header| header.name() == AUTHORIZATION);
     if has_key {
-        Err(Refused::OAuthServer)
+        Err(AdminRefusal::OAuthServer)
     } else {
         Ok(target)
     }
 }
 
-pub(super) fn unknown(name: String) -> Refused {
-    Refused::ServerUnknown { name }
+pub(super) fn unknown(name: String) -> AdminRefusal {
+    AdminRefusal::ServerUnknown { name }
 }
 
 async fn put(
     plane: &Plane,
-    admin: Admin,
+    admin: Actor,
     id: ServerId,
     new: api::ServerNew,
     expected: u64,
     held_to: Option<u64>,
-) -> Result<api::Server, Refused> {
+) -> Result<api::Server, AdminRefusal> {
     respond::check_name("server", &new.name)?;
-    let pairs = |list: Vec<api::Header>| list.into_iter().map(|of| (of.name, of.from)).collect();
+    let pairs =
+        |list: Vec<api::HeaderReference>| list.into_iter().map(|of| (of.name, of.from)).collect();
     let is_plain = new.transport == api::Transport::Http
         && new.networks.is_empty()
         && new.pass_headers.is_empty();
@@ -164,17 +165,17 @@ async fn put(
             passed: new.pass_headers,
         },
         (None, Some(_)) if plane.gate.servers.mode() == ProgramMode::Off => {
-            return Err(Refused::ProgramsOff);
+            return Err(AdminRefusal::ProgramsOff);
         }
         (None, Some(program)) if new.headers.is_empty() && is_plain => Upstream::Program {
             command: program.command,
             environment: pairs(program.environment),
             writes: program.writes,
         },
-        (Some(_), Some(_)) | (None, _) => return Err(Refused::ServerShape),
+        (Some(_), Some(_)) | (None, _) => return Err(AdminRefusal::ServerShape),
     };
     // What the data plane could not use never gets into the book.
-    let route = Route::new(&upstream).map_err(Refused::ServerInvalid)?;
+    let route = Route::new(&upstream).map_err(AdminRefusal::ServerInvalid)?;
     if !route.is_old() {
         check_version(plane, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
     }
@@ -203,7 +204,7 @@ async fn commit(
     put: ServerPut,
     on_change: Option<OnChange>,
     held_to: Option<u64>,
-) -> Result<api::Server, Refused> {
+) -> Result<api::Server, AdminRefusal> {
     let (id, name) = (put.server, put.name.clone());
     let command = match (on_change, check_version(plane, TOOL_CONTROL)) {
         (Some(on_change), known) => {
@@ -263,7 +264,7 @@ fn held(state: &ClusterState, server: ServerId) -> usize {
 
 fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
     let list = |pairs: &[(String, String)]| {
-        let of = |(name, from): &(String, String)| api::Header {
+        let of = |(name, from): &(String, String)| api::HeaderReference {
             name: name.clone(),
             from: from.clone(),
         };

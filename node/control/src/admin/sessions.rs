@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tollbook_state::command::TokenHash;
 use tollbook_upstream::clock::{Clock, Moment};
 
-use super::problem::Refused;
+use super::problem::AdminRefusal;
 use crate::oauth::client::random_text;
 use crate::tickets::TicketPurpose;
 
@@ -82,13 +82,13 @@ impl ConsoleSessions {
         format!("/console/#code={}", self.insert(bearer, LINK, LINK_FOR))
     }
 
-    pub(super) fn use_link(&self, code: &str) -> Result<Bearer, Refused> {
+    pub(super) fn use_link(&self, code: &str) -> Result<Bearer, AdminRefusal> {
         let mut all = self.all.lock();
         let link = all
             .get_mut(&LINK.hash(code).0)
-            .ok_or(Refused::LinkUnknown)?;
-        if link.idle_end.ok_or(Refused::LinkUsed)? <= self.clock.moment() {
-            return Err(Refused::LinkLate);
+            .ok_or(AdminRefusal::LinkUnknown)?;
+        if link.idle_end.ok_or(AdminRefusal::LinkUsed)? <= self.clock.moment() {
+            return Err(AdminRefusal::LinkLate);
         }
         link.idle_end = None;
         Ok(link.bearer.clone())
@@ -100,7 +100,11 @@ impl ConsoleSessions {
     }
 
     /// `is_activity`: a person has done something, so the session is not idle.
-    pub(super) fn find(&self, session: TokenHash, is_activity: bool) -> Result<Bearer, Refused> {
+    pub(super) fn find(
+        &self,
+        session: TokenHash,
+        is_activity: bool,
+    ) -> Result<Bearer, AdminRefusal> {
         self.find_at(self.clock.moment(), session, is_activity)
     }
 
@@ -109,12 +113,12 @@ impl ConsoleSessions {
         now: Moment,
         session: TokenHash,
         is_activity: bool,
-    ) -> Result<Bearer, Refused> {
+    ) -> Result<Bearer, AdminRefusal> {
         let mut all = self.all.lock();
         let found = all
             .get_mut(&session.0)
             .filter(|one| Some(now) < one.idle_end && now < one.end)
-            .ok_or(Refused::SessionOver)?;
+            .ok_or(AdminRefusal::SessionOver)?;
         if is_activity {
             found.idle_end = Some(now.after(IDLE_FOR));
         }
@@ -187,6 +191,9 @@ mod tests {
     fn a_late_link_says_so() {
         let sessions = ConsoleSessions::new(Clock::default());
         let code = sessions.insert(Bearer::Directory(String::new()), LINK, Duration::ZERO);
-        assert!(matches!(sessions.use_link(&code), Err(Refused::LinkLate)));
+        assert!(matches!(
+            sessions.use_link(&code),
+            Err(AdminRefusal::LinkLate)
+        ));
     }
 }

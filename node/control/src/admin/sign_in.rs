@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use tollbook_state::command::{OAUTH, OAuthCommand, SignInEnd, SignInId};
 use tollbook_state::{CommandResult, SignIn, State as ClusterState, limits};
 
-use super::credentials::{Of, begin_vault, check_version};
-use super::guard::Admin;
-use super::problem::{self, Refused};
+use super::credentials::{OwnerFilter, begin_vault, check_version};
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
 use super::{Plane, api, respond, servers};
 use crate::oauth::error::OAuthError;
 use crate::oauth::provider::Provider;
@@ -29,7 +29,7 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
         .route("/owners/{name}/allow", post(allow))
 }
 
-async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let row = plane
         .replica
         .read(|state| state.sign_in_rules().cloned())
@@ -37,20 +37,20 @@ async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
     let shown = api::RulesInForce {
         revision: row.revision,
         redirect: plane.broker.url("/signed-in"),
-        rules: serde_json::from_str(&row.text).map_err(|_| Refused::Internal)?,
+        rules: serde_json::from_str(&row.text).map_err(|_| AdminRefusal::Internal)?,
     };
     respond::object(StatusCode::OK, &shown, Some(row.revision))
 }
 
 async fn apply(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     request: Request,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let body = respond::body(request, limits::OAUTH_TEXT_BYTES, plane.gate.deadlines.body).await?;
     let broker = &plane.broker;
-    broker.people.url.as_ref().ok_or(Refused::PeopleOff)?;
-    let text = str::from_utf8(&body).map_err(|_| Refused::Utf8)?;
+    broker.people.url.as_ref().ok_or(AdminRefusal::PeopleOff)?;
+    let text = str::from_utf8(&body).map_err(|_| AdminRefusal::Utf8)?;
     let rules = Rules::parse(text)?;
     check_version(&plane, OAUTH)?;
     respond::catch_up(&plane).await?;
@@ -62,7 +62,7 @@ async fn apply(
             state
                 .policy(&rule.policy)
                 .map(drop)
-                .ok_or_else(|| Refused::PolicyUnknown {
+                .ok_or_else(|| AdminRefusal::PolicyUnknown {
                     name: rule.policy.clone(),
                 })
         })
@@ -79,7 +79,7 @@ async fn apply(
     begin_vault(&plane, &admin).await?;
     // Laid out in one way, so that other blanks alone end nobody's tokens.
     let text = serde_json::from_str::<Value>(text)
-        .map_err(Refused::Json)?
+        .map_err(AdminRefusal::Json)?
         .to_string();
     let put = OAuthCommand::RulesPut {
         actor: admin.0,
@@ -88,14 +88,17 @@ async fn apply(
     problem::put(
         plane.replica.commit(&put.into()).await?,
         "",
-        |_| Refused::Internal,
+        |_| AdminRefusal::Internal,
         None,
     )?;
     plane.probe.wait_until_applied().await;
     show(State(plane)).await
 }
 
-async fn list(State(plane): State<Arc<Plane>>, Query(of): Query<Of>) -> Result<Response, Refused> {
+async fn list(
+    State(plane): State<Arc<Plane>>,
+    Query(of): Query<OwnerFilter>,
+) -> Result<Response, AdminRefusal> {
     let now = respond::now(&plane);
     let mut all: Vec<api::SignIn> = plane.replica.read(|state| {
         let is_theirs = |one: &SignIn| {
@@ -114,19 +117,19 @@ async fn list(State(plane): State<Arc<Plane>>, Query(of): Query<Of>) -> Result<R
 
 async fn end(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(id): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let id = SignInId(
         id.as_bytes()
             .try_into()
-            .map_err(|_| Refused::SignInUnknown)?,
+            .map_err(|_| AdminRefusal::SignInUnknown)?,
     );
     let ended = plane
         .replica
         .read(|state| shown(state, state.sign_in(&id)?))
-        .ok_or(Refused::SignInUnknown)?;
+        .ok_or(AdminRefusal::SignInUnknown)?;
     let end = OAuthCommand::End {
         actor: admin.0,
         id,
@@ -139,9 +142,9 @@ async fn end(
 
 async fn allow(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     check_version(&plane, OAUTH)?;
     let allow = OAuthCommand::OwnerAllow {
         actor: admin.0,
@@ -149,7 +152,7 @@ async fn allow(
     };
     let result = plane.replica.commit(&allow.into()).await?;
     if result == CommandResult::NotFound {
-        return Err(Refused::OwnerNotBarred { name });
+        return Err(AdminRefusal::OwnerNotBarred { name });
     }
     let allowed = json!({ "name": name, "record": problem::recorded(result)? });
     respond::object(StatusCode::OK, &allowed, None)

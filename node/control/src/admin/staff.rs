@@ -8,15 +8,15 @@ use axum::response::Response;
 use axum::routing::{delete, get, post};
 use http::StatusCode;
 
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{Staff, TOOL_CONTROL, TokenHash, ToolCommand};
 use tollbook_state::{CommandResult, GATE_ACTOR, SHARED};
 
 use super::api::{RoleHolder, RoleNew, RoleRotation};
 use super::credentials::check_version;
-use super::guard::Admin;
-use super::problem::{self, Refused};
-use super::respond::Json;
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
 use super::{Plane, grants, respond};
 use crate::oauth::provider::is_owner;
 use crate::times;
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
         .route("/admins/{person}/rotate", post(rotate))
 }
 
-async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
+async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let all: Vec<_> = plane
         .replica
         .read(|state| state.staff().map(shown).collect());
@@ -40,15 +40,15 @@ async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Refused> {
 
 async fn add(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
-    Json(RoleNew {
+    Extension(admin): Extension<Actor>,
+    JsonBody(RoleNew {
         person,
         role,
         expires,
-    }): Json<RoleNew>,
-) -> Result<Response, Refused> {
+    }): JsonBody<RoleNew>,
+) -> Result<Response, AdminRefusal> {
     if !is_owner(&person) || person.trim() != person || RESERVED.contains(&&*person) {
-        return Err(Refused::Person);
+        return Err(AdminRefusal::Person);
     }
     check_version(&plane, TOOL_CONTROL)?;
     let expires = grants::expires(expires.as_deref(), respond::now(&plane))?;
@@ -63,10 +63,10 @@ async fn add(
 
 async fn rotate(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(person): Path<String>,
-    Json(asked): Json<RoleRotation>,
-) -> Result<Response, Refused> {
+    JsonBody(asked): JsonBody<RoleRotation>,
+) -> Result<Response, AdminRefusal> {
     let (mut staff, now) = (find(&plane, person).await?, respond::now(&plane));
     if asked.expires.is_some() || staff.expires <= now {
         staff.expires = grants::expires(asked.expires.as_deref(), now)?;
@@ -80,9 +80,9 @@ async fn rotate(
 
 async fn remove(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(person): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let staff = find(&plane, person.clone()).await?;
     let result = plane
         .replica
@@ -104,11 +104,11 @@ async fn remove(
 /// Makes a token, and answers once every node that can be reached knows it.
 async fn issue(
     plane: &Plane,
-    admin: Admin,
+    admin: Actor,
     replaces: Option<TokenHash>,
     holder: impl FnOnce(TokenHash) -> Staff,
-) -> Result<RoleHolder, Refused> {
-    let token = Token::generate(Class::Admin).map_err(|_| Refused::Random)?;
+) -> Result<RoleHolder, AdminRefusal> {
+    let token = Token::generate(TokenClass::Admin).map_err(|_| AdminRefusal::Random)?;
     let staff = holder(token.hash());
     let made = RoleHolder {
         token: Some(token.expose().to_owned()),
@@ -121,19 +121,19 @@ async fn issue(
     };
     let result = plane.replica.commit(&put.into()).await?;
     if result == CommandResult::Stale {
-        return Err(Refused::RoleTaken { name: made.person });
+        return Err(AdminRefusal::RoleTaken { name: made.person });
     }
     problem::recorded(result)?;
     plane.probe.wait_until_applied().await;
     Ok(made)
 }
 
-async fn find(plane: &Plane, name: String) -> Result<Staff, Refused> {
+async fn find(plane: &Plane, name: String) -> Result<Staff, AdminRefusal> {
     respond::catch_up(plane).await?;
     let staff = plane
         .replica
         .read(|state| state.staff_member(&name).cloned());
-    staff.ok_or(Refused::RoleUnknown { name })
+    staff.ok_or(AdminRefusal::RoleUnknown { name })
 }
 
 fn shown(staff: &Staff) -> RoleHolder {

@@ -7,7 +7,7 @@ use axum::routing::get;
 use http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use http::{HeaderMap, StatusCode};
 
-use super::problem::Refused;
+use super::problem::AdminRefusal;
 
 const HEADERS: [(&str, &str); 6] = [
     (
@@ -44,7 +44,7 @@ pub(super) async fn openapi(asked: HeaderMap) -> Response {
     serve(&asked, "json", embedded!("../openapi.json"))
 }
 
-async fn file(Path(name): Path<String>, asked: HeaderMap) -> Result<Response, Refused> {
+async fn file(Path(name): Path<String>, asked: HeaderMap) -> Result<Response, AdminRefusal> {
     let text = match &*name {
         "actions.js" => embedded!("actions.js"),
         "api.js" => embedded!("api.js"),
@@ -81,7 +81,7 @@ async fn file(Path(name): Path<String>, asked: HeaderMap) -> Result<Response, Re
             "verify/log.js",
             "verify/worker.js"
         ),
-        _ => return Err(Refused::PathUnknown),
+        _ => return Err(AdminRefusal::PathUnknown),
     };
     Ok(serve(
         &asked,

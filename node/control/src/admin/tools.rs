@@ -14,9 +14,9 @@ use tollbook_state::{CommandResult, State as ClusterState};
 
 use super::api::{Acceptance, ServerTool, ServerTools};
 use super::credentials::check_version;
-use super::guard::Admin;
-use super::problem::{self, Refused};
-use super::respond::Json;
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
 use super::{Plane, respond, servers};
 use crate::times;
 
@@ -29,7 +29,7 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
 async fn list(
     State(plane): State<Arc<Plane>>,
     Path(name): Path<String>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let listed = plane.replica.read(|state| {
         servers::find(state, &name).map(|server| ServerTools {
@@ -48,24 +48,24 @@ async fn list(
 
 async fn accept(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Json(asked): Json<Acceptance>,
-) -> Result<Response, Refused> {
+    JsonBody(asked): JsonBody<Acceptance>,
+) -> Result<Response, AdminRefusal> {
     check_version(&plane, TOOL_CONTROL)?;
     respond::catch_up(&plane).await?;
     let command = plane.replica.read(|state| {
         let server = servers::find(state, &name)?.id;
         let hash = state.inventory_hash(server);
         if !hex(&hash).eq_ignore_ascii_case(&asked.hash) {
-            return Err(Refused::ToolsChanged);
+            return Err(AdminRefusal::ToolsChanged);
         }
         if let Some(name) = asked
             .tools
             .iter()
             .find(|tool| state.tool(server, tool).is_none())
         {
-            return Err(Refused::ToolUnknown { name: name.clone() });
+            return Err(AdminRefusal::ToolUnknown { name: name.clone() });
         }
         Ok(ToolCommand::Accept {
             actor: admin.0,
@@ -76,7 +76,7 @@ async fn accept(
     })?;
     let result = plane.replica.commit(&command.into()).await?;
     if matches!(result, CommandResult::Stale | CommandResult::NotFound) {
-        return Err(Refused::ToolsChanged);
+        return Err(AdminRefusal::ToolsChanged);
     }
     problem::recorded(result)?;
     plane.probe.wait_until_applied().await;

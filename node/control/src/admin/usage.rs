@@ -12,7 +12,7 @@ use tollbook_state::limits::WEEK_US;
 use tollbook_state::{Grant, State as ClusterState};
 
 use super::api::{GrantUsage, LimitUsage, UsagePage};
-use super::problem::Refused;
+use super::problem::AdminRefusal;
 use super::respond::Queried;
 use super::{Plane, grants, respond};
 
@@ -33,7 +33,7 @@ pub(super) struct UsageWanted {
 pub(super) async fn list(
     State(plane): State<Arc<Plane>>,
     Queried(asked): Queried<UsageWanted>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     respond::object(
         StatusCode::OK,
         &respond::blocking(move || page(&plane, asked)).await?,

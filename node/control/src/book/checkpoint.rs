@@ -16,20 +16,20 @@ use tollbook_audit::note::VerifierKey;
 use tollbook_audit::trust;
 use tollbook_raft::{ClusterView, CosignOptions, LinkError, NodeId, cosigner};
 use tollbook_state::command::{Command, EVIDENCE};
-use tollbook_state::{CommandResult, Pruned, Role, Sealed, State};
+use tollbook_state::{CommandResult, MemberRole, Pruned, Sealed, State};
 
 use crate::book::Book;
 use crate::cluster::asks::{self, Asks};
 use crate::dir::DirError;
 
 /// At most one checkpoint so often, but for a change of leader or members.
-const EVERY: Duration = Duration::from_secs(1);
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 /// How often the leader looks whether it has become one, and whether members have changed.
-const LOOK: Duration = Duration::from_millis(100);
+const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 /// Records whose tiles are written before the node's end is looked for again.
 const TILED_AT_ONCE: u64 = 65_536;
 /// How long a start or a stop waits for its checkpoint.
-const KEPT: Duration = Duration::from_secs(10);
+const CHECKPOINT_KEPT_WITHIN: Duration = Duration::from_secs(10);
 
 /// While this node leads, seals once a second where there is something new, and at once when it
 /// has begun to lead or the members have changed. Until the node stops.
@@ -38,12 +38,14 @@ pub(crate) async fn seal_regularly(book: Arc<Book>) {
     let mut before = None;
     loop {
         tokio::select! {
-            () = tokio::time::sleep(LOOK) => waited = waited.saturating_add(LOOK),
+            () = tokio::time::sleep(LEADER_CHECK_EVERY) => {
+                waited = waited.saturating_add(LEADER_CHECK_EVERY);
+            }
             () = book.gate.health.stopping.cancelled() => return,
         }
         let status = book.cluster.status();
         let led = (status.leads).then(|| (status.term, book.cluster.read(State::config_epoch)));
-        if waited >= EVERY || led != before {
+        if waited >= CHECKPOINT_EVERY || led != before {
             waited = Duration::ZERO;
             before = led;
             count_records(&book).await;
@@ -221,7 +223,10 @@ pub(crate) async fn make(book: &Book) {
     };
     let mut signed = book.signed.subscribe();
     let kept = signed.wait_for(|signed| *signed >= size);
-    if tokio::time::timeout(KEPT, kept).await.is_err() {
+    if tokio::time::timeout(CHECKPOINT_KEPT_WITHIN, kept)
+        .await
+        .is_err()
+    {
         tracing::warn!(
             size,
             "a checkpoint was not signed in time; the next one covers it"
@@ -280,7 +285,7 @@ fn trust_text(book: &Book) -> Option<String> {
     let voters: Option<Vec<(String, VerifierKey)>> = book.cluster.read(|state| {
         let members = state.members().nodes.iter();
         members
-            .filter(|member| member.role == Role::Voter)
+            .filter(|member| member.role == MemberRole::Voter)
             .map(|member| {
                 let key = VerifierKey::parse(&member.key).ok()?;
                 Some((format!("n{}", member.node), key))

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollbook_audit::Head;
-use tollbook_audit::dir::{self, PruneError, Pruned};
+use tollbook_audit::dir::{self, DeletedFiles, PruneError};
 use tollbook_state::State;
 
 use crate::book::Book;
 
 /// How often it is looked whether something may go.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const PRUNE_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Looks between two thinnings of the checkpoints: an hour's.
 const LOOKS_PER_THINNING: u64 = 3600;
 /// Tiles that are removed at each look.
@@ -20,7 +20,7 @@ const TILES_AT_ONCE: usize = 1000;
 
 /// Until the node stops. One after another: pruning writes some of the tiles that are removed here.
 pub(crate) async fn let_go(book: Arc<Book>) {
-    let mut done = Done::default();
+    let mut done = PruneProgress::default();
     for look in 0_u64.. {
         if let Some(before) = allowed(&book, &mut done) {
             prune(&book, before, &mut done).await;
@@ -31,7 +31,7 @@ pub(crate) async fn let_go(book: Arc<Book>) {
         if !done.tiles {
             done.tiles = remove_tiles(&book).await;
         }
-        if book.gate.health.stops_within(LOOK_EVERY).await {
+        if book.gate.health.stops_within(PRUNE_CHECK_EVERY).await {
             return;
         }
     }
@@ -39,7 +39,7 @@ pub(crate) async fn let_go(book: Arc<Book>) {
 
 /// What need not be looked at again.
 #[derive(Default)]
-struct Done {
+struct PruneProgress {
     /// Records below are gone.
     pruned: u64,
     /// Records below may go, and the record that says so is one of so many.
@@ -52,7 +52,7 @@ struct Done {
 
 /// Index of the first record that stays, if that is news, and a checkpoint that counts covers the
 /// record that says so: without one, the log would seem to have lost its beginning.
-fn allowed(book: &Book, done: &mut Done) -> Option<u64> {
+fn allowed(book: &Book, done: &mut PruneProgress) -> Option<u64> {
     let told = |state: &State| {
         let before = state.pruned().map(|pruned| pruned.before);
         before.zip(state.head().map(Head::size))
@@ -67,7 +67,7 @@ fn allowed(book: &Book, done: &mut Done) -> Option<u64> {
     (*book.signed.borrow() >= done.told.1).then_some(before)
 }
 
-async fn prune(book: &Book, before: u64, done: &mut Done) {
+async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
     let (log, old, stopping) = (
         book.identity.dir.log(),
         book.cluster.old_segments(),
@@ -75,7 +75,7 @@ async fn prune(book: &Book, before: u64, done: &mut Done) {
     );
     let pruned = tokio::task::spawn_blocking(move || {
         if dir::segments(&log).map_err(PruneError::Io)?.first() >= Some(&before) {
-            return Ok(Pruned::default());
+            return Ok(DeletedFiles::default());
         }
         // Or the next start would write them again, from the Raft log.
         old.settle().map_err(PruneError::Io)?;
@@ -87,7 +87,7 @@ async fn prune(book: &Book, before: u64, done: &mut Done) {
         })
     });
     match pruned.await {
-        Ok(Ok(Pruned { segments, bytes })) => {
+        Ok(Ok(DeletedFiles { segments, bytes })) => {
             done.pruned = before;
             if segments > 0 {
                 tracing::info!(segments, bytes, before, "pruned the book");

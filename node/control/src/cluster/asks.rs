@@ -15,10 +15,10 @@ pub(crate) const COSIGNER: u8 = 1;
 
 /// Who answers peers.
 #[derive(Default)]
-pub(crate) struct Asks(RwLock<Bound>);
+pub(crate) struct Asks(RwLock<PeerHooks>);
 
 #[derive(Default)]
-struct Bound {
+struct PeerHooks {
     /// Messages, by first byte.
     answers: BTreeMap<u8, AskHook>,
     /// Streams.
@@ -81,14 +81,14 @@ impl Asks {
 
     /// Lets go of all parts: the node has ended.
     pub(crate) fn close(&self) {
-        *self.bound_mut() = Bound::default();
+        *self.bound_mut() = PeerHooks::default();
     }
 
-    fn bound(&self) -> RwLockReadGuard<'_, Bound> {
+    fn bound(&self) -> RwLockReadGuard<'_, PeerHooks> {
         self.0.read()
     }
 
-    fn bound_mut(&self) -> RwLockWriteGuard<'_, Bound> {
+    fn bound_mut(&self) -> RwLockWriteGuard<'_, PeerHooks> {
         self.0.write()
     }
 }

@@ -28,21 +28,21 @@ use crate::identity::Identity;
 pub(crate) const ASK: u8 = 3;
 const VERSION: u32 = 1;
 /// For a member to write two small files.
-const WITHIN: Duration = Duration::from_secs(10);
+const STEP_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
 /// In this order.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Step {
+enum AuthorityStep {
     Trust,
     Use,
     Forget,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Message<'a> {
+struct AuthorityMessage<'a> {
     v: u32,
-    step: Step,
+    step: AuthorityStep,
     /// With its key: every member can let nodes in.
     authority: Cow<'a, str>,
 }
@@ -93,7 +93,11 @@ pub(crate) async fn renew(
 ) -> Result<Fingerprint, AuthorityError> {
     let authority = next(identity)?;
     let text = authority.to_pem();
-    for step in [Step::Trust, Step::Use, Step::Forget] {
+    for step in [
+        AuthorityStep::Trust,
+        AuthorityStep::Use,
+        AuthorityStep::Forget,
+    ] {
         let status = members.status();
         for member in status.members.into_keys() {
             if member == status.node {
@@ -120,16 +124,18 @@ fn next(identity: &Identity) -> Result<Authority, AuthorityError> {
 async fn ask(
     members: &Members,
     member: NodeId,
-    step: Step,
+    step: AuthorityStep,
     text: &str,
 ) -> Result<(), AuthorityError> {
-    let message = Message {
+    let message = AuthorityMessage {
         v: VERSION,
         step,
         authority: Cow::Borrowed(text),
     };
     let message = Zeroizing::new(serde_json::to_vec(&message).unwrap_or_default());
-    let answer = members.ask(member, marked(ASK, &message), WITHIN).await;
+    let answer = members
+        .ask(member, marked(ASK, &message), STEP_ANSWERED_WITHIN)
+        .await;
     let answer = answer.map_err(|source| AuthorityError::Silent {
         node: member,
         source,
@@ -161,7 +167,7 @@ pub(crate) fn hook(identity: Arc<Identity>) -> AskHook {
 }
 
 fn answer(identity: &Identity, from: NodeId, message: &[u8]) -> Bytes {
-    let Ok(Message {
+    let Ok(AuthorityMessage {
         v: VERSION,
         step,
         authority,
@@ -183,7 +189,7 @@ fn answer(identity: &Identity, from: NodeId, message: &[u8]) -> Bytes {
 }
 
 /// One step at this node. Durable on return. Blocks.
-fn take(identity: &Identity, step: Step, text: &str) -> Result<(), AuthorityError> {
+fn take(identity: &Identity, step: AuthorityStep, text: &str) -> Result<(), AuthorityError> {
     let (dir, origin) = (&identity.dir, &identity.config.cluster.origin);
     let authority = Authority::from_pem(cluster_id(origin), text)?;
     let new = authority.certificate();
@@ -198,29 +204,29 @@ fn take(identity: &Identity, step: Step, text: &str) -> Result<(), AuthorityErro
     let mut trusted = shown.trusted().to_vec();
     let mut certificate = shown.certificate().to_vec();
     match step {
-        Step::Trust => {
+        AuthorityStep::Trust => {
             if !trusted.iter().any(is_new) {
                 trusted = vec![used.certificate().clone(), new.clone()];
             }
             dir.keep_next_authority(text)?;
         }
-        Step::Use => {
+        AuthorityStep::Use => {
             let key = shown.key().proved();
             let now = identity.clock.wall();
             certificate = authority
                 .issue(shown.node(), &key, now, CERTIFICATE_LIFE)?
                 .to_vec();
         }
-        Step::Forget => trusted.retain(is_new),
+        AuthorityStep::Forget => trusted.retain(is_new),
     }
     let renewed = shown.renewed(&certificate, trusted)?;
     // A crash between these leaves a node that all others believe, and the step is done again.
     dir.keep_identity(&renewed)?;
     identity.quic.set_identity(renewed)?;
     match step {
-        Step::Trust => {}
-        Step::Use => dir.keep_authority(text)?,
-        Step::Forget => dir.forget_next_authority()?,
+        AuthorityStep::Trust => {}
+        AuthorityStep::Use => dir.keep_authority(text)?,
+        AuthorityStep::Forget => dir.forget_next_authority()?,
     }
     Ok(())
 }

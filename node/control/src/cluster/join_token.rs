@@ -5,7 +5,7 @@
 use thiserror::Error;
 
 use tollbook_audit::hex;
-use tollbook_gate::token::{Class, Token, TokenError};
+use tollbook_gate::token::{Token, TokenClass, TokenError};
 use tollbook_raft::Fingerprint;
 
 use crate::dir::unhex;
@@ -35,7 +35,7 @@ impl Invitation {
     pub fn parse(text: &str) -> Result<Self, InvitationError> {
         let text = text.trim_end_matches(['\r', '\n']);
         let (token, fingerprint) = text.split_once('.').ok_or(InvitationError::Fingerprint)?;
-        let token = Token::parse_as(Class::Join, token)?;
+        let token = Token::parse_as(TokenClass::Join, token)?;
         let fingerprint = unhex(fingerprint).ok_or(InvitationError::Fingerprint)?;
         Ok(Self {
             token,
@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn an_invitation_reads_back_and_a_changed_one_is_refused() {
         let invitation = Invitation {
-            token: Token::generate(Class::Join).unwrap(),
+            token: Token::generate(TokenClass::Join).unwrap(),
             authority: Fingerprint([7; 32]),
         };
         let text = invitation.expose();
@@ -70,7 +70,7 @@ mod tests {
         let short = text.get(..text.len() - 1).unwrap();
         let short = Invitation::parse(short).unwrap_err();
         assert_eq!(short, InvitationError::Fingerprint);
-        let grant = Token::generate(Class::Grant).unwrap();
+        let grant = Token::generate(TokenClass::Grant).unwrap();
         let other = format!("{}.{}", grant.expose(), "00".repeat(32));
         assert!(matches!(
             Invitation::parse(&other),

@@ -20,9 +20,9 @@ use zeroize::Zeroizing;
 
 use tollbook_audit::hex;
 use tollbook_audit::note::LogKey;
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::{
-    CERTIFICATE_LIFE, Change, JoinError, JoinHook, Members, NodeId, NodeKey, Peer, ProvedKey,
+    CERTIFICATE_LIFE, JoinError, JoinHook, MemberChange, Members, NodeId, Peer, PeerKey, ProvedKey,
     Replica, ask_to_join,
 };
 use tollbook_state::command::{Command, Join, JoinTokenId, SPEAKS, VAULT};
@@ -36,7 +36,7 @@ use crate::identity::Identity;
 /// Version of request and answer.
 const VERSION: u8 = 1;
 /// For all of it: two commits, an election among them.
-const WITHIN: Duration = Duration::from_secs(30);
+const JOINED_WITHIN: Duration = Duration::from_secs(30);
 
 /// What a joiner sends.
 #[derive(Serialize, Deserialize)]
@@ -78,15 +78,15 @@ struct Welcomed {
 /// What it is sent otherwise.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Refused {
+struct JoinRefusedMessage {
     refused: String,
 }
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Decision {
+enum JoinAnswer {
     Welcomed(Box<Welcomed>),
-    Refused(Refused),
+    Refused(JoinRefusedMessage),
 }
 
 /// What a new member starts from.
@@ -114,7 +114,7 @@ pub struct Joiner<'a> {
     /// Of its cosigning key.
     pub verifier_key: String,
     /// For its certificate.
-    pub key: &'a NodeKey,
+    pub key: &'a PeerKey,
 }
 
 impl std::fmt::Debug for Welcome {
@@ -171,23 +171,23 @@ pub async fn ask(
         public: hex(&joiner.key.public()),
         proof: hex(&proof),
     };
-    let clock: tollbook_raft::Clock = Arc::new(|| Clock::default().wall());
+    let clock: tollbook_raft::WallClock = Arc::new(|| Clock::default().wall());
     let asked = ask_to_join(
         address,
         invitation.authority,
         json_bytes(&request),
         &clock,
-        WITHIN,
+        JOINED_WITHIN,
     );
     let answer = asked.await?.answer;
     let unreadable = || JoiningError::Answer {
         address: address.to_owned(),
     };
     let welcomed = match serde_json::from_slice(&answer).map_err(|_| unreadable())? {
-        Decision::Refused(Refused { refused }) => {
+        JoinAnswer::Refused(JoinRefusedMessage { refused }) => {
             return Err(JoiningError::Refused { reason: refused });
         }
-        Decision::Welcomed(welcomed) => *welcomed,
+        JoinAnswer::Welcomed(welcomed) => *welcomed,
     };
     welcomed.read().ok_or_else(unreadable)
 }
@@ -197,7 +197,7 @@ impl Welcomed {
         let log = LogKey::parse(&Zeroizing::new(self.log_key)).ok()?;
         let session = Zeroizing::new(self.session_key);
         let seal = self.seal_key.map(Zeroizing::new);
-        let seal = seal.map(|seal| Token::parse_as(Class::Seal, &seal));
+        let seal = seal.map(|seal| Token::parse_as(TokenClass::Seal, &seal));
         Some(Welcome {
             node: self.node,
             origin: self.origin,
@@ -264,7 +264,7 @@ async fn let_in(entrance: &Entrance, from: SocketAddr, request: &[u8]) -> Result
         ));
     }
     let text = Zeroizing::new(request.token);
-    let token = Token::parse_as(Class::Join, &text).map_err(|error| error.to_string())?;
+    let token = Token::parse_as(TokenClass::Join, &text).map_err(|error| error.to_string())?;
     let proved = prove(&request.public, &request.proof, &token)?;
     let join = Join {
         id: JoinTokenId(token.id()),
@@ -283,7 +283,7 @@ async fn let_in(entrance: &Entrance, from: SocketAddr, request: &[u8]) -> Result
         verifier_key: request.verifier_key,
         certificate: proved.public(),
     };
-    let learner = Change::AddLearner {
+    let learner = MemberChange::AddLearner {
         node: NodeId::from(number),
         peer,
     };

@@ -7,7 +7,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use tollbook_audit::note::VerifierKey;
-use tollbook_raft::{CERTIFICATE_LIFE, Change, ChangeError, Members, NodeId, Peer, Status};
+use tollbook_raft::{
+    CERTIFICATE_LIFE, ChangeError, MemberChange, MemberStatus, Members, NodeId, Peer,
+};
 
 use crate::cluster::status::Probe;
 use crate::config::Config;
@@ -15,13 +17,13 @@ use crate::dir::{Dir, DirError};
 use crate::identity::Identity;
 
 /// How often a member looks whether it is still known by its right address.
-const LOOK: Duration = Duration::from_secs(2);
+const ADDRESS_CHECK_EVERY: Duration = Duration::from_secs(2);
 /// How often a certificate's end is looked at.
-const RENEWAL: Duration = Duration::from_secs(3600);
+const RENEWAL_CHECK_EVERY: Duration = Duration::from_secs(3600);
 /// For another node to lead that was asked to.
-const HAND_OVER: Duration = Duration::from_secs(5);
+const HANDED_OVER_WITHIN: Duration = Duration::from_secs(5);
 /// Between two looks at who leads.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const HAND_OVER_CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// Whether an empty directory of this node begins a cluster. Numbers are never given twice, and a
 /// node that joins is given a higher one.
@@ -61,7 +63,7 @@ pub(crate) async fn keep_address(
 ) {
     loop {
         let mine = peer(&identity.dir, &identity.config, identity.peer);
-        let Status {
+        let MemberStatus {
             node: me,
             members: known,
             ..
@@ -69,7 +71,7 @@ pub(crate) async fn keep_address(
         if let (Ok(mine), Some(known)) = (mine, known.get(&me))
             && mine != known.peer
         {
-            let change = Change::AddLearner {
+            let change = MemberChange::AddLearner {
                 node: me,
                 peer: mine,
             };
@@ -77,7 +79,7 @@ pub(crate) async fn keep_address(
                 tracing::warn!(%error, "the members do not know this node's address yet");
             }
         }
-        let pause = tokio::time::sleep(LOOK);
+        let pause = tokio::time::sleep(ADDRESS_CHECK_EVERY);
         if stopping.run_until_cancelled(pause).await.is_none() {
             return;
         }
@@ -98,7 +100,7 @@ pub(crate) async fn renew_certificate(identity: Arc<Identity>, stopping: Cancell
         {
             tracing::error!(%error, "the certificate was not renewed; peers will refuse it");
         }
-        let pause = tokio::time::sleep(RENEWAL);
+        let pause = tokio::time::sleep(RENEWAL_CHECK_EVERY);
         if stopping.run_until_cancelled(pause).await.is_none() {
             return;
         }
@@ -136,18 +138,18 @@ pub(crate) async fn resign(probe: &Probe) {
     }
 }
 
-/// Asks a voter to lead, and says whether it does within [`HAND_OVER`].
+/// Asks a voter to lead, and says whether it does within [`HANDED_OVER_WITHIN`].
 pub(crate) async fn hand_over(members: &Members, to: NodeId) -> Result<bool, ChangeError> {
     if members.status().leader == Some(to) {
         return Ok(true);
     }
-    members.change(Change::Transfer { node: to }).await?;
+    members.change(MemberChange::Transfer { node: to }).await?;
     let led = async {
         while members.status().leader != Some(to) {
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(HAND_OVER_CHECK_EVERY).await;
         }
     };
-    Ok(tokio::time::timeout(HAND_OVER, led).await.is_ok())
+    Ok(tokio::time::timeout(HANDED_OVER_WITHIN, led).await.is_ok())
 }
 
 /// The voter that answers, does not lead, and has most of the log; the lowest id of several.

@@ -27,15 +27,15 @@ const STATUS_WITHIN: Duration = Duration::from_secs(1);
 const APPLIED_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Message {
+struct StatusMessage {
     v: u32,
     #[serde(flatten)]
-    question: Question,
+    question: StatusQuestion,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
-enum Question {
+enum StatusQuestion {
     /// How far it has applied, once that is as far as `index`, or [`APPLIED_WITHIN`] has passed.
     Applied { index: u64 },
     /// All of [`NodeReport`].
@@ -154,15 +154,15 @@ impl Probe {
     /// Answers a question, without its first byte. What cannot be read gets an answer that cannot.
     pub(crate) async fn answer(&self, question: &[u8]) -> Bytes {
         let written = match serde_json::from_slice(question) {
-            Ok(Message {
+            Ok(StatusMessage {
                 v: VERSION,
                 question,
             }) => match question {
-                Question::Applied { index } => serde_json::to_vec(&AppliedTo {
+                StatusQuestion::Applied { index } => serde_json::to_vec(&AppliedTo {
                     v: VERSION,
                     applied: self.applied(index).await,
                 }),
-                Question::Status => serde_json::to_vec(&self.told()),
+                StatusQuestion::Status => serde_json::to_vec(&self.told()),
             },
             Ok(_) | Err(_) => Ok(Vec::new()),
         };
@@ -179,7 +179,7 @@ impl Probe {
 
     /// What each member that answers in time says of itself; this one always does.
     pub(crate) async fn ask_all(&self) -> BTreeMap<NodeId, NodeReport> {
-        let question = encode(Question::Status);
+        let question = encode(StatusQuestion::Status);
         let asked = self.cluster.members().others().into_iter().map(|id| {
             let asked = self.cluster.ask(id, question.clone(), STATUS_WITHIN);
             async move {
@@ -199,7 +199,7 @@ impl Probe {
     /// Names the members that have not.
     pub(crate) async fn wait_until_applied(&self) -> Vec<String> {
         let index = self.cluster.applied().borrow().index;
-        let question = encode(Question::Applied { index });
+        let question = encode(StatusQuestion::Applied { index });
         let asked = self.cluster.members().others().into_iter().map(|id| {
             let asked = self.cluster.ask(id, question.clone(), APPLIED_WITHIN);
             async move {
@@ -239,17 +239,17 @@ impl Probe {
     pub(crate) async fn ask_leader(&self) -> Option<u64> {
         let status = self.cluster.status();
         let leader = status.leader.filter(|leader| *leader != status.node)?;
-        let question = encode(Question::Applied { index: 0 });
+        let question = encode(StatusQuestion::Applied { index: 0 });
         let answer = self.cluster.ask(leader, question, APPLIED_WITHIN).await;
         let to: AppliedTo = serde_json::from_slice(&answer.ok()?).ok()?;
         Some(to.applied)
     }
 }
 
-fn encode(question: Question) -> Bytes {
+fn encode(question: StatusQuestion) -> Bytes {
     let mut bytes = vec![ASK];
     let v = VERSION;
-    let json = serde_json::to_vec(&Message { v, question });
+    let json = serde_json::to_vec(&StatusMessage { v, question });
     bytes.extend(json.expect("two numbers and a word always encode"));
     bytes.into()
 }
@@ -282,9 +282,9 @@ mod tests {
     #[test]
     fn questions_are_what_other_versions_read() {
         let wanted = [
-            (Question::Status, &br#"{"v":1,"ask":"status"}"#[..]),
+            (StatusQuestion::Status, &br#"{"v":1,"ask":"status"}"#[..]),
             (
-                Question::Applied { index: 7 },
+                StatusQuestion::Applied { index: 7 },
                 br#"{"v":1,"ask":"applied","index":7}"#,
             ),
         ];
@@ -293,8 +293,11 @@ mod tests {
             assert_eq!(bytes.split_first(), Some((&ASK, json)));
         }
         let later = br#"{"v":1,"ask":"applied","index":7,"more":true}"#;
-        let read: Message = serde_json::from_slice(later).unwrap();
-        assert!(matches!(read.question, Question::Applied { index: 7 }));
+        let read: StatusMessage = serde_json::from_slice(later).unwrap();
+        assert!(matches!(
+            read.question,
+            StatusQuestion::Applied { index: 7 }
+        ));
     }
 
     #[test]

@@ -34,7 +34,7 @@ fn every_key_is_read_back_as_it_was_written() {
     config.http.allowed_hosts = vec!["gate.example".to_owned(), "::1".to_owned()];
     config.http.allowed_origins = vec!["https://app.example".to_owned()];
     config.http.public_url = Some("https://gate.example".to_owned());
-    config.log = Log {
+    config.log = LogConfig {
         level: "info,x=\"debug\\".to_owned(),
         format: LogFormat::Json,
     };
@@ -250,7 +250,7 @@ fn a_file_without_its_identity_is_refused() {
 
 #[test]
 fn no_two_keys_share_a_name_or_a_variable() {
-    let mut names: Vec<String> = KEYS.iter().map(Key::variable).collect();
+    let mut names: Vec<String> = KEYS.iter().map(Setting::variable).collect();
     names.sort();
     names.dedup();
     assert_eq!(names.len(), KEYS.len());

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use tollbook_audit::hex;
 use tollbook_audit::note;
-use tollbook_raft::{Authority, CERTIFICATE_LIFE, Identity, NodeKey, cluster_id};
+use tollbook_raft::{Authority, CERTIFICATE_LIFE, PeerIdentity, PeerKey, cluster_id};
 use tollbook_state::command::Micros;
 
 use super::{Dir, DirError, io_error, read_secret, write_whole};
@@ -36,18 +36,20 @@ impl Dir {
     }
 
     /// What this node shows its peers.
-    pub fn peer_identity(&self, config: &Config) -> Result<Identity, DirError> {
+    pub fn peer_identity(&self, config: &Config) -> Result<PeerIdentity, DirError> {
         let path = self.path(IDENTITY);
         let text = read_secret(&path)?;
         let cluster = cluster_id(&config.cluster.origin);
-        Identity::from_pem(cluster, config.node.id.into(), &text).map_err(|_| DirError::Damaged {
-            path,
-            what: "not this node's key and certificate",
+        PeerIdentity::from_pem(cluster, config.node.id.into(), &text).map_err(|_| {
+            DirError::Damaged {
+                path,
+                what: "not this node's key and certificate",
+            }
         })
     }
 
     /// Replaces what this node shows its peers. Durable on return. Blocks.
-    pub fn keep_identity(&self, identity: &Identity) -> Result<(), DirError> {
+    pub fn keep_identity(&self, identity: &PeerIdentity) -> Result<(), DirError> {
         write_whole(&self.path(IDENTITY), identity.to_pem().as_bytes(), 0o600)
     }
 
@@ -103,11 +105,11 @@ impl Dir {
         let made = || {
             let cluster = cluster_id(&config.cluster.origin);
             let authority = Authority::generate(cluster, now)?;
-            let key = NodeKey::generate()?;
+            let key = PeerKey::generate()?;
             let node = config.node.id.into();
             let certificate = authority.issue(node, &key.proved(), now, CERTIFICATE_LIFE)?;
             let trusted = vec![authority.certificate().clone()];
-            let identity = Identity::new(cluster, node, key, &certificate, trusted)?;
+            let identity = PeerIdentity::new(cluster, node, key, &certificate, trusted)?;
             Ok::<_, tollbook_raft::CertError>((authority, identity))
         };
         let (authority, identity) = made().map_err(|error| DirError::Io {

@@ -7,14 +7,14 @@ use std::{fs, io};
 
 use zeroize::Zeroizing;
 
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 
 use super::{Dir, DirError, SEAL_KEY, read_secret, write_whole};
 
 /// The keys of a file's text, the newest first. None: there is no key in it, or something else.
 pub(crate) fn seal_keys_in(text: &str) -> Option<Vec<Token>> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let keys = lines.map(|line| Token::parse_as(Class::Seal, line).ok());
+    let keys = lines.map(|line| Token::parse_as(TokenClass::Seal, line).ok());
     let keys: Vec<Token> = keys.collect::<Option<_>>()?;
     Some(keys).filter(|keys| !keys.is_empty())
 }

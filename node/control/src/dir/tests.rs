@@ -101,11 +101,11 @@ fn the_trust_file_is_written_where_it_says_something_else() {
 #[test]
 fn the_node_keeps_only_the_hash_of_the_admin_token() {
     let (_space, dir) = made();
-    let token = read_token(&dir.admin_token_file(), Class::Admin).unwrap();
+    let token = read_token(&dir.admin_token_file(), TokenClass::Admin).unwrap();
     let hashes = dir.admin_hashes().unwrap();
     assert!(hashes.knows(&token));
-    assert!(!hashes.knows(&Token::generate(Class::Admin).unwrap()));
-    assert!(!hashes.knows(&Token::generate(Class::Grant).unwrap()));
+    assert!(!hashes.knows(&Token::generate(TokenClass::Admin).unwrap()));
+    assert!(!hashes.knows(&Token::generate(TokenClass::Grant).unwrap()));
     for name in [CONFIG, TRUST, ADMIN_HASHES] {
         let text = fs::read_to_string(dir.path(name)).unwrap();
         assert!(!text.contains(token.expose()), "{name}");
@@ -222,7 +222,7 @@ fn a_second_process_cannot_have_the_directory() {
 fn the_run_file_is_there_while_the_node_serves() {
     let (_space, dir) = made();
     assert_eq!(dir.run().unwrap(), None);
-    let run = Run {
+    let run = ServingAddresses {
         data: "http://127.0.0.1:1".to_owned(),
         admin: "http://127.0.0.1:2".to_owned(),
         peer: None,
@@ -280,7 +280,7 @@ fn every_changed_byte_of_what_was_signed_is_noticed() {
 fn a_token_file_holds_one_token_however_it_was_saved() {
     let space = TempDir::new().unwrap();
     let path = space.path().join("t");
-    let token = Token::generate(Class::Admin).unwrap();
+    let token = Token::generate(TokenClass::Admin).unwrap();
     for (text, good) in [
         (token.expose().to_owned(), true),
         (format!("{}\n", token.expose()), true),
@@ -293,15 +293,19 @@ fn a_token_file_holds_one_token_however_it_was_saved() {
         (String::new(), false),
     ] {
         write_whole(&path, text.as_bytes(), 0o600).unwrap();
-        assert_eq!(read_token(&path, Class::Admin).is_ok(), good, "{text:?}");
+        assert_eq!(
+            read_token(&path, TokenClass::Admin).is_ok(),
+            good,
+            "{text:?}"
+        );
     }
     let utf16 = format!("\u{feff}{}\r\n", token.expose());
     let utf16: Vec<u8> = utf16.encode_utf16().flat_map(u16::to_le_bytes).collect();
     write_whole(&path, &utf16, 0o600).unwrap();
-    assert!(read_token(&path, Class::Admin).is_ok());
+    assert!(read_token(&path, TokenClass::Admin).is_ok());
     write_whole(&path, token.expose().as_bytes(), 0o600).unwrap();
     assert!(matches!(
-        read_token(&path, Class::Grant),
+        read_token(&path, TokenClass::Grant),
         Err(DirError::Token {
             source: TokenError::Class { .. },
             ..

@@ -6,7 +6,7 @@ use tollbook_raft::{Cluster, CommitError};
 use tollbook_state::command::{Command, Genesis, Micros, SPEAKS};
 use tollbook_state::{CommandResult, Rejection};
 
-use super::{NodeError, Start};
+use super::{NodeError, StartOptions};
 use crate::cluster::membership;
 use crate::identity::{Identity, SOFTWARE};
 
@@ -17,7 +17,7 @@ const SAID_EVERY: Duration = Duration::from_secs(5);
 pub(super) struct Beginning<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) identity: &'a Identity,
-    pub(super) start: &'a Start,
+    pub(super) start: &'a StartOptions,
     /// Counts the starts of the directory.
     pub(super) started: u64,
 }

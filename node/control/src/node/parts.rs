@@ -12,25 +12,25 @@ use tokio_util::task::TaskTracker;
 
 use tollbook_audit::layout;
 use tollbook_gate::door::{Door, Tls};
-use tollbook_gate::gate::{Gate, Parts};
+use tollbook_gate::gate::{Gate, GateParts};
 use tollbook_gate::health::Health;
-use tollbook_gate::inbound::Names;
+use tollbook_gate::inbound::OwnNames;
 use tollbook_gate::listen::{self, Lane, PeopleDoor, Spread};
 use tollbook_gate::request;
 use tollbook_gate::sessions::Sessions;
 use tollbook_gate::sessions::session::SessionKey;
-use tollbook_raft::{Cluster, Failure, JoinHook, Options, Quic, QuicSettings};
+use tollbook_raft::{Cluster, ClusterOptions, FatalFailure, JoinHook, Quic, QuicSettings};
 use tollbook_storage::{Paths, Rocks};
 use tollbook_upstream::broker::Broker;
 use tollbook_upstream::clock::Stamps;
 use tollbook_upstream::program::Means;
 use tollbook_upstream::routes::Servers;
-use tollbook_upstream::secret::{Keeper, Secrets};
-use tollbook_upstream::{Pool, PoolLimits, Ways, trust};
+use tollbook_upstream::secret::{CredentialStore, Secrets};
+use tollbook_upstream::{ConnectRules, Pool, PoolLimits, trust};
 
-use super::{NodeError, Start};
+use super::{NodeError, StartOptions};
 use crate::cluster::membership;
-use crate::config::{Config, People, Seal};
+use crate::config::{Config, People, SealConfig};
 use crate::dir::Dir;
 use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
@@ -43,7 +43,7 @@ use crate::vault::Vault;
 pub(super) async fn bind_peers(
     dir: &Dir,
     config: &Config,
-    start: &Start,
+    start: &StartOptions,
     join: JoinHook,
 ) -> Result<Arc<Quic>, NodeError> {
     let clock = start.clock;
@@ -66,16 +66,16 @@ pub(super) async fn bind_peers(
 pub(crate) fn options(
     dir: &Dir,
     config: &Config,
-    start: &Start,
+    start: &StartOptions,
     stamps: &Arc<Stamps>,
-) -> Result<Options, NodeError> {
+) -> Result<ClusterOptions, NodeError> {
     let mut boot = [0; 8];
     getrandom::fill(&mut boot).map_err(|error| NodeError::Begin {
         reason: error.to_string(),
     })?;
     let boot = u64::from_le_bytes(boot);
     let stamps = Arc::clone(stamps);
-    let mut options = Options::new(config.node.id, boot, Arc::new(move || stamps.stamp()));
+    let mut options = ClusterOptions::new(config.node.id, boot, Arc::new(move || stamps.stamp()));
     options.cluster.clone_from(&config.cluster.origin);
     options.begins = membership::begins(config);
     options.max_signed = dir.max_signed()?.map(|signed| tollbook_raft::MaxSigned {
@@ -85,7 +85,7 @@ pub(crate) fn options(
     options.on_frames.clone_from(&start.on_frames);
     let marked = dir.clone();
     options.on_failure = Arc::new(move |failure| {
-        if matches!(failure, Failure::RolledBack { .. })
+        if matches!(failure, FatalFailure::RolledBack { .. })
             && let Err(error) = marked.mark_rolled_back(&failure.to_string())
         {
             tracing::error!(%error, "the directory is not marked as rolled back");
@@ -106,8 +106,8 @@ pub(crate) fn paths(dir: &Dir) -> Paths {
 
 pub(super) async fn open_cluster(
     dir: &Dir,
-    options: Options,
-    seal: &Seal,
+    options: ClusterOptions,
+    seal: &SealConfig,
 ) -> Result<(Arc<Cluster>, Arc<Vault>), NodeError> {
     let paths = paths(dir);
     let engine = tokio::task::spawn_blocking(move || Rocks::open(&paths)).await;
@@ -121,7 +121,7 @@ pub(super) async fn open_cluster(
 
 /// Loopback names, the listener's own address, the one that clients are told, and what the
 /// configuration adds.
-pub(super) fn names(config: &Config, data: SocketAddr) -> Names {
+pub(super) fn names(config: &Config, data: SocketAddr) -> OwnNames {
     let mut hosts: Vec<String> = ["localhost", "127.0.0.1", "::1"]
         .map(str::to_owned)
         .to_vec();
@@ -150,7 +150,7 @@ pub(super) fn names(config: &Config, data: SocketAddr) -> Names {
     let public = public.filter_map(|url| Some(url.parse::<Uri>().ok()?.host()?.to_owned()));
     let allowed = config.http.allowed_hosts.iter().cloned();
     hosts.extend(allowed.chain(public).map(|host| without_port(&host)));
-    Names {
+    OwnNames {
         hosts,
         origins: config.http.allowed_origins.clone(),
     }
@@ -202,7 +202,7 @@ pub(super) fn gate(
     let limits = PoolLimits {
         connect: config.deadlines.connect,
         connections: config.limits.upstream_connections,
-        ways: Ways {
+        ways: ConnectRules {
             own_ports,
             proxy: config.upstream.proxy.as_ref().map(ToString::to_string),
         },
@@ -216,13 +216,13 @@ pub(super) fn gate(
     let fetcher = Fetcher::new(&trust, limits.ways.clone(), *clock);
     let broker = TokenBroker::new(store, fetcher, people, secrets.clone(), tasks.clone());
     let means = Means {
-        secrets: secrets.kept_by(Arc::clone(&broker) as Arc<dyn Keeper>),
+        secrets: secrets.kept_by(Arc::clone(&broker) as Arc<dyn CredentialStore>),
         pool: Pool::new(limits, trust.config, tasks.clone(), *clock),
         clock: *clock,
         tasks: tasks.clone(),
     };
     let told = config.http.record_in_answers;
-    let gate = request::gate(Parts {
+    let gate = request::gate(GateParts {
         sealer: Arc::clone(vault) as _,
         keeper: config.rehearsal.keep.map(|_| Arc::clone(arguments) as _),
         replica,
@@ -254,7 +254,7 @@ pub(super) type Listeners = Vec<(TcpListener, Option<Arc<PeopleDoor>>)>;
 pub(super) fn take_calls(
     gate: &Arc<Gate>,
     listeners: Listeners,
-    (cluster, start): (&Cluster, &Start),
+    (cluster, start): (&Cluster, &StartOptions),
     background: &TaskTracker,
 ) -> Result<Lane, NodeError> {
     let failed = |source| NodeError::Bind {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use url::Url;
 
-use tollbook_gate::inbound::Names;
+use tollbook_gate::inbound::OwnNames;
 use tollbook_gate::listen::{PeopleDoor, Routes};
 
 use super::{NodeError, address, bind};
@@ -33,7 +33,7 @@ pub(super) async fn listen(config: &Config) -> Result<(Option<TcpListener>, Peop
 }
 
 /// It goes by the names of the data listener, and by that of its own address.
-pub(super) fn door(url: String, mut names: Names, routes: Routes) -> Arc<PeopleDoor> {
+pub(super) fn door(url: String, mut names: OwnNames, routes: Routes) -> Arc<PeopleDoor> {
     let parsed = Url::parse(&url).ok();
     let host = parsed.as_ref().and_then(Url::host_str);
     names

@@ -14,7 +14,8 @@ use tokio_util::task::TaskTracker;
 use tollbook_upstream::clock::{Clock, Moment};
 use tollbook_upstream::headers::JSON;
 use tollbook_upstream::{
-    ConnectFailure, NotSent, Outgoing, Pool, PoolLimits, ReplyBody, Target, Trust, Ways, saved,
+    ConnectFailure, ConnectRules, NotSent, Outgoing, Pool, PoolLimits, ReplyBody, ServerTrust,
+    Target, saved,
 };
 
 use super::error::{OAuthError, shown};
@@ -42,7 +43,7 @@ pub fn is_network(text: &str) -> bool {
 
 impl Fetcher {
     /// Reaches public addresses only.
-    pub fn new(trust: &Trust, ways: Ways, clock: Clock) -> Self {
+    pub fn new(trust: &ServerTrust, ways: ConnectRules, clock: Clock) -> Self {
         // Connections are kept briefly: a refresh token that crosses a closing might be spent.
         let limits = PoolLimits {
             idle: Duration::from_millis(500),

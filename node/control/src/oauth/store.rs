@@ -24,14 +24,14 @@ const TRIES: usize = 16;
 
 /// Whose tokens, and for what.
 #[derive(Clone, Debug)]
-pub(crate) enum Slot {
+pub(crate) enum TokenSlot {
     /// A person's, of the company's provider.
     Provider(String),
     /// For a server: a person's, or everybody's.
     Server(ServerId, Option<String>),
 }
 
-impl Slot {
+impl TokenSlot {
     pub(super) fn owner(&self) -> Option<&str> {
         match self {
             Self::Provider(owner) => Some(owner),
@@ -68,7 +68,7 @@ impl TokenStore {
     }
 
     /// None: nobody has connected, or the issuer has ended them.
-    pub(crate) fn tokens(&self, slot: &Slot) -> Result<Option<StoredTokens>, OAuthError> {
+    pub(crate) fn tokens(&self, slot: &TokenSlot) -> Result<Option<StoredTokens>, OAuthError> {
         let reference = Reference::Stored(slot.name());
         let found = self.vault.open(&reference, |state| {
             state.credential(slot.owner(), reference.name())
@@ -100,7 +100,7 @@ impl TokenStore {
     /// Seals tokens to follow this value, or as a new credential.
     pub(crate) fn seal(
         &self,
-        slot: &Slot,
+        slot: &TokenSlot,
         tokens: &Tokens,
         after: Option<CredentialVersion>,
     ) -> Result<CredentialPut, OAuthError> {
@@ -113,13 +113,14 @@ impl TokenStore {
     /// Seals tokens that a browser has brought, in place of whatever is stored now.
     pub(crate) fn seal_in_place(
         &self,
-        slot: &Slot,
+        slot: &TokenSlot,
         tokens: &Tokens,
     ) -> Result<CredentialPut, OAuthError> {
         let after = self.vault.version(&slot.name(), slot.owner());
         let mut tokens = tokens.clone();
         // Some providers give a refresh token the first time only. The account is the same one.
-        if let (Slot::Provider(_), None, Ok(Some(old))) = (slot, &tokens.refresh, self.tokens(slot))
+        if let (TokenSlot::Provider(_), None, Ok(Some(old))) =
+            (slot, &tokens.refresh, self.tokens(slot))
         {
             tokens.refresh = old.tokens.refresh;
         }

@@ -12,7 +12,7 @@ use tollbook_upstream::clock::Stamps;
 use crate::cluster::membership;
 use crate::config::Config;
 use crate::dir::{Dir, Lock};
-use crate::node::{NodeError, Start, options, paths};
+use crate::node::{NodeError, StartOptions, options, paths};
 
 /// Opens the storage of a directory; nobody else has it meanwhile.
 pub fn storage(dir: &Dir) -> Result<(Rocks, Lock), NodeError> {
@@ -40,7 +40,7 @@ impl Alone {
         (engine, lock): (Rocks, Lock),
         tell: fn(&str),
     ) -> Result<Self, NodeError> {
-        let start = Start::default();
+        let start = StartOptions::default();
         let stamps = Arc::new(Stamps::new(start.clock));
         let mut options = options(dir, config, &start, &stamps)?;
         options.begins = true;

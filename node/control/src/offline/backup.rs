@@ -24,9 +24,9 @@ use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
 use tollbook_audit::check::Check;
-use tollbook_audit::dir::{Options, Records, RecordsError, verify};
+use tollbook_audit::dir::{Records, RecordsError, VerifyOptions, verify};
 use tollbook_audit::note::Checkpoint;
-use tollbook_audit::read::Kind;
+use tollbook_audit::read::RecordKind;
 use tollbook_audit::report::{Covered, Report, Strictness};
 use tollbook_audit::{Head, hex, layout};
 use tollbook_state::{LoadError, State, digest_of_objects};
@@ -121,10 +121,10 @@ pub fn check(
     earlier: Option<&State>,
 ) -> Result<Report, BackupError> {
     let known = earlier.and_then(State::head);
-    let options = Options {
+    let options = VerifyOptions {
         trust,
         from: known.map(|head| head.segment().0),
-        ..Options::default()
+        ..VerifyOptions::default()
     };
     let report = verify(root, &options);
     let check = report.finding.as_ref().map(|finding| finding.check);
@@ -172,7 +172,7 @@ impl Backup {
 
 /// What an `admin` record says of the object that it is about.
 #[derive(Deserialize)]
-struct Change {
+struct RecordedChange {
     action: String,
     target: String,
     before: Option<String>,
@@ -235,17 +235,17 @@ fn digests(state: &State) -> Digests {
 
 impl BookObjects {
     fn read(&mut self, record: &[u8], may_stand: bool) {
-        if may_stand && Kind::Prune.is_of(record) {
+        if may_stand && RecordKind::Prune.is_of(record) {
             let objects = serde_json::from_slice::<Objects>(record).ok();
             *self = Self {
                 pruned: objects.map(|all| all.objects),
                 ..Self::default()
             };
         }
-        if !Kind::Admin.is_of(record) {
+        if !RecordKind::Admin.is_of(record) {
             return;
         }
-        let Ok(change) = serde_json::from_slice::<Change>(record) else {
+        let Ok(change) = serde_json::from_slice::<RecordedChange>(record) else {
             return;
         };
         let kind = change.action.split('_').next().unwrap_or_default();

@@ -27,7 +27,7 @@ use crate::offline::backup::Backup;
 
 mod credentials;
 
-pub use self::credentials::Opens;
+pub use self::credentials::RestoreKey;
 
 /// Who the changes are by, in the new log.
 const ACTOR: &str = "restore";
@@ -87,7 +87,7 @@ pub struct Restored {
 /// `tell`: see [`Alone::start`]. `opens`: the backup's credentials; without it they are lost.
 pub async fn restore(
     backup: &Backup,
-    (grants, opens): (Grants, Option<&Opens>),
+    (grants, opens): (Grants, Option<&RestoreKey>),
     root: &Path,
     config: &Config,
     tell: fn(&str),

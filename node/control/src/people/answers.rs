@@ -16,7 +16,7 @@ use crate::oauth::client::random_text;
 use crate::oauth::error::OAuthError;
 use crate::oauth::form::Parameters;
 use crate::oauth::provider::{Identified, Provider};
-use crate::oauth::store::Slot;
+use crate::oauth::store::TokenSlot;
 use crate::times::after;
 
 /// For a client to use its code.
@@ -41,7 +41,7 @@ impl AuthorizationServer {
         let client = self.broker.provider_client(&provider).await?;
         let tokens = client.redeem(&flow.attempt, answer).await?;
         let person = Box::pin(provider.identify(&tokens, &flow.attempt)).await?;
-        let slot = Slot::Provider(person.owner.clone());
+        let slot = TokenSlot::Provider(person.owner.clone());
         let put = |code| {
             Ok(OAuthCommand::PersonPut(PersonPut {
                 subject: person.subject.clone(),
@@ -112,7 +112,7 @@ impl AuthorizationServer {
                 .connector(&flow.server)
                 .is_some_and(|one| one.each_owner)
         });
-        let slot = Slot::Server(flow.server, Some(owner.clone()));
+        let slot = TokenSlot::Server(flow.server, Some(owner.clone()));
         if !each_owner || (flow.client.is_some() && store.tokens(&slot)?.is_some()) {
             return Ok(None);
         }
@@ -153,7 +153,7 @@ impl AuthorizationServer {
             one.proof == flow.proof() && one.server == server && store.now() < one.until
         });
         let owner = &ticket.ok_or_else(lost)?.owner;
-        let slot = Slot::Server(server, Some(owner.clone()));
+        let slot = TokenSlot::Server(server, Some(owner.clone()));
         store
             .apply(|| {
                 Ok(OAuthCommand::Connect {

@@ -6,7 +6,7 @@ use chacha20poly1305::aead::{Aead as _, KeyInit as _};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use subtle::ConstantTimeEq as _;
 
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::SignInId;
 
 /// Of the 32 characters of a refresh token's secret, so many are secret (130 bits). The others
@@ -68,7 +68,7 @@ impl SignInKeys {
     pub(super) fn next(&self, id: SignInId, secret: &str) -> NextTokens {
         NextTokens {
             access: Token::derived(
-                Class::Access,
+                TokenClass::Access,
                 id.0,
                 self.digits(b'a', id, secret.as_bytes()),
             ),
@@ -78,7 +78,7 @@ impl SignInKeys {
 
     /// A refresh token that this cluster has issued, at whatever time.
     pub(super) fn issued(&self, text: &str) -> Option<Token> {
-        let token = Token::parse_as(Class::Refresh, text).ok()?;
+        let token = Token::parse_as(TokenClass::Refresh, text).ok()?;
         let genuine = self.refresh_token(SignInId(token.id()), token.secret());
         bool::from(genuine.expose().as_bytes().ct_eq(text.as_bytes())).then_some(token)
     }
@@ -92,7 +92,7 @@ impl SignInKeys {
         for (digit, mac) in rest.iter_mut().zip(self.digits(b'm', id, &secret)) {
             *digit = mac;
         }
-        Token::derived(Class::Refresh, id.0, digits)
+        Token::derived(TokenClass::Refresh, id.0, digits)
     }
 
     /// Numbers below 62.
@@ -138,11 +138,11 @@ mod tests {
             let mut secret = token.secret();
             secret[at] += 1;
             assert!(
-                keys.issued(Token::derived(Class::Refresh, ID.0, secret).expose())
+                keys.issued(Token::derived(TokenClass::Refresh, ID.0, secret).expose())
                     .is_none()
             );
         }
-        let moved = Token::derived(Class::Refresh, *b"S1gn1n000002", token.secret());
+        let moved = Token::derived(TokenClass::Refresh, *b"S1gn1n000002", token.secret());
         assert!(keys.issued(moved.expose()).is_none());
     }
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{
     AuthorizationCode, GrantId, OAuthCommand, ServerId, SignInEnd, SignInId, Terms, TokenHash,
     TokenPair,
@@ -43,7 +43,7 @@ pub(super) fn proof(client: &[u8; 32], challenge: &str, code: &str) -> TokenHash
 
 /// The public handle of a new sign-in or grant.
 pub(super) fn random_id() -> Result<[u8; 12], OAuthError> {
-    Ok(Token::generate(Class::Access)
+    Ok(Token::generate(TokenClass::Access)
         .map_err(|_| VaultError::Random)?
         .id())
 }

@@ -6,15 +6,15 @@ use std::path::PathBuf;
 
 use parking_lot::RwLock;
 
-use tollbook_gate::token::{Class, Token};
-use tollbook_state::Vault as Row;
-use tollbook_state::command::{DataKey as Wrapped, VaultId};
+use tollbook_gate::token::{Token, TokenClass};
+use tollbook_state::VaultRow;
+use tollbook_state::command::{VaultId, WrappedDataKey};
 use tollbook_upstream::secret::Reference;
 use tollbook_upstream::vault::{DataKey, VaultError, WrappingKey};
 
 use super::program::SealProgram;
 use super::rotate::RotateError;
-use crate::config::Seal;
+use crate::config::SealConfig;
 use crate::dir::{Dir, DirError, seal_keys_in};
 
 /// The sealing keys, and where they are kept.
@@ -29,7 +29,7 @@ pub(super) struct SealKeys {
 
 impl SealKeys {
     /// Reads them. Keys that cannot be used leave a node that serves what needs none.
-    pub(super) fn new(dir: Dir, seal: &Seal) -> Self {
+    pub(super) fn new(dir: Dir, seal: &SealConfig) -> Self {
         let given = seal.key.as_deref();
         let program = seal.program.as_ref();
         let keys = Self {
@@ -84,7 +84,7 @@ impl SealKeys {
         if let Some(key) = self.tokens.read().first() {
             return Ok(key.clone());
         }
-        let made = Token::generate(Class::Seal).map_err(|_| VaultError::Random)?;
+        let made = Token::generate(TokenClass::Seal).map_err(|_| VaultError::Random)?;
         self.take(made.clone())?;
         Ok(made)
     }
@@ -106,21 +106,21 @@ impl SealKeys {
 
     /// Puts another key before those that have leaked. Where others keep the keys, they must have
     /// done so: the first one opens nothing yet.
-    pub(super) fn replace(&self, row: Option<&Row>) -> Result<(), RotateError> {
+    pub(super) fn replace(&self, row: Option<&VaultRow>) -> Result<(), RotateError> {
         if self.program.is_some() {
             // The program has its own way to another key.
             return Ok(());
         }
         let tokens = self.tokens.read();
         let is_new = tokens.first().zip(row).is_none_or(|(first, row)| {
-            let opens = |key: &Wrapped| by(first).unwrap(&row.id, &key.wrapped).is_ok();
+            let opens = |key: &WrappedDataKey| by(first).unwrap(&row.id, &key.wrapped).is_ok();
             !row.keys.iter().any(opens)
         });
         drop(tokens);
         if is_new {
             return Ok(());
         }
-        self.take(Token::generate(Class::Seal).map_err(|_| VaultError::Random)?)
+        self.take(Token::generate(TokenClass::Seal).map_err(|_| VaultError::Random)?)
     }
 
     /// Lets go of the keys before the newest, once that one opens all.

@@ -15,7 +15,7 @@ use tokio::process::{Child, Command};
 use zeroize::Zeroizing;
 
 /// For one answer: people wait for it, and a node that starts.
-const WITHIN: Duration = Duration::from_secs(10);
+const PROGRAM_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: usize = 4096;
 
 /// The program, by its path.
@@ -40,9 +40,9 @@ pub(crate) enum SealProgramError {
 }
 
 /// Ends the program with all that it started, however its caller ends.
-struct Group(Child);
+struct ProcessGroup(Child);
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         // Once it was waited for, its number may be another's.
         let number = self.0.id().and_then(|id| i32::try_from(id).ok());
@@ -65,12 +65,16 @@ impl SealProgram {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         command.stderr(Stdio::piped()).kill_on_drop(true);
         let child = command.spawn().map_err(SealProgramError::Start)?;
-        let answer = tokio::time::timeout(WITHIN, answer(Group(child), input));
+        let answer =
+            tokio::time::timeout(PROGRAM_ANSWERED_WITHIN, answer(ProcessGroup(child), input));
         answer.await.map_err(|_late| SealProgramError::Late)?
     }
 }
 
-async fn answer(mut group: Group, input: &[u8]) -> Result<Zeroizing<Vec<u8>>, SealProgramError> {
+async fn answer(
+    mut group: ProcessGroup,
+    input: &[u8],
+) -> Result<Zeroizing<Vec<u8>>, SealProgramError> {
     let child = &mut group.0;
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let write = async {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::{AskHook, Members, NodeId};
 use tollbook_state::command::VaultId;
 use tollbook_upstream::vault::{DataKey, VaultError};
@@ -23,10 +23,10 @@ use crate::dir::{unhex, unhex_all};
 pub(crate) const ASK: u8 = 5;
 const VERSION: u32 = 1;
 /// For a member to write a small file, and to answer.
-const WITHIN: Duration = Duration::from_secs(10);
+const PROOF_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Serialize, Deserialize)]
-struct Question {
+struct KeyChallenge {
     v: u32,
     vault: String,
     /// Of the data key.
@@ -39,7 +39,7 @@ struct Question {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Proof {
+struct KeyProof {
     v: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     proof: Option<String>,
@@ -56,7 +56,7 @@ pub(crate) fn hook(vault: Arc<Vault>) -> AskHook {
                 Ok(proof) => (Some(tollbook_audit::hex(&proof)), None),
                 Err(refused) => (None, Some(refused)),
             };
-            let proof = Proof {
+            let proof = KeyProof {
                 v: VERSION,
                 proof,
                 refused,
@@ -69,7 +69,7 @@ pub(crate) fn hook(vault: Arc<Vault>) -> AskHook {
 impl Vault {
     /// Keeps a sealing key that it lacks, and opens what was wrapped.
     async fn prove(&self, message: &[u8]) -> Result<[u8; 32], String> {
-        let question: Question = serde_json::from_slice(message).map_err(|_| "unreadable")?;
+        let question: KeyChallenge = serde_json::from_slice(message).map_err(|_| "unreadable")?;
         let read = || {
             let nonce = unhex(&question.nonce)?;
             let vault = VaultId(unhex_all(&question.vault)?.try_into().ok()?);
@@ -79,7 +79,8 @@ impl Vault {
         let handed_on = question.seal_key.map(Zeroizing::new);
         // Whose key is given by the configuration has it from there.
         if let Some(text) = handed_on.filter(|_| self.keys.are_ours()) {
-            let key = Token::parse_as(Class::Seal, &text).map_err(|error| error.to_string())?;
+            let key =
+                Token::parse_as(TokenClass::Seal, &text).map_err(|error| error.to_string())?;
             self.keys.take(key).map_err(|error| told(&error))?;
         }
         let key = match self.keys.unwrap(&vault, &wrapped) {
@@ -114,7 +115,7 @@ pub(super) async fn ask_all(
 ) -> Result<(), RotateError> {
     let mut nonce = [0; 32];
     getrandom::fill(&mut nonce).map_err(|_| VaultError::Random)?;
-    let question = Question {
+    let question = KeyChallenge {
         v: VERSION,
         vault: tollbook_audit::hex(&vault.0),
         number: key.number,
@@ -127,7 +128,9 @@ pub(super) async fn ask_all(
     let status = members.status();
     // Learners too: each may serve before the next look.
     for member in status.members.into_keys().filter(|id| *id != status.node) {
-        let answer = members.ask(member, marked(ASK, &question), WITHIN).await;
+        let answer = members
+            .ask(member, marked(ASK, &question), PROOF_ANSWERED_WITHIN)
+            .await;
         let answer = answer.map_err(|source| RotateError::Silent {
             node: member,
             source,
@@ -140,10 +143,10 @@ pub(super) async fn ask_all(
 fn check(node: NodeId, answer: &Bytes, wanted: &str) -> Result<(), RotateError> {
     let refused = |reason: String| RotateError::Refused { node, reason };
     match serde_json::from_slice(answer) {
-        Ok(Proof {
+        Ok(KeyProof {
             proof: Some(proof), ..
         }) if proof == wanted => Ok(()),
-        Ok(Proof {
+        Ok(KeyProof {
             refused: Some(reason),
             ..
         }) => Err(refused(reason)),

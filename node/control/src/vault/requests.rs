@@ -3,12 +3,12 @@
 use tollbook_gate::decide::approvals::Sealer;
 use tollbook_state::command::{CallId, CredentialId, VaultId};
 use tollbook_state::{ApprovalRequest, sealed_by};
-use tollbook_upstream::vault::{Place, VaultError};
+use tollbook_upstream::vault::{SealContext, VaultError};
 
 use super::Vault;
 
-fn place(vault: VaultId, call: CallId, part: u64) -> Place {
-    Place {
+fn place(vault: VaultId, call: CallId, part: u64) -> SealContext {
+    SealContext {
         vault,
         credential: CredentialId(call.0),
         version: part,

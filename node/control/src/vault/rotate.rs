@@ -8,17 +8,17 @@ use std::sync::Arc;
 use thiserror::Error;
 
 use tollbook_gate::gate::Gate;
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::{CommitError, LinkError, Members, NodeId};
 use tollbook_state::command::{
-    Command, CredentialId, DataKey as Wrapped, Resealed, VaultCommand, VaultId, VaultKeyPut,
+    Command, CredentialId, Resealed, VaultCommand, VaultId, VaultKeyPut, WrappedDataKey,
 };
-use tollbook_state::{CommandResult, limits, sealed_by};
-use tollbook_upstream::vault::{DataKey, Place, VaultError};
+use tollbook_state::{CommandResult, VaultRow, limits, sealed_by};
+use tollbook_upstream::vault::{DataKey, SealContext, VaultError};
 
 use super::keys::by;
 use super::program::SealProgramError;
-use super::{LOOK_EVERY, Row, Vault, proof};
+use super::{VAULT_CHECK_EVERY, Vault, proof};
 use crate::dir::DirError;
 
 /// Why there is no other data key.
@@ -46,8 +46,8 @@ pub(crate) enum RotateError {
 }
 
 /// Where the recovery key is sealed, as if it were a credential.
-pub(super) const fn recovery_place(vault: VaultId) -> Place {
-    Place {
+pub(super) const fn recovery_place(vault: VaultId) -> SealContext {
+    SealContext {
         vault,
         credential: CredentialId([0; 16]),
         version: 0,
@@ -72,7 +72,7 @@ pub(crate) async fn rotate(
         .map_or(1, |(key, _)| key.number.saturating_add(1));
     let recovery = match former {
         Some((_, recovery)) if !leaked => recovery,
-        Some(_) | None => Token::generate(Class::Recovery).map_err(|_| VaultError::Random)?,
+        Some(_) | None => Token::generate(TokenClass::Recovery).map_err(|_| VaultError::Random)?,
     };
     if leaked {
         vault.keys.replace(row.as_ref())?;
@@ -110,7 +110,7 @@ pub(crate) fn key_put(
     Ok(VaultKeyPut {
         actor,
         vault,
-        key: Wrapped {
+        key: WrappedDataKey {
             number: key.number,
             wrapped,
             recoverable: by(recovery).wrap(&vault, key)?,
@@ -129,12 +129,12 @@ impl Vault {
     }
 
     /// The data key that is in use, and the recovery key beside it.
-    fn former(&self, row: &Row) -> Result<(DataKey, Token), VaultError> {
+    fn former(&self, row: &VaultRow) -> Result<(DataKey, Token), VaultError> {
         let newest = row.newest().ok_or(VaultError::Closed)?;
         let key = self.unwrapped(row, newest)?;
         let text = key.open(&recovery_place(row.id), &row.recovery)?;
         let text = std::str::from_utf8(&text).map_err(|_| VaultError::Closed)?;
-        let recovery = Token::parse_as(Class::Recovery, text);
+        let recovery = Token::parse_as(TokenClass::Recovery, text);
         Ok((key, recovery.map_err(|_| VaultError::Closed)?))
     }
 
@@ -155,7 +155,7 @@ impl Vault {
         });
         let mut anew = Vec::new();
         for (credential, version, sealed) in old {
-            let place = Place {
+            let place = SealContext {
                 vault: row.id,
                 credential,
                 version,
@@ -190,7 +190,7 @@ impl Vault {
             return Ok(Some(VaultCommand::Reseal { values }));
         }
         let is_done = self.replica.read(|state| {
-            let newest = state.vault().and_then(Row::newest);
+            let newest = state.vault().and_then(VaultRow::newest);
             state
                 .sealed_values()
                 .all(|(.., sealed)| sealed_by(sealed) == newest)
@@ -220,7 +220,7 @@ pub(crate) async fn keep_sealed(vault: Arc<Vault>, gate: Arc<Gate>) {
                 Err(error) => tracing::warn!(%error, "this node cannot seal the credentials anew"),
             }
         }
-        if gate.health.stops_within(LOOK_EVERY).await {
+        if gate.health.stops_within(VAULT_CHECK_EVERY).await {
             return;
         }
     }

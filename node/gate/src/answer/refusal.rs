@@ -249,7 +249,7 @@ impl Refusal {
                 reply.with(CONNECTION, HeaderValue::from_static("close"))
             }
             Self::ListUnreadable => upstream(id, "its list of tools cannot be read, so not shown"),
-            Self::Malformed(malformed) => reply::malformed(&tollbook_mcp::Refused {
+            Self::Malformed(malformed) => reply::malformed(&tollbook_mcp::RefusedBody {
                 malformed: *malformed,
                 id: asker.id.clone(),
                 waits: asker.waits,
@@ -407,7 +407,7 @@ fn told(asker: &Asker, trouble: &Trouble, status: u16, said: (i32, &str)) -> Rep
     let shown = trouble.shown_status().filter(|_| asker.era == Era::Modern);
     let made = reply::error(shown.unwrap_or(status), id, code, text, None);
     let retry_after_s = trouble.retry_after_s();
-    let made = reply::Reply {
+    let made = reply::JsonReply {
         retry_after_s,
         ..made
     };
@@ -426,8 +426,8 @@ fn upstream(id: Option<&Id>, why: &str) -> Reply {
     .into()
 }
 
-impl From<reply::Reply> for Reply {
-    fn from(made: reply::Reply) -> Self {
+impl From<reply::JsonReply> for Reply {
+    fn from(made: reply::JsonReply) -> Self {
         let status = StatusCode::from_u16(made.status).unwrap_or(StatusCode::BAD_GATEWAY);
         let shown = Self::json(status, made.body);
         match made.retry_after_s {

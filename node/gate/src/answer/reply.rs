@@ -24,7 +24,7 @@ const CHUNKS: usize = 16;
 
 /// After this time without a word a stream of events gets a comment, which clients pass over:
 /// proxies and firewalls close connections that are quiet for a minute or so.
-const QUIET: Duration = Duration::from_secs(15);
+const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(15);
 
 /// An answer to one request.
 #[derive(Debug)]
@@ -78,22 +78,22 @@ impl Reply {
 /// The call's end of an answer. The client reads at the other end and may be gone at any time,
 /// which stops nothing here. Few answers are streams, so only those have a channel for one.
 #[derive(Debug)]
-pub(crate) struct Answer(State);
+pub(crate) struct Answer(AnswerState);
 
 #[derive(Debug)]
-enum State {
+enum AnswerState {
     /// Locked only to be told that the client is gone.
-    Awaited(Mutex<oneshot::Sender<Head>>),
+    Awaited(Mutex<oneshot::Sender<ReplyStart>>),
     /// A stream has begun.
     Begun(mpsc::Sender<Bytes>),
 }
 
 /// The client's end of an answer.
 #[derive(Debug)]
-pub(crate) struct Pending(oneshot::Receiver<Head>);
+pub(crate) struct Pending(oneshot::Receiver<ReplyStart>);
 
 #[derive(Debug)]
-struct Head {
+struct ReplyStart {
     reply: Reply,
     /// What comes after it, where that is a stream.
     chunks: Option<mpsc::Receiver<Bytes>>,
@@ -103,7 +103,10 @@ impl Answer {
     /// Both ends of one answer.
     pub(crate) fn pair() -> (Self, Pending) {
         let (head, pending) = oneshot::channel();
-        (Self(State::Awaited(Mutex::new(head))), Pending(pending))
+        (
+            Self(AnswerState::Awaited(Mutex::new(head))),
+            Pending(pending),
+        )
     }
 
     /// Begins a streamed answer. What `begin` was given stands: status and headers of the reply
@@ -113,17 +116,17 @@ impl Answer {
             return;
         }
         let (sender, chunks) = mpsc::channel(CHUNKS);
-        let before = std::mem::replace(&mut self.0, State::Begun(sender));
-        if let State::Awaited(head) = before {
+        let before = std::mem::replace(&mut self.0, AnswerState::Begun(sender));
+        if let AnswerState::Awaited(head) = before {
             // An error here says that the client is gone, which stops nothing.
             let chunks = Some(chunks);
-            drop(head.into_inner().send(Head { reply, chunks }));
+            drop(head.into_inner().send(ReplyStart { reply, chunks }));
         }
     }
 
     /// Whether a streamed answer has begun.
     pub(crate) fn begun(&self) -> bool {
-        matches!(self.0, State::Begun(_))
+        matches!(self.0, AnswerState::Begun(_))
     }
 
     /// A reply as the end of this answer: an event, where a stream has begun.
@@ -139,38 +142,38 @@ impl Answer {
     /// begun that it could be part of.
     pub(crate) async fn chunk(&self, bytes: Bytes) -> bool {
         match &self.0 {
-            State::Awaited(_) => false,
-            State::Begun(chunks) => chunks.send(bytes).await.is_ok(),
+            AnswerState::Awaited(_) => false,
+            AnswerState::Begun(chunks) => chunks.send(bytes).await.is_ok(),
         }
     }
 
     /// Returns once the client is gone.
     pub(crate) async fn gone(&self) {
         match &self.0 {
-            State::Awaited(head) => poll_fn(|context| head.lock().poll_closed(context)).await,
-            State::Begun(chunks) => chunks.closed().await,
+            AnswerState::Awaited(head) => poll_fn(|context| head.lock().poll_closed(context)).await,
+            AnswerState::Begun(chunks) => chunks.closed().await,
         }
     }
 
     /// Ends the answer.
     pub(crate) async fn finish(self, reply: Reply) {
         match self.0 {
-            State::Awaited(head) => {
+            AnswerState::Awaited(head) => {
                 let chunks = None;
-                drop(head.into_inner().send(Head { reply, chunks }));
+                drop(head.into_inner().send(ReplyStart { reply, chunks }));
             }
-            State::Begun(_) if reply.body.is_empty() => {}
-            State::Begun(chunks) => drop(chunks.send(reply.body).await),
+            AnswerState::Begun(_) if reply.body.is_empty() => {}
+            AnswerState::Begun(chunks) => drop(chunks.send(reply.body).await),
         }
     }
 }
 
 impl Pending {
     /// Waits for the head. `None`: the call ended without an answer (it panicked).
-    pub(crate) async fn response(self) -> Option<Response<ReplyBody>> {
-        let Head { reply, chunks } = self.0.await.ok()?;
+    pub(crate) async fn response(self) -> Option<Response<AnswerBody>> {
+        let ReplyStart { reply, chunks } = self.0.await.ok()?;
         let is_events = reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
-        let mut response = Response::new(ReplyBody {
+        let mut response = Response::new(AnswerBody {
             whole: Some(reply.body).filter(|body| !body.is_empty()),
             signs: (chunks.is_some() && is_events).then(Signs::new),
             chunks,
@@ -183,14 +186,14 @@ impl Pending {
 
 /// The body of a response: bytes at hand, then chunks as they come.
 #[derive(Debug)]
-pub(crate) struct ReplyBody {
+pub(crate) struct AnswerBody {
     whole: Option<Bytes>,
     chunks: Option<mpsc::Receiver<Bytes>>,
     /// Of life, in a stream of events.
     signs: Option<Signs>,
 }
 
-/// Comments in a stream of events whenever nothing else was written for [`QUIET`].
+/// Comments in a stream of events whenever nothing else was written for [`KEEP_ALIVE_EVERY`].
 #[derive(Debug)]
 struct Signs {
     due: Pin<Box<Sleep>>,
@@ -202,7 +205,7 @@ struct Signs {
 impl Signs {
     fn new() -> Self {
         Self {
-            due: Box::pin(sleep(QUIET)),
+            due: Box::pin(sleep(KEEP_ALIVE_EVERY)),
             written: Instant::now(),
             // As after an event: nothing has begun.
             end: *b"\n\n\n",
@@ -221,7 +224,7 @@ impl Signs {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Bytes> {
         loop {
             ready!(self.due.as_mut().poll(context));
-            let due = self.written + QUIET;
+            let due = self.written + KEEP_ALIVE_EVERY;
             let is_due = due <= Instant::now();
             // Within an event it must not bring the blank line that would end it, and within a line
             // it must not stand at all: what another node passes on comes in any pieces.
@@ -233,7 +236,7 @@ impl Signs {
             if is_due {
                 self.note(comment);
             }
-            self.due.as_mut().reset(self.written + QUIET);
+            self.due.as_mut().reset(self.written + KEEP_ALIVE_EVERY);
             if is_due && !comment.is_empty() {
                 return Poll::Ready(Bytes::from_static(comment));
             }
@@ -241,10 +244,10 @@ impl Signs {
     }
 }
 
-impl From<Reply> for Response<ReplyBody> {
+impl From<Reply> for Response<AnswerBody> {
     fn from(reply: Reply) -> Self {
         let whole = Some(reply.body).filter(|body| !body.is_empty());
-        let mut response = Self::new(ReplyBody {
+        let mut response = Self::new(AnswerBody {
             whole,
             chunks: None,
             signs: None,
@@ -255,7 +258,7 @@ impl From<Reply> for Response<ReplyBody> {
     }
 }
 
-impl Body for ReplyBody {
+impl Body for AnswerBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -304,7 +307,7 @@ mod tests {
 
     use super::*;
 
-    async fn streamed(kind: &'static str) -> (Answer, ReplyBody) {
+    async fn streamed(kind: &'static str) -> (Answer, AnswerBody) {
         let (mut answer, pending) = Answer::pair();
         let head = Reply::empty(StatusCode::OK);
         answer.begin(head.with(CONTENT_TYPE, HeaderValue::from_static(kind)));
@@ -312,7 +315,7 @@ mod tests {
         (answer, response.into_body())
     }
 
-    async fn next(body: &mut ReplyBody) -> Bytes {
+    async fn next(body: &mut AnswerBody) -> Bytes {
         let frame = body.frame().await.expect("it goes on").expect("no error");
         frame.into_data().expect("only data comes")
     }
@@ -334,19 +337,23 @@ mod tests {
             let quiet = Instant::now();
             assert_eq!(next(&mut body).await, comment, "{said}");
             // Timers have whole milliseconds.
-            assert_eq!(quiet.elapsed().as_secs(), QUIET.as_secs(), "{said}");
+            assert_eq!(
+                quiet.elapsed().as_secs(),
+                KEEP_ALIVE_EVERY.as_secs(),
+                "{said}"
+            );
         }
         // In the middle of a line there is no place for one.
         assert!(answer.chunk("data: ha".into()).await);
         assert_eq!(next(&mut body).await, "data: ha");
-        let silent = tokio::time::timeout(QUIET * 3, next(&mut body)).await;
+        let silent = tokio::time::timeout(KEEP_ALIVE_EVERY * 3, next(&mut body)).await;
         assert!(silent.is_err());
     }
 
     #[tokio::test(start_paused = true)]
     async fn what_is_no_stream_of_events_gets_no_comment() {
         let (_answer, mut body) = streamed("application/json").await;
-        let silent = tokio::time::timeout(QUIET * 3, next(&mut body)).await;
+        let silent = tokio::time::timeout(KEEP_ALIVE_EVERY * 3, next(&mut body)).await;
         assert!(silent.is_err());
     }
 }

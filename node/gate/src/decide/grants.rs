@@ -8,11 +8,11 @@ use tollbook_raft::Replica;
 use tollbook_state::command::{
     GrantId, Micros, ServerId, SignInId, SignedIn, TokenHash, Transport, Upstream,
 };
-use tollbook_upstream::program::Holder;
+use tollbook_upstream::program::ProcessOwner;
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::inbound::Inbound;
-use crate::token::{Class, Token};
+use crate::token::{Token, TokenClass};
 
 /// A grant whose token was presented and found live, as it stood then. Only this module makes one.
 #[derive(Clone, Debug)]
@@ -53,8 +53,8 @@ impl Grant {
     }
 
     /// For whom its server keeps a process or a stream.
-    pub(crate) fn holder(&self) -> Holder {
-        Holder {
+    pub(crate) fn holder(&self) -> ProcessOwner {
+        ProcessOwner {
             grant: self.id,
             server: self.server,
             revision: self.server_revision,
@@ -106,9 +106,9 @@ pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant
     let token = presented(&inbound.headers).map_err(Refusal::Unauthenticated)?;
     // Each listener has its own tokens. A peer that passes a request on has seen to that.
     let takes_access = inbound.of_people || inbound.source.is_none();
-    let found = if token.class() == Class::Grant && !inbound.of_people {
+    let found = if token.class() == TokenClass::Grant && !inbound.of_people {
         Ok((GrantId(token.id()), Presented::Token(token.hash())))
-    } else if token.class() == Class::Access && takes_access {
+    } else if token.class() == TokenClass::Access && takes_access {
         signed_in(replica, &token)
     } else {
         Err(Unauthenticated::Malformed)

@@ -13,10 +13,10 @@ use tollbook_upstream::clock::Moment;
 
 use super::Door;
 use crate::answer::refusal::Refusal;
-use crate::inbound::{Names, without_port};
+use crate::inbound::{OwnNames, without_port};
 
 /// Between two lines of one kind.
-const EVERY: Duration = Duration::from_secs(60);
+const NOTICE_EVERY: Duration = Duration::from_secs(60);
 /// Bytes of what a stranger sent that are repeated.
 const REPEATED: usize = 128;
 
@@ -29,7 +29,7 @@ impl Notices {
     fn is_due(&self, kind: &'static str, now: Moment) -> bool {
         let mut told = self.0.lock();
         let last = told.get(kind).copied();
-        let is_due = last.is_none_or(|last| last.after(EVERY).left(now).is_zero());
+        let is_due = last.is_none_or(|last| last.after(NOTICE_EVERY).left(now).is_zero());
         if is_due {
             told.insert(kind, now);
         }
@@ -54,7 +54,7 @@ impl Door {
     }
 }
 
-fn why(refusal: &Refusal, head: &Parts, names: &Names, base_url: &str) -> String {
+fn why(refusal: &Refusal, head: &Parts, names: &OwnNames, base_url: &str) -> String {
     let header = |name: &HeaderName| {
         let value = head.headers.get(name);
         value.and_then(|value| value.to_str().ok()).unwrap_or("")
@@ -108,7 +108,7 @@ mod tests {
 
     fn told(refusal: &Refusal, request: http::request::Builder) -> String {
         let (head, ()) = request.body(()).unwrap().into_parts();
-        let names = Names {
+        let names = OwnNames {
             hosts: vec!["localhost".to_owned()],
             origins: Vec::new(),
         };
@@ -162,8 +162,8 @@ mod tests {
     fn one_line_of_a_kind_a_minute() {
         let (notices, now) = (Notices::default(), Clock::default().moment());
         assert!(notices.is_due("host_unknown", now));
-        assert!(!notices.is_due("host_unknown", now.after(EVERY / 2)));
-        assert!(notices.is_due("path_unknown", now.after(EVERY / 2)));
-        assert!(notices.is_due("host_unknown", now.after(EVERY)));
+        assert!(!notices.is_due("host_unknown", now.after(NOTICE_EVERY / 2)));
+        assert!(notices.is_due("path_unknown", now.after(NOTICE_EVERY / 2)));
+        assert!(notices.is_due("host_unknown", now.after(NOTICE_EVERY)));
     }
 }

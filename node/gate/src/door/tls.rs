@@ -16,7 +16,7 @@ use tokio_rustls::server::TlsStream;
 use tollbook_upstream::saved::plain;
 
 /// Between two looks at the files.
-pub(crate) const LOOK: Duration = Duration::from_secs(2);
+pub(crate) const CERTIFICATE_RELOAD_EVERY: Duration = Duration::from_secs(2);
 
 /// Why clients cannot be shown a certificate.
 #[derive(Debug, thiserror::Error)]

@@ -22,24 +22,24 @@ use tollbook_state::command::Status;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::{BOTH_FORMS, EVENTS, Forms, PROTOCOL_VERSION, is_event_stream};
 use tollbook_upstream::routes::Route;
-use tollbook_upstream::secret::Carried;
+use tollbook_upstream::secret::SentCredentials;
 use tollbook_upstream::{Broken, NotSent, Outgoing, ReplyBody, headers};
 
-use super::judge::Judged;
+use super::judge::JudgedReply;
 use super::send::{authorize, route, send};
 use super::stream::Ending;
 use crate::answer::position::Position;
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, JSON, Reply};
 use crate::answer::trouble::{self, Ran, Trouble};
-use crate::call::{Call, Kind};
+use crate::call::{Call, CallKind};
 use crate::commitments::ReplyKey;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::inbound::SESSION_ID;
 use crate::inspect::Inspector;
-use crate::sessions::asked::Key;
-use crate::sessions::debts::Follows;
+use crate::sessions::asked::RequestKey;
+use crate::sessions::debts::FollowedDebt;
 use crate::sessions::session::Session;
 
 /// For the answer to a request that its client has cancelled.
@@ -72,16 +72,16 @@ pub(super) struct Exchange<'a> {
     /// What its client is told with the answer.
     pub(super) position: Option<Box<Position>>,
     /// The answer that its client may come back for.
-    pub(super) follows: Option<Follows>,
+    pub(super) follows: Option<FollowedDebt>,
     /// Who asks, for what is recorded meanwhile: what the client calls itself, and the address that
     /// its connection came from.
     pub(super) caller: (Option<HeaderValue>, Option<IpAddr>),
     /// Kept credentials that went along, once it is sent.
-    pub(super) carried: Mutex<Carried>,
+    pub(super) carried: Mutex<SentCredentials>,
 }
 
 /// How a reply begins.
-pub(super) struct Head {
+pub(super) struct ReplyHead {
     /// Status and headers for the client; no body yet.
     pub(super) reply: Reply,
     /// The session that the server opened.
@@ -91,15 +91,15 @@ pub(super) struct Head {
 /// What came.
 pub(super) enum Came {
     /// A body that was read to its end.
-    Whole { head: Head, body: Bytes },
+    Whole { head: ReplyHead, body: Bytes },
     /// Events, as they will come.
-    Stream { head: Head, body: ReplyBody },
+    Stream { head: ReplyHead, body: ReplyBody },
 }
 
 /// A request that its client may still cancel by a message of its own.
 struct Cancellable<'a> {
     gate: &'a Gate,
-    key: Key,
+    key: RequestKey,
     called_off: CancellationToken,
 }
 
@@ -108,7 +108,7 @@ impl<'a> Exchange<'a> {
     pub(super) async fn new(gate: &'a Arc<Gate>, grant: &'a Grant, call: &Call) -> Self {
         // Without a policy that compiles, no request of the server reaches the client.
         let policy = gate.policies.in_force(grant).await.ok().flatten();
-        let client = if call.kind() == Kind::Listen {
+        let client = if call.kind() == CallKind::Listen {
             HeaderValue::try_from(&*call.client()).ok()
         } else {
             call.headers().get(USER_AGENT).cloned()
@@ -119,7 +119,7 @@ impl<'a> Exchange<'a> {
             ..call.asker()
         };
         let open = call.session().zip(asker.id.as_ref());
-        let open = open.map(|(session, id)| Key::new(grant.id, session, id.meaning()));
+        let open = open.map(|(session, id)| RequestKey::new(grant.id, session, id.meaning()));
         let open = open.map(|key| Cancellable::new(gate, key));
         Self {
             gate,
@@ -221,7 +221,7 @@ impl<'a> Exchange<'a> {
         let Some(session) = &self.session else {
             return false;
         };
-        let key = Key::new(self.grant.id, session, id.meaning());
+        let key = RequestKey::new(self.grant.id, session, id.meaning());
         self.gate.sessions.asked.put(key, ());
         true
     }
@@ -246,7 +246,7 @@ impl<'a> Exchange<'a> {
         call: Call,
         send_by: Moment,
         answer: &Answer,
-    ) -> Result<Came, Judged> {
+    ) -> Result<Came, JudgedReply> {
         let hangs_up = self.asker.era == Era::Modern || call.is_get();
         let headers = self.headers(&call);
         let (method, body) = call.into_body(&self.gate.readers);
@@ -258,10 +258,10 @@ impl<'a> Exchange<'a> {
         let exchange = self.round_trip(outgoing, send_by);
         tokio::select! {
             came = exchange => came,
-            () = answer.gone(), if hangs_up => Err(Judged::cancelled()),
-            () = self.called_off() => Err(Judged::cancelled()),
+            () = answer.gone(), if hangs_up => Err(JudgedReply::cancelled()),
+            () = self.called_off() => Err(JudgedReply::cancelled()),
             // The stop's drain is over: nobody can say how it ends.
-            () = self.gate.health.cut.cancelled() => Err(Judged::cut()),
+            () = self.gate.health.cut.cancelled() => Err(JudgedReply::cut()),
         }
     }
 
@@ -297,10 +297,10 @@ impl<'a> Exchange<'a> {
         headers
     }
 
-    async fn round_trip(&self, outgoing: Outgoing, send_by: Moment) -> Result<Came, Judged> {
+    async fn round_trip(&self, outgoing: Outgoing, send_by: Moment) -> Result<Came, JudgedReply> {
         let route = route(self.gate, self.grant).map_err(|error| {
             tracing::error!(%error, server = self.server(), "a server cannot be called");
-            Judged::unsent(Status::NotSent, "definition", Refusal::UpstreamDown)
+            JudgedReply::unsent(Status::NotSent, "definition", Refusal::UpstreamDown)
         })?;
         let is_get = outgoing.method == Method::GET;
         let response = if self.grant.is_connected {
@@ -326,7 +326,7 @@ impl<'a> Exchange<'a> {
         }
         let session = parts.headers.get(SESSION_ID);
         let session = session.and_then(|id| id.to_str().ok());
-        let head = |headers| Head {
+        let head = |headers| ReplyHead {
             reply: Reply {
                 status,
                 headers,
@@ -357,7 +357,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// What a status means that answers nothing, whatever stands in its body.
-    fn refused(&self, parts: &Parts, route: &Route) -> Option<Judged> {
+    fn refused(&self, parts: &Parts, route: &Route) -> Option<JudgedReply> {
         let status = parts.status.as_u16();
         match status {
             301 | 302 | 303 | 307 | 308 => {
@@ -370,9 +370,9 @@ impl<'a> Exchange<'a> {
                 // The gate's own credential or configuration is wrong: nothing for a client to act
                 // on.
                 tracing::warn!(status, server = self.server(), "a server refused us");
-                Some(Judged {
+                Some(JudgedReply {
                     cause: Some(trouble::http(status)),
-                    ..Judged::new(Status::RpcError, Err(Refusal::UpstreamRefused { status }))
+                    ..JudgedReply::new(Status::RpcError, Err(Refusal::UpstreamRefused { status }))
                 })
             }
             _ => None,
@@ -385,9 +385,9 @@ impl<'a> Exchange<'a> {
         trouble
     }
 
-    fn fault(&self, trouble: Trouble) -> Judged {
+    fn fault(&self, trouble: Trouble) -> JudgedReply {
         let trouble = self.note(trouble);
-        Judged {
+        JudgedReply {
             never_reached: trouble.ran() == Ran::No,
             bytes: trouble.bytes(),
             ..trouble.into()
@@ -464,9 +464,9 @@ impl<'a> Exchange<'a> {
         name.unwrap_or_else(|| uuid::Uuid::from_bytes(id.0).to_string())
     }
 
-    fn not_sent(&self, reason: &NotSent) -> Judged {
+    fn not_sent(&self, reason: &NotSent) -> JudgedReply {
         tracing::info!(reason = %chain(reason), server = self.server(), "a call was not sent");
-        let not_sent = |cause, refusal| Judged::unsent(Status::NotSent, cause, refusal);
+        let not_sent = |cause, refusal| JudgedReply::unsent(Status::NotSent, cause, refusal);
         let lacks = |cause, why| not_sent(cause, Refusal::Unsent { why });
         match reason {
             NotSent::Closed => not_sent(SHUTDOWN, Refusal::Draining),
@@ -480,7 +480,7 @@ impl<'a> Exchange<'a> {
                 not_sent("no_session", Refusal::Unheard { status, text })
             }
             NotSent::Connect(_) => {
-                Judged::unsent(Status::UpstreamDown, "no_connection", Refusal::UpstreamDown)
+                JudgedReply::unsent(Status::UpstreamDown, "no_connection", Refusal::UpstreamDown)
             }
             NotSent::HandedBack { .. } => lacks("no_connection", "it closes each connection"),
             NotSent::NoStream => lacks("no_stream", "it opens no stream of events"),
@@ -492,7 +492,7 @@ impl<'a> Exchange<'a> {
 }
 
 impl<'a> Cancellable<'a> {
-    fn new(gate: &'a Gate, key: Key) -> Self {
+    fn new(gate: &'a Gate, key: RequestKey) -> Self {
         let called_off = CancellationToken::new();
         gate.sessions
             .called_off
@@ -516,7 +516,7 @@ impl Drop for Cancellable<'_> {
 /// server should not answer it any more, and gets a moment in case that it has already.
 pub(super) fn call_off(gate: &Arc<Gate>, grant: &Grant, session: Option<&Session>, id: &Id) {
     // Without a session nobody can say whose request of this id is meant; nor can the server.
-    let key = session.map(|session| Key::new(grant.id, session, id.meaning()));
+    let key = session.map(|session| RequestKey::new(grant.id, session, id.meaning()));
     let Some(called_off) = key.and_then(|key| gate.sessions.called_off.take(&key)) else {
         return;
     };

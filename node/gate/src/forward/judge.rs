@@ -8,7 +8,7 @@ use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use tollbook_mcp::inspect::{Class, RpcResponse, Rubbish, Seen, inspect};
+use tollbook_mcp::inspect::{ResponseClass, RpcResponse, Rubbish, ServerMessage, inspect};
 use tollbook_mcp::{Era, Id, sse};
 use tollbook_state::command::Status;
 use tollbook_upstream::headers::{EVENTS, Forms};
@@ -25,7 +25,7 @@ use crate::record::ledger::Handed;
 pub(super) const OF_ANOTHER: &str = "an answer to another request";
 
 /// What the end of a call means for the book and for the client.
-pub(super) struct Judged {
+pub(super) struct JudgedReply {
     pub(super) status: Status,
     /// The server provably did nothing.
     pub(super) never_reached: bool,
@@ -41,7 +41,7 @@ pub(super) struct Judged {
     pub(super) is_servers: bool,
 }
 
-impl Judged {
+impl JudgedReply {
     pub(super) fn new(status: Status, reply: Result<Reply, Refusal>) -> Self {
         Self {
             status,
@@ -83,7 +83,7 @@ impl Judged {
     }
 }
 
-impl From<Trouble> for Judged {
+impl From<Trouble> for JudgedReply {
     fn from(trouble: Trouble) -> Self {
         Self {
             cause: Some(trouble.cause()),
@@ -93,36 +93,38 @@ impl From<Trouble> for Judged {
 }
 
 /// What a whole reply means.
-pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &[u8]) -> Judged {
+pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &[u8]) -> JudgedReply {
     let Some(id) = exchange.id() else {
-        return Judged::new(Status::RpcError, Ok(no_stream(exchange, head.status)));
+        return JudgedReply::new(Status::RpcError, Ok(no_stream(exchange, head.status)));
     };
     if !head.status.is_success() {
         return judge_refused(exchange, id, head, body);
     }
     let what = match inspect(body) {
-        Seen::Response(response) if exchange.answers(&response) => {
+        ServerMessage::Response(response) if exchange.answers(&response) => {
             let told = exchange.position.as_ref().and_then(|at| at.tell(body));
             let body = told.unwrap_or_else(|| body.to_vec());
             let commitment = exchange.commit(&body);
             let judged = judge_ending(exchange.end(response, body, commitment));
-            return Judged {
+            return JudgedReply {
                 reply: judged.reply.map(|reply| form(exchange, head, reply.body)),
                 ..judged
             };
         }
-        Seen::Response(_) => OF_ANOTHER,
-        Seen::Notification { .. } | Seen::Request { .. } => "a message that is no answer",
-        Seen::Rubbish(_) if body.is_empty() => "no message",
-        Seen::Rubbish(_) if body.trim_ascii_start().starts_with(b"<") => "a page (HTML)",
-        Seen::Rubbish(rubbish) => what(rubbish),
+        ServerMessage::Response(_) => OF_ANOTHER,
+        ServerMessage::Notification { .. } | ServerMessage::Request { .. } => {
+            "a message that is no answer"
+        }
+        ServerMessage::Rubbish(_) if body.is_empty() => "no message",
+        ServerMessage::Rubbish(_) if body.trim_ascii_start().starts_with(b"<") => "a page (HTML)",
+        ServerMessage::Rubbish(rubbish) => what(rubbish),
     };
     exchange.note(Trouble::unreadable(what)).into()
 }
 
 /// The server says no by its status, and perhaps why by a message, which then answers the request
 /// whatever id it has.
-fn judge_refused(exchange: &Exchange<'_>, id: &Id, head: Reply, body: &[u8]) -> Judged {
+fn judge_refused(exchange: &Exchange<'_>, id: &Id, head: Reply, body: &[u8]) -> JudgedReply {
     let status = head.status.as_u16();
     // Clients before 2026-07-28 end their session over any status like it, and should over one: the
     // server has forgotten the session. Newer ones find out by the status that a server is older.
@@ -139,9 +141,9 @@ fn judge_refused(exchange: &Exchange<'_>, id: &Id, head: Reply, body: &[u8]) -> 
             status,
             retry_after_s,
         });
-        let judged = Judged::from(trouble);
+        let judged = JudgedReply::from(trouble);
         return if is_forgotten {
-            Judged {
+            JudgedReply {
                 reply: Err(Refusal::SessionUnknown),
                 ..judged
             }
@@ -156,7 +158,7 @@ fn judge_refused(exchange: &Exchange<'_>, id: &Id, head: Reply, body: &[u8]) -> 
         ..head
     };
     let head = head.with(CONTENT_TYPE, JSON);
-    Judged {
+    JudgedReply {
         cause: Some(trouble::http(status)),
         reply: judged.reply.map(|reply| head.body(reply.body)),
         ..judged
@@ -170,7 +172,7 @@ fn refusing(ours: &Id, body: &[u8]) -> Option<(RpcResponse, Vec<u8>)> {
         #[serde(borrow)]
         error: &'e RawValue,
     }
-    let Seen::Response(answer) = inspect(body) else {
+    let ServerMessage::Response(answer) = inspect(body) else {
         return None;
     };
     let envelope: Envelope<'_> = serde_json::from_slice(body).ok()?;
@@ -221,7 +223,7 @@ pub(super) fn as_event(ending: Ending) -> Ending {
 }
 
 /// What the end of a stream, or of a message, means.
-pub(super) fn judge_ending(ending: Ending) -> Judged {
+pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
     match ending {
         Ending::Final {
             answer,
@@ -229,29 +231,29 @@ pub(super) fn judge_ending(ending: Ending) -> Judged {
             commitment,
         } => {
             let status = match answer.class {
-                Class::InputRequired | Class::Ok => Status::Ok,
-                Class::RpcError => Status::RpcError,
-                Class::ToolError => Status::ToolError,
+                ResponseClass::InputRequired | ResponseClass::Ok => Status::Ok,
+                ResponseClass::RpcError => Status::RpcError,
+                ResponseClass::ToolError => Status::ToolError,
             };
-            Judged {
+            JudgedReply {
                 handed: Handed {
                     handles: answer.handed.iter().map(|text| handle(text)).collect(),
-                    asks: answer.class == Class::InputRequired,
+                    asks: answer.class == ResponseClass::InputRequired,
                 },
                 commitment,
                 is_servers: true,
-                ..Judged::new(status, Ok(Reply::empty(StatusCode::OK).body(raw)))
+                ..JudgedReply::new(status, Ok(Reply::empty(StatusCode::OK).body(raw)))
             }
         }
-        Ending::Withheld { reply } => Judged::new(Status::Ok, Ok(reply)),
-        Ending::Cancelled => Judged::cancelled(),
-        Ending::Cut => Judged::cut(),
+        Ending::Withheld { reply } => JudgedReply::new(Status::Ok, Ok(reply)),
+        Ending::Cancelled => JudgedReply::cancelled(),
+        Ending::Cut => JudgedReply::cut(),
         // Without a session nobody can ask for the rest.
-        Ending::Resumable => Judged::new(Status::Detached, Err(Refusal::Unsettled)),
+        Ending::Resumable => JudgedReply::new(Status::Detached, Err(Refusal::Unsettled)),
         Ending::Trouble(trouble) => trouble.into(),
-        Ending::Untaken => Judged {
+        Ending::Untaken => JudgedReply {
             cause: Some(Cow::Borrowed("client_takes_nothing")),
-            ..Judged::new(Status::Timeout, Err(Refusal::Unsettled))
+            ..JudgedReply::new(Status::Timeout, Err(Refusal::Unsettled))
         },
     }
 }

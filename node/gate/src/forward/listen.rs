@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 
-use tollbook_mcp::inspect::{RpcResponse, Seen, inspect};
+use tollbook_mcp::inspect::{RpcResponse, ServerMessage, inspect};
 use tollbook_mcp::methods::{LISTEN, is_task_news};
 use tollbook_mcp::sse::{Event, Splitter, frame, one_reading};
 use tollbook_mcp::{Id, reply};
@@ -15,10 +15,10 @@ use tollbook_state::command::Status;
 use tollbook_upstream::ReplyBody;
 use tollbook_upstream::clock::Moment;
 
-use super::exchange::{Came, Exchange, Head};
-use super::judge::{Judged, as_event, judge_ending, judge_whole};
-use super::notices::Wanted;
-use super::stream::{Ending, Step};
+use super::exchange::{Came, Exchange, ReplyHead};
+use super::judge::{JudgedReply, as_event, judge_ending, judge_whole};
+use super::notices::Subscriptions;
+use super::stream::{Ending, EventAction};
 use super::{results, tasks};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, Reply};
@@ -26,7 +26,7 @@ use crate::call::Call;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::record::ledger::{Ended, Handed};
-use crate::sessions::debts::{Debt, Due};
+use crate::sessions::debts::{Debt, LateAnswerUse};
 
 /// How often a quiet stream is looked at: whether its grant and policy are as they were.
 const CHECKED_EVERY: Duration = Duration::from_secs(1);
@@ -35,17 +35,17 @@ const CHECKED_EVERY: Duration = Duration::from_secs(1);
 const OF_A_CALL: [&str; 2] = ["notifications/message", "notifications/progress"];
 
 /// A stream that has opened, or what came in its place.
-pub(crate) struct Opened<'a> {
+pub(crate) struct OpenedStream<'a> {
     /// For the book.
     pub(crate) outcome: Ended,
     /// What its client wants to be told of a change of policy.
-    wanted: Wanted,
-    came: Opens<'a>,
+    wanted: Subscriptions,
+    came: StreamOrReply<'a>,
 }
 
-enum Opens<'a> {
+enum StreamOrReply<'a> {
     Not(Result<Reply, Refusal>),
-    Stream(Box<Exchange<'a>>, Head, ReplyBody),
+    Stream(Box<Exchange<'a>>, ReplyHead, ReplyBody),
 }
 
 /// Asks for the stream, and waits until the server has opened it.
@@ -55,9 +55,9 @@ pub(crate) async fn open<'a>(
     send_by: Moment,
     call: Call,
     answer: &Answer,
-) -> Opened<'a> {
+) -> OpenedStream<'a> {
     let began = gate.clock.moment();
-    let wanted = Wanted::by(gate, grant, &call);
+    let wanted = Subscriptions::by(gate, grant, &call);
     let mut exchange = Exchange::new(gate, grant, &call).await;
     if let Some(debt) = call.rest_of() {
         exchange.go_on(debt).await;
@@ -69,14 +69,19 @@ pub(crate) async fn open<'a>(
             judged.status,
             judged.never_reached,
             judged.cause,
-            Opens::Not(judged.reply),
+            StreamOrReply::Not(judged.reply),
         ),
         Ok(Came::Whole { head, body }) => {
             let judged = judge_whole(&exchange, head.reply, &body);
-            (judged.status, false, judged.cause, Opens::Not(judged.reply))
+            (
+                judged.status,
+                false,
+                judged.cause,
+                StreamOrReply::Not(judged.reply),
+            )
         }
         Ok(Came::Stream { head, body }) => {
-            let stream = Opens::Stream(Box::new(exchange), head, body);
+            let stream = StreamOrReply::Stream(Box::new(exchange), head, body);
             (Status::Ok, false, None, stream)
         }
     };
@@ -90,19 +95,19 @@ pub(crate) async fn open<'a>(
         commitment: None,
         credentials,
     };
-    Opened {
+    OpenedStream {
         outcome,
         wanted,
         came,
     }
 }
 
-impl Opened<'_> {
+impl OpenedStream<'_> {
     /// Passes on what the server says until one of the three is gone, or the node stops.
     pub(crate) async fn follow(self, answer: &mut Answer) -> Result<Reply, Refusal> {
         match self.came {
-            Opens::Not(reply) => reply,
-            Opens::Stream(exchange, head, body) => {
+            StreamOrReply::Not(reply) => reply,
+            StreamOrReply::Stream(exchange, head, body) => {
                 answer.begin(head.reply);
                 // On the heap, as the exchange: a call waits for less.
                 Box::pin(follow(&exchange, body, answer, &self.wanted)).await;
@@ -112,7 +117,12 @@ impl Opened<'_> {
     }
 }
 
-async fn follow(exchange: &Exchange<'_>, mut body: ReplyBody, answer: &Answer, wanted: &Wanted) {
+async fn follow(
+    exchange: &Exchange<'_>,
+    mut body: ReplyBody,
+    answer: &Answer,
+    wanted: &Subscriptions,
+) {
     let gate = exchange.gate;
     let mut splitter = Splitter::new(gate.limits.answer_event_bytes());
     let mut looks = tokio::time::interval(CHECKED_EVERY);
@@ -151,13 +161,16 @@ async fn follow(exchange: &Exchange<'_>, mut body: ReplyBody, answer: &Answer, w
             };
             let id = event.id.clone().filter(|id| !id.is_empty());
             let (raw, is_last) = match judge(exchange, event) {
-                Heard::Pass(raw) => (raw, false),
-                Heard::Drop => continue,
-                Heard::Task(event) => match tasks::judge(exchange, event).await {
-                    Step::Pass(raw) | Step::Report(raw) => (raw, false),
-                    Step::Drop | Step::End(..) | Step::Odd(_) | Step::Task(_) => continue,
+                ServerEvent::Pass(raw) => (raw, false),
+                ServerEvent::Drop => continue,
+                ServerEvent::Task(event) => match tasks::judge(exchange, event).await {
+                    EventAction::Pass(raw) | EventAction::Report(raw) => (raw, false),
+                    EventAction::Drop
+                    | EventAction::End(..)
+                    | EventAction::Odd(_)
+                    | EventAction::Task(_) => continue,
                 },
-                Heard::Owed(event, answer, debt) => {
+                ServerEvent::Owed(event, answer, debt) => {
                     let Some(raw) = owed(exchange, event, answer, &debt).await else {
                         continue;
                     };
@@ -185,7 +198,7 @@ async fn pass(exchange: &Exchange<'_>, answer: &Answer, raw: Vec<u8>) -> bool {
 }
 
 /// What an event on a stream of a server's own is.
-enum Heard {
+enum ServerEvent {
     Pass(Vec<u8>),
     Drop,
     /// The answer to a call that a client may come back for.
@@ -194,42 +207,42 @@ enum Heard {
     Task(Event),
 }
 
-fn judge(exchange: &Exchange<'_>, mut event: Event) -> Heard {
+fn judge(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
     event.raw = one_reading(event.raw);
     // A comment, or a priming event.
     let Some(data) = event.data.as_deref().filter(|data| !data.is_empty()) else {
-        return Heard::Pass(event.raw);
+        return ServerEvent::Pass(event.raw);
     };
     match inspect(data) {
-        Seen::Notification { method } if is_task_news(&method) => Heard::Task(event),
-        Seen::Notification { method } => {
+        ServerMessage::Notification { method } if is_task_news(&method) => ServerEvent::Task(event),
+        ServerMessage::Notification { method } => {
             let is_rest = exchange.follows.is_some();
             if is_rest && !OF_A_CALL.contains(&&*method) && !exchange.opens(LISTEN) {
-                Heard::Drop
+                ServerEvent::Drop
             } else {
-                Heard::Pass(event.raw)
+                ServerEvent::Pass(event.raw)
             }
         }
-        Seen::Request { id, method } => {
+        ServerMessage::Request { id, method } => {
             if exchange.lets_through(&method) && exchange.remember(&id) {
-                return Heard::Pass(event.raw);
+                return ServerEvent::Pass(event.raw);
             }
             exchange.answer_server(&id, &method);
-            Heard::Drop
+            ServerEvent::Drop
         }
-        Seen::Response(answer) => match &answer.id {
+        ServerMessage::Response(answer) => match &answer.id {
             // The end of `subscriptions/listen` itself.
             Some(id) if exchange.id() == Some(id) => {
-                Heard::Pass(event_of(exchange.end(answer, event.raw, None)))
+                ServerEvent::Pass(event_of(exchange.end(answer, event.raw, None)))
             }
             // Of all others only those to calls that are on record: a list would be unfiltered.
             Some(id) => match debt_of(exchange, id) {
-                Some(debt) => Heard::Owed(event, answer, debt),
-                None => Heard::Drop,
+                Some(debt) => ServerEvent::Owed(event, answer, debt),
+                None => ServerEvent::Drop,
             },
-            None => Heard::Drop,
+            None => ServerEvent::Drop,
         },
-        Seen::Rubbish(_) => Heard::Drop,
+        ServerMessage::Rubbish(_) => ServerEvent::Drop,
     }
 }
 
@@ -268,8 +281,8 @@ async fn owed(
     let bytes = u64::try_from(event.raw.len()).unwrap_or(u64::MAX);
     let ending = exchange.end(answer, event.raw, commitment);
     Some(match due {
-        Due::Again => event_of(ending),
-        Due::First => late(exchange, &id, debt, (ending, bytes)).await,
+        LateAnswerUse::Again => event_of(ending),
+        LateAnswerUse::First => late(exchange, &id, debt, (ending, bytes)).await,
     })
 }
 
@@ -281,7 +294,7 @@ async fn late(
     (ending, bytes): (Ending, u64),
 ) -> Vec<u8> {
     let gate = exchange.gate;
-    let Judged {
+    let JudgedReply {
         status,
         cause,
         handed,

@@ -20,7 +20,7 @@ use crate::answer::reply::{Answer, Reply};
 use crate::call::Call;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
-use crate::inventory::{self, Extent};
+use crate::inventory::{self, PageExtent};
 use crate::record::ledger::Listed;
 
 /// Asks for the server's tools, and takes out those that the grant is not shown: the list for the
@@ -110,7 +110,7 @@ async fn compare_and_filter(
     let ListReply::Tools(page) = &mut filtered else {
         return Ok(filtered);
     };
-    let extent = Extent {
+    let extent = PageExtent {
         is_first,
         is_last: !page.has_next,
     };

@@ -13,25 +13,25 @@ use crate::decide::grants::{self, Grant};
 use crate::gate::Gate;
 
 /// A list that policies bear on.
-struct List {
+struct ListKind {
     method: &'static str,
     notice: &'static str,
     /// In `params.notifications` of a client that wants to hear of it.
     wanted: &'static str,
 }
 
-static LISTS: [List; 3] = [
-    List {
+static LISTS: [ListKind; 3] = [
+    ListKind {
         method: TOOLS_LIST,
         notice: "notifications/tools/list_changed",
         wanted: "toolsListChanged",
     },
-    List {
+    ListKind {
         method: "prompts/list",
         notice: "notifications/prompts/list_changed",
         wanted: "promptsListChanged",
     },
-    List {
+    ListKind {
         method: "resources/list",
         notice: "notifications/resources/list_changed",
         wanted: "resourcesListChanged",
@@ -39,17 +39,17 @@ static LISTS: [List; 3] = [
 ];
 
 /// What a client wants to hear of.
-pub(super) struct Wanted {
-    lists: Vec<&'static List>,
+pub(super) struct Subscriptions {
+    lists: Vec<&'static ListKind>,
     /// How often people had decided on the server's tools when the stream opened.
     decisions: u64,
 }
 
-impl Wanted {
+impl Subscriptions {
     /// By a GET it is all.
     pub(super) fn by(gate: &Gate, grant: &Grant, call: &Call) -> Self {
         let message = call.message();
-        let wants = |list: &&List| message.is_none_or(|m| m.is_to_hear_of(list.wanted));
+        let wants = |list: &&ListKind| message.is_none_or(|m| m.is_to_hear_of(list.wanted));
         Self {
             lists: LISTS.iter().filter(wants).collect(),
             decisions: decisions(gate, grant),
@@ -78,11 +78,12 @@ impl Wanted {
         if digest(before) == digest(now) && self.decisions == decisions(gate, &grant) {
             return None;
         }
-        let shows = |policy: Option<&Arc<Policy>>, list: &List| {
+        let shows = |policy: Option<&Arc<Policy>>, list: &ListKind| {
             policy.is_some_and(|p| matches!(p.method(list.method), MethodVerdict::Allow(_)))
         };
-        let differs =
-            |list: &&&List| list.method == TOOLS_LIST || shows(before, list) != shows(now, list);
+        let differs = |list: &&&ListKind| {
+            list.method == TOOLS_LIST || shows(before, list) != shows(now, list)
+        };
         let lists = self.lists.iter().filter(differs);
         let notices = lists.map(|list| sse::frame(notice(exchange, list.notice).as_bytes()));
         Some(notices.flatten().collect())

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 
-use tollbook_mcp::inspect::{Seen, inspect};
+use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::methods::is_task_news;
 use tollbook_mcp::sse::{Event, Splitter, one_reading, with_data};
 use tollbook_policy::Delivery;
@@ -120,8 +120,12 @@ impl Exchange<'_> {
             return Some(event);
         }
         let (method, id) = match event.data.as_deref().map(inspect) {
-            Some(Seen::Notification { method }) if !is_task_news(&method) => (method, None),
-            Some(Seen::Request { id, method }) if self.lets_through(&method) => (method, Some(id)),
+            Some(ServerMessage::Notification { method }) if !is_task_news(&method) => {
+                (method, None)
+            }
+            Some(ServerMessage::Request { id, method }) if self.lets_through(&method) => {
+                (method, Some(id))
+            }
             Some(_) | None => return Some(event),
         };
         if self.may_be_of_another_tool(&method) {

@@ -9,7 +9,7 @@ use tollbook_policy::{MethodVerdict, Policy};
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::program::MayAsk;
 use tollbook_upstream::routes::{OnItsWay, Route, RouteError};
-use tollbook_upstream::secret::{Carried, Kept};
+use tollbook_upstream::secret::{SentCredentials, StoredCredential};
 use tollbook_upstream::{NotSent, Outgoing};
 
 use crate::answer::refusal::Refusal;
@@ -25,7 +25,7 @@ pub(super) fn authorize(
     gate: &Gate,
     grant: &Grant,
     outgoing: &mut Outgoing,
-) -> Result<Option<Kept>, NotSent> {
+) -> Result<Option<StoredCredential>, NotSent> {
     if !grant.is_connected {
         return Ok(None);
     }
@@ -45,7 +45,7 @@ pub(super) async fn send(
     route: &Route,
     outgoing: Outgoing,
     send_by: Moment,
-    carried: &mut Carried,
+    carried: &mut SentCredentials,
 ) -> Result<OnItsWay, NotSent> {
     let may_ask = if route.is_kept() {
         // As of now. Without a policy that compiles: nothing.

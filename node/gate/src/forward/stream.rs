@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 
 use tollbook_mcp::Era;
-use tollbook_mcp::inspect::{Class, RpcResponse, Seen, inspect};
+use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, inspect};
 use tollbook_mcp::methods::is_task_news;
 use tollbook_mcp::sse::{Event, Splitter, SseError, one_reading};
 use tollbook_upstream::ReplyBody;
@@ -52,7 +52,7 @@ pub(super) struct Gathered {
 }
 
 /// What to do with one event.
-pub(super) enum Step {
+pub(super) enum EventAction {
     Pass(Vec<u8>),
     /// Passes, and says that the server is at work: the call's deadline begins anew.
     Report(Vec<u8>),
@@ -119,21 +119,21 @@ async fn follow_to_end(
             };
             let Some(event) = event else { continue };
             let step = match judge(exchange, event, takes_events) {
-                Step::Task(event) => tasks::judge(exchange, event).await,
-                step @ (Step::Drop
-                | Step::End(..)
-                | Step::Odd(_)
-                | Step::Pass(_)
-                | Step::Report(_)) => step,
+                EventAction::Task(event) => tasks::judge(exchange, event).await,
+                step @ (EventAction::Drop
+                | EventAction::End(..)
+                | EventAction::Odd(_)
+                | EventAction::Pass(_)
+                | EventAction::Report(_)) => step,
             };
             let now = exchange.gate.clock.moment();
-            if matches!(step, Step::Report(_)) {
+            if matches!(step, EventAction::Report(_)) {
                 let again = now.after(exchange.gate.deadlines.call);
                 until = until.max(again.min(exchange.deadline_max));
             }
             match step {
-                Step::Pass(_) | Step::Report(_) if !takes_events => {}
-                Step::Pass(raw) | Step::Report(raw) => {
+                EventAction::Pass(_) | EventAction::Report(_) if !takes_events => {}
+                EventAction::Pass(raw) | EventAction::Report(raw) => {
                     if let Some(id) = id {
                         exchange.may_resume_after(id);
                     }
@@ -149,9 +149,9 @@ async fn follow_to_end(
                         return Err(Ending::Untaken);
                     }
                 }
-                Step::Drop | Step::Task(_) => {}
-                Step::Odd(what) => odd = Some(what),
-                Step::End(event, answered) => {
+                EventAction::Drop | EventAction::Task(_) => {}
+                EventAction::Odd(what) => odd = Some(what),
+                EventAction::End(event, answered) => {
                     return end(exchange, event, answered).map_err(Ending::Trouble);
                 }
             }
@@ -211,18 +211,18 @@ async fn gather_to_end(exchange: &Exchange<'_>, body: &mut ReplyBody) -> Result<
                 continue;
             };
             match judge(exchange, event, false) {
-                Step::Pass(raw) | Step::Report(raw) => before.extend_from_slice(&raw),
-                Step::Drop | Step::Task(_) => {}
-                Step::Odd(what) => odd = Some(what),
+                EventAction::Pass(raw) | EventAction::Report(raw) => before.extend_from_slice(&raw),
+                EventAction::Drop | EventAction::Task(_) => {}
+                EventAction::Odd(what) => odd = Some(what),
                 // Nothing that is read whole may ask anything of the client.
-                Step::End(_, answered)
-                    if answered.class == Class::InputRequired
+                EventAction::End(_, answered)
+                    if answered.class == ResponseClass::InputRequired
                         || exchange.denied(&answered.asks).is_some() =>
                 {
                     let what = Trouble::unreadable("a question where none may stand");
                     return Err(Ending::Trouble(what));
                 }
-                Step::End(last, _) => {
+                EventAction::End(last, _) => {
                     let size = last.data.as_deref().unwrap_or_default().len();
                     if size > limits.reply_bytes {
                         return Err(too_large(exchange, size));
@@ -296,11 +296,11 @@ fn too_large(exchange: &Exchange<'_>, bytes: usize) -> Ending {
     Ending::Trouble(Trouble::too_large(exchange.gate.limits.reply_bytes, bytes))
 }
 
-fn judge(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> Step {
+fn judge(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAction {
     event.raw = one_reading(event.raw);
     // A priming event has an id and no message.
     let Some(data) = event.data.as_deref().filter(|data| !data.is_empty()) else {
-        return Step::Pass(event.raw);
+        return EventAction::Pass(event.raw);
     };
     // An answer may be larger than all else.
     let limit = exchange.gate.limits.event_bytes;
@@ -312,26 +312,32 @@ fn judge(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> Step {
             limit,
             "{what} over `limits.event_bytes` is left out"
         );
-        Step::Drop
+        EventAction::Drop
     };
     match inspect(data) {
-        Seen::Notification { method } if fits && is_task_news(&method) => Step::Task(event),
-        Seen::Notification { method } if fits && method == PROGRESS => Step::Report(event.raw),
-        Seen::Notification { .. } if fits => Step::Pass(event.raw),
-        Seen::Notification { .. } => left_out("a notification"),
-        Seen::Request { id, method } => {
+        ServerMessage::Notification { method } if fits && is_task_news(&method) => {
+            EventAction::Task(event)
+        }
+        ServerMessage::Notification { method } if fits && method == PROGRESS => {
+            EventAction::Report(event.raw)
+        }
+        ServerMessage::Notification { .. } if fits => EventAction::Pass(event.raw),
+        ServerMessage::Notification { .. } => left_out("a notification"),
+        ServerMessage::Request { id, method } => {
             if fits && may_ask && exchange.lets_through(&method) && exchange.remember(&id) {
-                return Step::Report(event.raw);
+                return EventAction::Report(event.raw);
             }
             exchange.answer_server(&id, &method);
             if fits {
-                Step::Drop
+                EventAction::Drop
             } else {
                 left_out("a request")
             }
         }
-        Seen::Response(response) if exchange.answers(&response) => Step::End(event, response),
-        Seen::Response(_) => Step::Odd(OF_ANOTHER),
-        Seen::Rubbish(rubbish) => Step::Odd(what(rubbish)),
+        ServerMessage::Response(response) if exchange.answers(&response) => {
+            EventAction::End(event, response)
+        }
+        ServerMessage::Response(_) => EventAction::Odd(OF_ANOTHER),
+        ServerMessage::Rubbish(rubbish) => EventAction::Odd(what(rubbish)),
     }
 }

@@ -8,18 +8,18 @@ use tollbook_state::command::{Removal, Status};
 
 use super::exchange::Exchange;
 use super::results;
-use super::stream::Step;
+use super::stream::EventAction;
 use crate::answer::refusal::Refusal;
 use crate::call::handle;
 use crate::read::{Listener, for_task};
 use crate::record::ledger::{Ended, Handed};
 
 /// What to do with an event that holds a task.
-pub(super) async fn judge(exchange: &Exchange<'_>, event: Event) -> Step {
+pub(super) async fn judge(exchange: &Exchange<'_>, event: Event) -> EventAction {
     // On the heap: it comes to all that a call comes to, and almost no stream has one.
     Box::pin(passed(exchange, &event))
         .await
-        .map_or(Step::Drop, Step::Pass)
+        .map_or(EventAction::Drop, EventAction::Pass)
 }
 
 /// What the client gets of a notification of a task. That is on record when this returns.

@@ -20,11 +20,11 @@ use crate::limits::{Deadlines, Limits};
 /// sent all.
 const DROPPED: usize = 16;
 /// For a client that still sends to send more of such a body.
-const STALLED: Duration = Duration::from_secs(2);
+const BODY_STALLED_AFTER: Duration = Duration::from_secs(2);
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct Body {
+pub(super) struct RequestBody {
     incoming: Incoming,
     declared: Option<usize>,
     era: Era,
@@ -33,7 +33,7 @@ pub(super) struct Body {
     glimpse: Option<Glimpse>,
 }
 
-impl Body {
+impl RequestBody {
     pub(super) fn new(headers: &HeaderMap, incoming: Incoming) -> Self {
         let declared = headers.get(CONTENT_LENGTH);
         let declared = declared.and_then(|length| length.to_str().ok());
@@ -121,7 +121,7 @@ impl Body {
     async fn drop_rest(&mut self, mut glimpse: Glimpse, bytes_max: usize) -> Option<Glimpse> {
         let mut left = bytes_max;
         loop {
-            let frame = tokio::time::timeout(STALLED, self.incoming.frame()).await;
+            let frame = tokio::time::timeout(BODY_STALLED_AFTER, self.incoming.frame()).await;
             let Some(frame) = frame.ok()? else {
                 return Some(glimpse);
             };

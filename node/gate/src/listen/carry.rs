@@ -12,15 +12,15 @@ use futures_util::future::{BoxFuture, CatchUnwind};
 use http::Response;
 use tokio_util::task::TaskTracker;
 
-use crate::answer::reply::{Pending, ReplyBody};
+use crate::answer::reply::{AnswerBody, Pending};
 
 /// A call on its way, which may panic. Dropped before its end it goes on as a task.
-struct Carried<'t> {
+struct RunningCall<'t> {
     call: Option<CatchUnwind<AssertUnwindSafe<BoxFuture<'static, ()>>>>,
     tasks: &'t TaskTracker,
 }
 
-impl Future for Carried<'_> {
+impl Future for RunningCall<'_> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -33,7 +33,7 @@ impl Future for Carried<'_> {
     }
 }
 
-impl Drop for Carried<'_> {
+impl Drop for RunningCall<'_> {
     fn drop(&mut self) {
         if let Some(call) = self.call.take() {
             self.tasks.spawn(call.map(drop));
@@ -47,9 +47,9 @@ pub(super) async fn carry(
     tasks: &TaskTracker,
     call: BoxFuture<'static, ()>,
     pending: Pending,
-) -> Option<Response<ReplyBody>> {
+) -> Option<Response<AnswerBody>> {
     let call = Some(AssertUnwindSafe(call).catch_unwind());
-    let carried = Carried { call, tasks };
+    let carried = RunningCall { call, tasks };
     let mut response = pin!(pending.response());
     tokio::select! {
         biased;

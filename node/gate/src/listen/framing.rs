@@ -8,16 +8,16 @@ const LINE: usize = 256;
 /// See the module. What it cannot follow hyper does not serve.
 #[derive(Debug)]
 pub(super) struct Framing {
-    part: Part,
+    part: RequestPart,
     /// The line that is being read.
     line: Vec<u8>,
     /// Heads that were read to their end.
     heads: u64,
-    head: Head,
+    head: HeadProgress,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum RequestPart {
     /// Request line and headers.
     Head,
     /// A body of a known length, or a chunk: what is left of it.
@@ -32,7 +32,7 @@ enum Part {
 
 /// What a head says so far.
 #[derive(Debug, Default)]
-struct Head {
+struct HeadProgress {
     has_begun: bool,
     length: Option<u64>,
     codings: usize,
@@ -41,10 +41,10 @@ struct Head {
 impl Default for Framing {
     fn default() -> Self {
         Self {
-            part: Part::Head,
+            part: RequestPart::Head,
             line: Vec::new(),
             heads: 0,
-            head: Head::default(),
+            head: HeadProgress::default(),
         }
     }
 }
@@ -56,17 +56,17 @@ impl Framing {
         let mut twofold = None;
         while !bytes.is_empty() {
             match self.part {
-                Part::Lost => break,
-                Part::Bytes { left, chunked } => {
+                RequestPart::Lost => break,
+                RequestPart::Bytes { left, chunked } => {
                     let here = usize::try_from(left).map_or(bytes.len(), |n| n.min(bytes.len()));
                     bytes = bytes.get(here..).unwrap_or_default();
                     self.part = match left.saturating_sub(u64::try_from(here).unwrap_or(left)) {
-                        0 if chunked => Part::Size,
-                        0 => Part::Head,
-                        left => Part::Bytes { left, chunked },
+                        0 if chunked => RequestPart::Size,
+                        0 => RequestPart::Head,
+                        left => RequestPart::Bytes { left, chunked },
                     };
                 }
-                Part::Head | Part::Size | Part::Trailer => {
+                RequestPart::Head | RequestPart::Size | RequestPart::Trailer => {
                     let end = bytes.iter().position(|byte| *byte == b'\n');
                     let (here, rest) = match end {
                         Some(at) => bytes.split_at(at.saturating_add(1)),
@@ -94,7 +94,7 @@ impl Framing {
 
     /// Whether the connection stands between two requests.
     pub(super) fn is_between(&self) -> bool {
-        self.part == Part::Head && !self.head.has_begun && self.line.is_empty()
+        self.part == RequestPart::Head && !self.head.has_begun && self.line.is_empty()
     }
 
     /// Whether this ended a head that says the length in two ways.
@@ -102,50 +102,50 @@ impl Framing {
         let is_cut = self.line.len() >= LINE;
         let line = self.line.trim_ascii_end();
         match self.part {
-            Part::Head if !line.is_empty() => {
+            RequestPart::Head if !line.is_empty() => {
                 self.head.has_begun = true;
                 self.head.read(line, is_cut);
                 false
             }
             // Empty lines may stand before a request.
-            Part::Head if !self.head.has_begun => false,
-            Part::Head => {
+            RequestPart::Head if !self.head.has_begun => false,
+            RequestPart::Head => {
                 self.heads = self.heads.saturating_add(1);
                 let head = std::mem::take(&mut self.head);
                 self.part = match head.length {
-                    _ if head.codings > 0 => Part::Size,
-                    None | Some(0) => Part::Head,
-                    Some(left) => Part::Bytes {
+                    _ if head.codings > 0 => RequestPart::Size,
+                    None | Some(0) => RequestPart::Head,
+                    Some(left) => RequestPart::Bytes {
                         left,
                         chunked: false,
                     },
                 };
                 head.codings > 1 || (head.codings > 0 && head.length.is_some())
             }
-            Part::Size => {
+            RequestPart::Size => {
                 self.part = match size(line) {
-                    None => Part::Lost,
-                    Some(0) => Part::Trailer,
+                    None => RequestPart::Lost,
+                    Some(0) => RequestPart::Trailer,
                     // With the line's end that follows a chunk.
-                    Some(size) => Part::Bytes {
+                    Some(size) => RequestPart::Bytes {
                         left: size.saturating_add(2),
                         chunked: true,
                     },
                 };
                 false
             }
-            Part::Trailer => {
+            RequestPart::Trailer => {
                 if line.is_empty() {
-                    self.part = Part::Head;
+                    self.part = RequestPart::Head;
                 }
                 false
             }
-            Part::Bytes { .. } | Part::Lost => false,
+            RequestPart::Bytes { .. } | RequestPart::Lost => false,
         }
     }
 }
 
-impl Head {
+impl HeadProgress {
     fn read(&mut self, line: &[u8], is_cut: bool) {
         let Some(colon) = line.iter().position(|byte| *byte == b':') else {
             return;

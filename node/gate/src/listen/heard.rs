@@ -24,7 +24,7 @@ const OWN_HEAD: usize = 256;
 
 /// What is known of a connection beside its requests.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(super) struct ConnectionFacts {
     /// Requests that were handed over.
     served: AtomicU64,
     /// The first request whose length is said in two ways; 0: none.
@@ -32,18 +32,18 @@ pub(super) struct Findings {
     /// The status of hyper's own refusal; 0: none.
     refused: AtomicU16,
     /// How the client began.
-    opening: OnceLock<Opening>,
+    opening: OnceLock<SpokenProtocol>,
 }
 
 /// The protocol that a client takes this port for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Opening {
+enum SpokenProtocol {
     Http,
     Http2,
     Tls,
 }
 
-impl Opening {
+impl SpokenProtocol {
     fn of(bytes: &[u8]) -> Self {
         match bytes {
             [0x16, ..] => Self::Tls,
@@ -53,7 +53,7 @@ impl Opening {
     }
 }
 
-impl Findings {
+impl ConnectionFacts {
     /// Counts a request that was handed over. Whether its length is said in two ways.
     pub(super) fn serve(&self) -> bool {
         let before = self.served.fetch_add(1, Ordering::Relaxed);
@@ -63,12 +63,12 @@ impl Findings {
     /// Why hyper refused a request by itself, if it did: a word for the kind, and a sentence.
     pub(super) fn why(&self) -> Option<(&'static str, &'static str)> {
         match (self.opening.get(), self.refused.load(Ordering::Relaxed)) {
-            (Some(Opening::Tls), _) => Some((
+            (Some(SpokenProtocol::Tls), _) => Some((
                 "tls_unknown",
                 "it speaks TLS to a port without; its address must begin with `http://`, or set \
                  `tls.certificate` and `tls.key`",
             )),
-            (Some(Opening::Http2), _) => Some((
+            (Some(SpokenProtocol::Http2), _) => Some((
                 "http_2",
                 "it speaks HTTP/2 without TLS; a proxy before this node must speak HTTP/1.1",
             )),
@@ -87,9 +87,9 @@ impl Findings {
 }
 
 /// See the module.
-pub(super) struct Heard<S> {
+pub(super) struct WatchedStream<S> {
     stream: S,
-    findings: Arc<Findings>,
+    findings: Arc<ConnectionFacts>,
     framing: Framing,
     /// What is written in the place of a head without a body, and how long that was.
     instead: Option<(Vec<u8>, usize)>,
@@ -99,8 +99,8 @@ pub(super) struct Heard<S> {
     dropped: u64,
 }
 
-impl<S> Heard<S> {
-    pub(super) fn new(stream: S, findings: Arc<Findings>) -> Self {
+impl<S> WatchedStream<S> {
+    pub(super) fn new(stream: S, findings: Arc<ConnectionFacts>) -> Self {
         Self {
             stream,
             findings,
@@ -155,7 +155,7 @@ fn refusal(status: &str, text: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-impl<S: AsyncRead + Unpin> Heard<S> {
+impl<S: AsyncRead + Unpin> WatchedStream<S> {
     /// Reads and drops what still comes: a connection that is closed with something unread breaks,
     /// and with it the answer.
     fn poll_linger(&mut self, context: &mut Context<'_>) -> Poll<()> {
@@ -184,7 +184,7 @@ impl<S: AsyncRead + Unpin> Heard<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Heard<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> WatchedStream<S> {
     /// Answers a client whose request cannot be read here, and hangs up.
     pub(super) async fn refuse(&mut self, status: &str, text: &str) -> Result<()> {
         self.findings.refused.store(400, Ordering::Relaxed);
@@ -193,7 +193,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Heard<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Heard<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -203,7 +203,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Heard<S> {
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         let read = buffer.filled().get(before..).unwrap_or_default();
         if !read.is_empty() {
-            self.findings.opening.get_or_init(|| Opening::of(read));
+            self.findings
+                .opening
+                .get_or_init(|| SpokenProtocol::of(read));
         }
         if let Some(number) = self.framing.follow(read) {
             // The first: the connection ends with it.
@@ -216,7 +218,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Heard<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Heard<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -289,7 +291,7 @@ mod tests {
                 sleep(LINGER / 2).await;
             }
         };
-        let mut heard = Heard::new(server, Arc::default());
+        let mut heard = WatchedStream::new(server, Arc::default());
         let refused = timeout(LINGER_MAX * 2, heard.refuse("400 Bad Request", "No."));
         let left = tokio::select! {
             refused = refused => refused,

@@ -11,7 +11,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 
 use crate::answer::reply::Reply;
-use crate::inbound::Names;
+use crate::inbound::OwnNames;
 
 /// What clients send. A page may send other headers, too, if it asks for them: which of them a
 /// server is told is decided later, and for all clients alike.
@@ -28,7 +28,7 @@ const PRIVATE_ASKED: HeaderName = HeaderName::from_static("access-control-reques
 const PRIVATE_ALLOWED: HeaderName = HeaderName::from_static("access-control-allow-private-network");
 
 /// The origin of the page that asks, if such pages may call the gate.
-pub(crate) fn origin(headers: &HeaderMap, names: &Names) -> Option<HeaderValue> {
+pub(crate) fn origin(headers: &HeaderMap, names: &OwnNames) -> Option<HeaderValue> {
     let mut origins = headers.get_all(ORIGIN).iter();
     let origin = origins.next().filter(|_| origins.next().is_none())?;
     let is_known = origin.to_str().is_ok_and(|text| names.knows_origin(text));

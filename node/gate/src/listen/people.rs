@@ -17,9 +17,9 @@ use uuid::Uuid;
 
 use super::pages;
 use crate::answer::refusal::{self, Asker};
-use crate::answer::reply::{Reply, ReplyBody};
+use crate::answer::reply::{AnswerBody, Reply};
 use crate::gate::Gate;
-use crate::inbound::{Names, OfPeople, Path, check_head, check_host};
+use crate::inbound::{OfPeople, OwnNames, RequestPath, check_head, check_host};
 
 /// Answers all that is not MCP. It runs to its end, also where the client hangs up.
 pub type Routes = Box<dyn Fn(Parts, Incoming) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>;
@@ -29,7 +29,7 @@ pub struct PeopleDoor {
     /// Its public address, without a path.
     pub url: String,
     /// Hosts and origins that are ours.
-    pub names: Names,
+    pub names: OwnNames,
     /// The authorization server.
     pub routes: Routes,
 }
@@ -46,10 +46,10 @@ impl PeopleDoor {
         gate: &Arc<Gate>,
         mut request: Request<Incoming>,
         source: Option<IpAddr>,
-    ) -> Response<ReplyBody> {
+    ) -> Response<AnswerBody> {
         let uri = request.uri().clone();
         let Some(named) = uri.path().strip_prefix("/mcp/") else {
-            if Path::parse(uri.path()) == Path::Ready {
+            if RequestPath::parse(uri.path()) == RequestPath::Ready {
                 return super::ready(gate, request.method()).into();
             }
             return self.sign_in(gate, request).await.into();

@@ -18,7 +18,7 @@ use tollbook_state::command::{
 };
 use tollbook_state::{AdmittedCall, CommandResult, DeniedBy, ElementResult, State, Unauthorised};
 use tollbook_upstream::clock::{Clock, Moment};
-use tollbook_upstream::secret::Carried;
+use tollbook_upstream::secret::SentCredentials;
 
 use crate::answer::denial;
 use crate::answer::position::Position;
@@ -101,7 +101,7 @@ pub(crate) struct Ended {
     /// To the message that answered it.
     pub(crate) commitment: Option<[u8; 32]>,
     /// Kept credentials that went along.
-    pub(crate) credentials: Carried,
+    pub(crate) credentials: SentCredentials,
 }
 
 /// What a server gave with its answer.

@@ -26,11 +26,11 @@ pub(crate) struct Refusals {
     per_second: u32,
     burst: u32,
     sources_max: usize,
-    counted: Mutex<Counted>,
+    counted: Mutex<RefusalCounts>,
 }
 
 #[derive(Debug, Default)]
-struct Counted {
+struct RefusalCounts {
     budgets: BTreeMap<GrantId, Budget>,
     grants: BTreeMap<(GrantId, &'static str), u64>,
     strangers: BTreeMap<(String, &'static str), u64>,
@@ -166,7 +166,7 @@ fn network(source: IpAddr) -> String {
 }
 
 /// How often counted refusals are committed.
-pub(crate) const EVERY: Duration = Duration::from_secs(1);
+pub(crate) const REFUSALS_COMMITTED_EVERY: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

@@ -18,7 +18,7 @@ use tollbook_upstream::headers::is_event_stream;
 use super::enter;
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, Reply};
-use crate::call::{Call, Kind};
+use crate::call::{Call, CallKind};
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::record::ledger::{Admitted, Unadmitted};
@@ -66,7 +66,7 @@ pub(super) async fn respond(
 }
 
 fn is_judged(call: &Call) -> bool {
-    call.kind() == Kind::Judged
+    call.kind() == CallKind::Judged
 }
 
 /// Whether the messages can stand in one batch: none begins a session or a stream, and no two
@@ -75,7 +75,7 @@ fn is_sound(calls: &[Call]) -> bool {
     let mut ids = BTreeSet::new();
     calls.iter().all(|call| {
         let own_id = call.asker().id.is_none_or(|id| ids.insert(id.meaning()));
-        own_id && call.kind() != Kind::Listen && call.method() != "initialize"
+        own_id && call.kind() != CallKind::Listen && call.method() != "initialize"
     })
 }
 

@@ -9,12 +9,12 @@ use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, Reply};
 use crate::call::Call;
 use crate::decide::grants::Grant;
-use crate::gate::{Gate, Parts};
+use crate::gate::{Gate, GateParts};
 use crate::inbound::Inbound;
 use crate::record::ledger::{Admitted, Unadmitted};
 
 /// A gate whose calls take these steps.
-pub fn gate(parts: Parts) -> Arc<Gate> {
+pub fn gate(parts: GateParts) -> Arc<Gate> {
     Arc::new(Gate::new(parts, admit_boxed))
 }
 

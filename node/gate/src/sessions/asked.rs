@@ -16,7 +16,7 @@ pub(crate) const QUESTIONS_MAX: usize = 4_096;
 
 /// See the module. `T` is what is known of the question.
 #[derive(Debug)]
-pub(crate) struct Newest<T> {
+pub(crate) struct RecentRequests<T> {
     open: Mutex<OpenQuestions<T>>,
     max: usize,
 }
@@ -24,14 +24,14 @@ pub(crate) struct Newest<T> {
 #[derive(Debug)]
 struct OpenQuestions<T> {
     next: u64,
-    by_age: BTreeMap<u64, Key>,
-    known: BTreeMap<Key, (u64, T)>,
+    by_age: BTreeMap<u64, RequestKey>,
+    known: BTreeMap<RequestKey, (u64, T)>,
 }
 
 /// What an answer is known by. Servers choose session ids, and bad ones choose the same for all:
 /// the grant is part of it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
+pub(crate) struct RequestKey {
     pub(crate) grant: GrantId,
     /// [`Session::hash`].
     pub(crate) session: [u8; 16],
@@ -39,7 +39,7 @@ pub(crate) struct Key {
     pub(crate) id: Vec<u8>,
 }
 
-impl Key {
+impl RequestKey {
     /// Of something on a grant's session.
     pub(crate) fn new(grant: GrantId, session: &Session, id: impl Into<Vec<u8>>) -> Self {
         Self {
@@ -50,7 +50,7 @@ impl Key {
     }
 }
 
-impl<T> Newest<T> {
+impl<T> RecentRequests<T> {
     /// Keeps so many.
     pub(crate) fn up_to(max: usize) -> Self {
         let open = OpenQuestions {
@@ -65,7 +65,7 @@ impl<T> Newest<T> {
     }
 
     /// Remembers a question.
-    pub(crate) fn put(&self, key: Key, known: T) {
+    pub(crate) fn put(&self, key: RequestKey, known: T) {
         let mut open = self.open.lock();
         let age = open.next;
         open.next = age.wrapping_add(1);
@@ -81,7 +81,7 @@ impl<T> Newest<T> {
     }
 
     /// What is known of the question; it waits no longer.
-    pub(crate) fn take(&self, key: &Key) -> Option<T> {
+    pub(crate) fn take(&self, key: &RequestKey) -> Option<T> {
         let mut open = self.open.lock();
         let (age, known) = open.known.remove(key)?;
         open.by_age.remove(&age);
@@ -89,9 +89,9 @@ impl<T> Newest<T> {
     }
 }
 
-impl<T: Clone> Newest<T> {
+impl<T: Clone> RecentRequests<T> {
     /// What is known of the question, which goes on waiting.
-    pub(crate) fn find(&self, key: &Key) -> Option<T> {
+    pub(crate) fn find(&self, key: &RequestKey) -> Option<T> {
         let open = self.open.lock();
         open.known.get(key).map(|(_, known)| known.clone())
     }
@@ -103,8 +103,8 @@ mod tests {
 
     #[test]
     fn the_oldest_question_is_forgotten_first_and_each_is_taken_once() {
-        let asked = Newest::up_to(2);
-        let key = |id: &str| Key {
+        let asked = RecentRequests::up_to(2);
+        let key = |id: &str| RequestKey {
             grant: GrantId(*b"abcdefghijkl"),
             session: [7; 16],
             id: id.into(),
@@ -114,7 +114,7 @@ mod tests {
         }
         assert_eq!(asked.take(&key("b")), None, "older than the second `a`");
         assert_eq!(asked.find(&key("a")), Some("a"));
-        let other = Key {
+        let other = RequestKey {
             session: [8; 16],
             ..key("a")
         };

@@ -20,7 +20,7 @@ use tollbook_upstream::clock::Moment;
 use crate::answer::position::Position;
 use crate::commitments::ReplyKey;
 use crate::inspect::Inspector;
-use crate::sessions::asked::{Key, Newest};
+use crate::sessions::asked::{RecentRequests, RequestKey};
 use crate::sessions::session::Session;
 
 /// Calls that are kept, and events by which clients ask for the rest of them.
@@ -30,8 +30,8 @@ const EVENTS_MAX: usize = 65_536;
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Owed {
-    calls: Newest<Arc<Debt>>,
-    events: Newest<Arc<Debt>>,
+    calls: RecentRequests<Arc<Debt>>,
+    events: RecentRequests<Arc<Debt>>,
 }
 
 /// One call's answer, as long as its client may ask for it.
@@ -44,7 +44,7 @@ pub(crate) struct Debt {
     pub(crate) inspector: Option<Arc<Inspector>>,
     /// SHA-256 of the answer as the server wrote it.
     answer: OnceLock<[u8; 32]>,
-    standing: watch::Sender<Standing>,
+    standing: watch::Sender<RecordedEnd>,
     /// Ends who follows the call's stream now. A client has one at a time, and many servers refuse
     /// a second one.
     follower: Mutex<CancellationToken>,
@@ -52,7 +52,7 @@ pub(crate) struct Debt {
 
 /// What the book says of a call's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum RecordedEnd {
     /// Nothing yet: the answer is awaited, or being recorded.
     Open,
     /// The stream ended without the answer.
@@ -64,7 +64,7 @@ enum Standing {
 }
 
 /// What may be done with an answer that comes on another stream than its call's.
-pub(crate) enum Due {
+pub(crate) enum LateAnswerUse {
     /// It is the one on record: it passes again.
     Again,
     /// It is the first, to be recorded before it passes.
@@ -73,7 +73,7 @@ pub(crate) enum Due {
 
 /// A debt whose stream an exchange follows.
 #[derive(Debug)]
-pub(crate) struct Follows {
+pub(crate) struct FollowedDebt {
     pub(crate) debt: Arc<Debt>,
     moved: CancellationToken,
 }
@@ -81,15 +81,15 @@ pub(crate) struct Follows {
 impl Default for Owed {
     fn default() -> Self {
         Self {
-            calls: Newest::up_to(CALLS_MAX),
-            events: Newest::up_to(EVENTS_MAX),
+            calls: RecentRequests::up_to(CALLS_MAX),
+            events: RecentRequests::up_to(EVENTS_MAX),
         }
     }
 }
 
 impl Owed {
     /// The call on whose stream the client has seen this event last.
-    pub(crate) fn after(&self, event: &Key) -> Option<Arc<Debt>> {
+    pub(crate) fn after(&self, event: &RequestKey) -> Option<Arc<Debt>> {
         self.events.find(event)
     }
 
@@ -103,20 +103,21 @@ impl Owed {
         debt: &Arc<Debt>,
     ) {
         if let Some(id) = id {
-            let call = Key::new(grant, session, id.meaning());
+            let call = RequestKey::new(grant, session, id.meaning());
             self.calls.put(call, Arc::clone(debt));
         }
-        let event = Key::new(grant, session, event);
+        let event = RequestKey::new(grant, session, event);
         self.events.put(event, Arc::clone(debt));
     }
 
     /// The call that an answer on some other stream is for.
     pub(crate) fn of(&self, grant: GrantId, session: &Session, id: &Id) -> Option<Arc<Debt>> {
-        self.calls.find(&Key::new(grant, session, id.meaning()))
+        self.calls
+            .find(&RequestKey::new(grant, session, id.meaning()))
     }
 }
 
-impl Follows {
+impl FollowedDebt {
     /// Returns once the client has asked for the rest on another stream.
     pub(crate) async fn moved(&self) {
         self.moved.cancelled().await;
@@ -138,7 +139,7 @@ impl Debt {
             position,
             inspector,
             answer: OnceLock::new(),
-            standing: watch::Sender::new(Standing::Open),
+            standing: watch::Sender::new(RecordedEnd::Open),
             follower: Mutex::default(),
         }
     }
@@ -148,9 +149,9 @@ impl Debt {
     pub(crate) fn settle(&self, recorded: Option<Status>) {
         let is_awaited = matches!(recorded, Some(Status::Detached | Status::Unknown));
         self.standing.send_replace(match self.answer.get() {
-            Some(_) if recorded.is_some() => Standing::Answered,
-            None if is_awaited => Standing::Detached,
-            Some(_) | None => Standing::Lost,
+            Some(_) if recorded.is_some() => RecordedEnd::Answered,
+            None if is_awaited => RecordedEnd::Detached,
+            Some(_) | None => RecordedEnd::Lost,
         });
     }
 
@@ -160,40 +161,40 @@ impl Debt {
     }
 
     /// What may be done with this answer. Of a first one [`Debt::settle`] must say what became.
-    pub(crate) fn due(&self, answer: &[u8]) -> Option<Due> {
+    pub(crate) fn due(&self, answer: &[u8]) -> Option<LateAnswerUse> {
         let digest: [u8; 32] = Sha256::digest(answer).into();
         let mut is_first = false;
         self.standing.send_if_modified(|standing| {
-            is_first = *standing == Standing::Detached;
+            is_first = *standing == RecordedEnd::Detached;
             if is_first {
-                *standing = Standing::Open;
+                *standing = RecordedEnd::Open;
             }
             is_first
         });
         if is_first {
             self.answer.get_or_init(|| digest);
-            return Some(Due::First);
+            return Some(LateAnswerUse::First);
         }
-        let is_recorded = *self.standing.borrow() == Standing::Answered;
-        (is_recorded && self.answer.get() == Some(&digest)).then_some(Due::Again)
+        let is_recorded = *self.standing.borrow() == RecordedEnd::Answered;
+        (is_recorded && self.answer.get() == Some(&digest)).then_some(LateAnswerUse::Again)
     }
 
     /// Follows the call's stream from here on, once who did so has ended and that is on record.
-    pub(crate) async fn take_over(self: Arc<Self>, within: Duration) -> Follows {
+    pub(crate) async fn take_over(self: Arc<Self>, within: Duration) -> FollowedDebt {
         let follows = Arc::clone(&self).follow();
         let mut standing = self.standing.subscribe();
-        let is_over = standing.wait_for(|standing| *standing != Standing::Open);
+        let is_over = standing.wait_for(|standing| *standing != RecordedEnd::Open);
         drop(tokio::time::timeout(within, is_over).await);
         follows
     }
 
     /// Follows the call's stream, in the place of whoever did so.
-    pub(crate) fn follow(self: Arc<Self>) -> Follows {
+    pub(crate) fn follow(self: Arc<Self>) -> FollowedDebt {
         let moved = CancellationToken::new();
         let mut follower = self.follower.lock();
         mem::replace(&mut *follower, moved.clone()).cancel();
         drop(follower);
-        Follows { debt: self, moved }
+        FollowedDebt { debt: self, moved }
     }
 }
 
@@ -202,6 +203,6 @@ pub(crate) fn last_event(
     grant: GrantId,
     session: &Session,
     header: Option<&HeaderValue>,
-) -> Option<Key> {
-    Some(Key::new(grant, session, header?.as_bytes()))
+) -> Option<RequestKey> {
+    Some(RequestKey::new(grant, session, header?.as_bytes()))
 }

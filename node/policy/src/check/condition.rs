@@ -9,15 +9,15 @@ use alloc::vec::Vec;
 
 use super::fields::{Checker, list, shortened};
 use super::part;
-use crate::constant::{Constant, Members};
+use crate::constant::{Constant, ScalarSet};
 use crate::finding::{Spot, code, nearest};
 use crate::goregex::{GoRegexError, GoRegexErrorKind};
 use crate::json::{Kind, Value};
 use crate::limits;
-use crate::model::{Condition, Operator, Test};
-use crate::number::Reading;
-use crate::path::{Path, PathFault, Step};
-use crate::place::{Directories, Places};
+use crate::model::{Condition, Operator, Predicate};
+use crate::number::NumberReading;
+use crate::path::{Path, PathFault, PathStep};
+use crate::place::{AllowedUrls, Directories};
 
 impl<'d> Checker<'d> {
     pub(super) fn condition(&mut self, value: Value<'d>, in_deny_if: bool) -> Option<Condition> {
@@ -43,9 +43,10 @@ impl<'d> Checker<'d> {
             Some(operand) if self.is_exact(operand) => self.test(operator, operand),
             // Its `null` or its ambiguous number is found already.
             Some(_) => None,
-            None if operator == Operator::Exists => {
-                value.get("value").is_none().then_some(Test::Exists(true))
-            }
+            None if operator == Operator::Exists => value
+                .get("value")
+                .is_none()
+                .then_some(Predicate::Exists(true)),
             None => {
                 if value.get("value").is_none() {
                     let message = format!("`{}` needs a `value`", operator.name());
@@ -82,7 +83,8 @@ impl<'d> Checker<'d> {
         }
         match Path::parse(&text) {
             Ok(path) => {
-                let star = |step: &Step| matches!(step, Step::Key { exact, .. } if **exact == *"*");
+                let star =
+                    |step: &_| matches!(step, PathStep::Key { exact, .. } if **exact == *"*");
                 if path.steps.iter().any(star) {
                     let message = "`*` is a key like any other here";
                     let help = "every element of an array is `[*]`";
@@ -135,7 +137,7 @@ impl<'d> Checker<'d> {
             Kind::Bool | Kind::String => true,
             Kind::Number => {
                 let text = value.number_text().unwrap_or_default();
-                let exact = Reading::of(text).exact().is_some();
+                let exact = NumberReading::of(text).exact().is_some();
                 // One that no server can hold is found already.
                 if !exact && !self.findings.has(code::PROFILE, value) {
                     let message = "servers read this number differently".into();
@@ -155,15 +157,15 @@ impl<'d> Checker<'d> {
         }
     }
 
-    fn test(&mut self, operator: Operator, value: Value<'d>) -> Option<Test> {
-        let not = |test: Option<Test>| test.map(|test| Test::Not(Box::new(test)));
+    fn test(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
+        let not = |test: Option<Predicate>| test.map(|test| Predicate::Not(Box::new(test)));
         match operator {
             Operator::Eq => self.equals(operator, value),
             Operator::Neq => not(self.equals(operator, value)),
-            Operator::Gt => self.bound(operator, value).map(Test::Greater),
-            Operator::Lte => not(self.bound(operator, value).map(Test::Greater)),
-            Operator::Lt => self.bound(operator, value).map(Test::Less),
-            Operator::Gte => not(self.bound(operator, value).map(Test::Less)),
+            Operator::Gt => self.bound(operator, value).map(Predicate::Greater),
+            Operator::Lte => not(self.bound(operator, value).map(Predicate::Greater)),
+            Operator::Lt => self.bound(operator, value).map(Predicate::Less),
+            Operator::Gte => not(self.bound(operator, value).map(Predicate::Less)),
             Operator::In => self.member(operator, value),
             Operator::NotIn => not(self.member(operator, value)),
             Operator::Exists => {
@@ -171,7 +173,7 @@ impl<'d> Checker<'d> {
                 if wanted.is_none() {
                     self.cannot_judge(operator, value, "`true` or `false`");
                 }
-                wanted.map(Test::Exists)
+                wanted.map(Predicate::Exists)
             }
             Operator::Contains => self.contains(operator, value),
             Operator::NotContains => not(self.contains(operator, value)),
@@ -189,11 +191,11 @@ impl<'d> Checker<'d> {
         self.findings.error(code::VALUE, value, message);
     }
 
-    fn equals(&mut self, _: Operator, value: Value<'d>) -> Option<Test> {
+    fn equals(&mut self, _: Operator, value: Value<'d>) -> Option<Predicate> {
         if value.kind() == Kind::Array && self.filled_list(value, "a `value`").is_empty() {
             return None;
         }
-        Constant::of(value).map(Test::Equals)
+        Constant::of(value).map(Predicate::Equals)
     }
 
     fn bound(&mut self, operator: Operator, value: Value<'d>) -> Option<crate::number::Decimal> {
@@ -201,7 +203,7 @@ impl<'d> Checker<'d> {
             self.cannot_judge(operator, value, "a number");
             return None;
         };
-        Reading::of(text).exact()
+        NumberReading::of(text).exact()
     }
 
     /// The elements of a list that is not empty.
@@ -213,7 +215,7 @@ impl<'d> Checker<'d> {
         self.filled_list(value, "a `value`")
     }
 
-    fn member(&mut self, operator: Operator, value: Value<'d>) -> Option<Test> {
+    fn member(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
         let mut all_scalar = true;
         let list = "a list of strings, numbers or booleans";
         let elements = self.operand_list(operator, value, list);
@@ -223,24 +225,24 @@ impl<'d> Checker<'d> {
                 all_scalar = false;
             }
         }
-        (all_scalar && !elements.is_empty()).then(|| Test::MemberOf(Members::of(value)))
+        (all_scalar && !elements.is_empty()).then(|| Predicate::MemberOf(ScalarSet::of(value)))
     }
 
-    fn contains(&mut self, operator: Operator, value: Value<'d>) -> Option<Test> {
+    fn contains(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
         if matches!(value.kind(), Kind::Array | Kind::Object) {
             self.cannot_judge(operator, value, "a string, number or boolean");
             return None;
         }
-        Constant::of(value).map(Test::Contains)
+        Constant::of(value).map(Predicate::Contains)
     }
 
-    fn regex(&mut self, operator: Operator, value: Value<'d>) -> Option<Test> {
+    fn regex(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
         let Some(pattern) = value.as_str() else {
             self.cannot_judge(operator, value, "a pattern in a string");
             return None;
         };
         if let Some(regex) = self.patterns.get(&*pattern) {
-            return Some(Test::Matches(Arc::clone(regex)));
+            return Some(Predicate::Matches(Arc::clone(regex)));
         }
         // Found already: what comes after is not compiled, so that the time is bounded too.
         if self.regexes.made_bytes() > limits::AUTOMATON_BYTES {
@@ -253,7 +255,7 @@ impl<'d> Checker<'d> {
                 let regex = Arc::new(regex);
                 self.patterns
                     .insert(pattern.into_owned(), Arc::clone(&regex));
-                within.then_some(Test::Matches(regex))
+                within.then_some(Predicate::Matches(regex))
             }
             Err(error) => {
                 self.no_pattern(value, &pattern, &error);
@@ -297,10 +299,10 @@ impl<'d> Checker<'d> {
         self.findings.error(code, value, error.kind.to_string());
     }
 
-    fn places(&mut self, operator: Operator, value: Value<'d>) -> Option<Test> {
+    fn places(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
         let texts = self.operand_texts(operator, value, "a list of addresses")?;
-        match Places::of(texts.iter().map(|(_, text)| &**text)) {
-            Ok(places) => Some(Test::UrlIn(places)),
+        match AllowedUrls::of(texts.iter().map(|(_, text)| &**text)) {
+            Ok(places) => Some(Predicate::UrlIn(places)),
             Err((index, fault)) => {
                 let at = texts.get(index).map_or(value, |(place, _)| *place);
                 self.findings
@@ -310,10 +312,10 @@ impl<'d> Checker<'d> {
         }
     }
 
-    fn directories(&mut self, operator: Operator, value: Value<'d>) -> Option<Test> {
+    fn directories(&mut self, operator: Operator, value: Value<'d>) -> Option<Predicate> {
         let texts = self.operand_texts(operator, value, "a list of directories")?;
         match Directories::of(texts.iter().map(|(_, text)| &**text)) {
-            Ok(directories) => Some(Test::PathIn(directories)),
+            Ok(directories) => Some(Predicate::PathIn(directories)),
             Err((index, fault)) => {
                 let at = texts.get(index).map_or(value, |(place, _)| *place);
                 self.findings

@@ -14,9 +14,9 @@ use crate::finding::code;
 use crate::goregex::Finder;
 use crate::json::Value;
 use crate::limits::{AUTOMATON_BYTES, LABEL_BYTES, LABELS, RESULT_RULES};
-use crate::model::{Ask, Condition, Find, Operator, ResultRule, SchemaMode, Test, Tool};
+use crate::model::{Ask, Condition, Find, Operator, Predicate, ResultRule, SchemaMode, ToolRules};
 use crate::path::Path;
-use crate::place::Places;
+use crate::place::AllowedUrls;
 
 /// Whether a text can be a label.
 pub fn is_label(text: &str) -> bool {
@@ -61,11 +61,11 @@ impl<'d> Checker<'d> {
         self.word(value, "`schema`", code::WORD, &words)
     }
 
-    pub(super) fn has(&mut self, value: Value<'d>) -> Option<Test> {
+    pub(super) fn has(&mut self, value: Value<'d>) -> Option<Predicate> {
         self.controls_tools = true;
         let words = [("secrets", Detector::Secrets), ("hidden", Detector::Hidden)];
         self.word(value, "the `value` of `has`", code::WORD, &words)
-            .map(Test::Has)
+            .map(Predicate::Has)
     }
 
     pub(super) fn labels(&mut self, value: Value<'d>) -> Vec<String> {
@@ -110,7 +110,7 @@ impl<'d> Checker<'d> {
                 steps: Box::default(),
             },
             operator,
-            test: Test::Seen(bound + u64::from(operator == Operator::Gt)),
+            test: Predicate::Seen(bound + u64::from(operator == Operator::Gt)),
         })
     }
 
@@ -230,14 +230,14 @@ impl<'d> Checker<'d> {
             .collect()
     }
 
-    fn addresses(&mut self, list: Value<'d>) -> Option<Places> {
+    fn addresses(&mut self, list: Value<'d>) -> Option<AllowedUrls> {
         let texts = self.exceptions(list);
         let refuse = |(index, fault): (usize, _)| {
             let place = texts.get(index).map_or(list, |(place, _)| *place);
             self.findings
                 .error(code::FIND, place, format!("no address to list: {fault}"));
         };
-        Places::of(texts.iter().map(|(_, text)| &**text))
+        AllowedUrls::of(texts.iter().map(|(_, text)| &**text))
             .map_err(refuse)
             .ok()
     }
@@ -258,7 +258,7 @@ impl<'d> Checker<'d> {
     }
 
     /// No answer may meet more rules or labels than a record can name.
-    pub(super) fn met_by_one_answer(&mut self, entries: Value<'d>, tools: &[Tool]) {
+    pub(super) fn met_by_one_answer(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
         let star = tools.iter().find(|tool| *tool.name == *"*");
         for ((name, _), tool) in entries.entries().zip(tools) {
             let both = star

@@ -9,7 +9,9 @@ use crate::finding::{Severity, code, nearest};
 use crate::json::{Kind, Value};
 use crate::limits;
 use crate::methods::{self, PatternFault};
-use crate::model::{Audit, AuditLevel, DefaultAction, Document, Methods, Pattern, Tool};
+use crate::model::{
+    AuditLevel, AuditSection, DefaultAction, Document, Methods, Pattern, ToolRules,
+};
 
 impl<'d> Checker<'d> {
     /// The whole document. What is wrong is left out and found.
@@ -86,7 +88,7 @@ impl<'d> Checker<'d> {
         names.into_iter().map(|(_, name)| name).collect()
     }
 
-    fn tools(&mut self, value: Value<'d>) -> Vec<Tool> {
+    fn tools(&mut self, value: Value<'d>) -> Vec<ToolRules> {
         if value.kind() != Kind::Object {
             self.wrong_type(value, "`tools`", "an object of tool names and their rules");
             return Vec::new();
@@ -166,10 +168,10 @@ impl<'d> Checker<'d> {
         patterns
     }
 
-    fn audit(&mut self, value: Value<'d>) -> Audit {
+    fn audit(&mut self, value: Value<'d>) -> AuditSection {
         let known = ["level", "clear", "tools"];
         let Some([level, clear, tools]) = self.fields(value, "`audit`", known) else {
-            return Audit::default();
+            return AuditSection::default();
         };
         let level = level
             .and_then(|level| self.audit_level(level))
@@ -184,7 +186,7 @@ impl<'d> Checker<'d> {
         let tools = tools
             .map(|tools| self.audit_tools(tools))
             .unwrap_or_default();
-        Audit {
+        AuditSection {
             level,
             clear,
             tools,

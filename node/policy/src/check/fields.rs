@@ -36,7 +36,7 @@ impl<'d> Checker<'d> {
             findings,
             rules: 0,
             conditions: 0,
-            regexes: goregex::Compiler::new(goregex::Limits::default()),
+            regexes: goregex::Compiler::new(goregex::PatternLimits::default()),
             patterns: BTreeMap::new(),
             finders: BTreeMap::new(),
             controls_tools: false,

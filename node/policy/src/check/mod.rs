@@ -22,7 +22,7 @@ pub use self::control::is_label;
 use self::fields::Checker;
 pub(crate) use self::fields::shortened;
 use crate::compile::{Policy, compile};
-use crate::digest::{Part, digest_of};
+use crate::digest::{DocumentPart, digest_of};
 use crate::finding::{Finding, Severity, code};
 use crate::json::{
     Json, ProfileErrorKind, ProfileLimits, Value, line_and_column, parse_syntax, visit_faults,
@@ -71,7 +71,7 @@ fn read(text: &str, lints: Lints<'_>) -> Result<Policy, Vec<Finding>> {
         lint::lint(&mut checker.findings, json.root(), &document, is_brought);
     }
     let findings = checker.findings.into_sorted();
-    let digest = digest_of(Part::Document, json.root());
+    let digest = digest_of(DocumentPart::Document, json.root());
     Ok(compile(document, text, digest, findings))
 }
 

@@ -9,15 +9,15 @@ use super::fields::{Checker, shortened};
 use crate::finding::code;
 use crate::json::Value;
 use crate::limits;
-use crate::model::{Amount, Limit, Rule, Scope, Tool, Window};
-use crate::number::{INTEGER_MAX, Reading};
+use crate::model::{Amount, Limit, Rule, Scope, ToolRules, Window};
+use crate::number::{INTEGER_MAX, NumberReading};
 
 /// A tool's name, its rules, and where each of its limits stands.
 pub(super) type Charged<'d> = (Box<str>, Value<'d>, Vec<Value<'d>>);
 
 impl<'d> Checker<'d> {
     /// One entry of `tools`, its name left open, and where its limits stand.
-    pub(super) fn tool(&mut self, value: Value<'d>, is_star: bool) -> (Tool, Vec<Value<'d>>) {
+    pub(super) fn tool(&mut self, value: Value<'d>, is_star: bool) -> (ToolRules, Vec<Value<'d>>) {
         let known = [
             "require", "deny_if", "limits", "deny", "only", "schema", "results", "labels",
         ];
@@ -34,7 +34,7 @@ impl<'d> Checker<'d> {
             ],
         ) = self.fields(value, "a tool", known)
         else {
-            return (Tool::default(), Vec::new());
+            return (ToolRules::default(), Vec::new());
         };
         for (member, name) in [(deny, "deny"), (only, "only")] {
             if let Some(member) = member.filter(|_| is_star) {
@@ -45,7 +45,7 @@ impl<'d> Checker<'d> {
             }
         }
         let mut places = Vec::new();
-        let tool = Tool {
+        let tool = ToolRules {
             name: Box::default(),
             schema: schema.and_then(|word| self.schema(word)),
             results: results.map(|list| self.results(list)).unwrap_or_default(),
@@ -174,7 +174,7 @@ impl<'d> Checker<'d> {
             self.wrong_type(value, what, "a whole number");
             return None;
         };
-        let whole = Reading::of(text)
+        let whole = NumberReading::of(text)
             .exact()
             .and_then(crate::number::Decimal::as_whole);
         let fits = whole.filter(|whole| *whole >= least);
@@ -186,7 +186,7 @@ impl<'d> Checker<'d> {
     }
 
     /// No call may meet one counter twice, nor more limits than a record can name.
-    pub(super) fn charged_twice(&mut self, charged: &[Charged<'d>], tools: &[Tool]) {
+    pub(super) fn charged_twice(&mut self, charged: &[Charged<'d>], tools: &[ToolRules]) {
         let of_star = charged
             .iter()
             .zip(tools)

@@ -15,13 +15,13 @@ use crate::json::{
 };
 
 /// What is wrong, where, and what to do.
-struct Fault {
+struct SyntaxProblem {
     span: Range<usize>,
     message: String,
     help: Option<String>,
 }
 
-impl Fault {
+impl SyntaxProblem {
     fn new(span: Range<usize>, message: impl Into<String>) -> Self {
         Self {
             span,
@@ -51,7 +51,7 @@ pub(super) fn finding(text: &str, error: ParseError) -> Finding {
     } else {
         text.get(..at).unwrap_or_default()
     };
-    let open = Open::of(before);
+    let open = UnclosedBracket::of(before);
     let code = match error.kind {
         ParseErrorKind::Profile(kind) => profile_code(kind),
         ParseErrorKind::ByteOrderMark
@@ -62,11 +62,11 @@ pub(super) fn finding(text: &str, error: ParseError) -> Finding {
         | ParseErrorKind::Number
         | ParseErrorKind::Trailing => code::SYNTAX,
     };
-    let Fault {
+    let SyntaxProblem {
         span,
         message,
         help,
-    } = Place {
+    } = StopPosition {
         text,
         at,
         open: &open,
@@ -88,7 +88,7 @@ pub(super) fn finding(text: &str, error: ParseError) -> Finding {
 }
 
 /// An array or object that is not closed yet.
-struct Open<'t> {
+struct UnclosedBracket<'t> {
     at: usize,
     is_object: bool,
     /// The key that was read last, with its quotes.
@@ -96,7 +96,7 @@ struct Open<'t> {
     index: usize,
 }
 
-impl<'t> Open<'t> {
+impl<'t> UnclosedBracket<'t> {
     /// What is open at the end of the beginning of a document; the innermost last.
     fn of(before: &'t str) -> Vec<Self> {
         let mut open: Vec<Self> = Vec::new();
@@ -138,7 +138,7 @@ impl<'t> Open<'t> {
     }
 }
 
-fn pointer(open: &[Open<'_>]) -> String {
+fn pointer(open: &[UnclosedBracket<'_>]) -> String {
     let mut pointer = String::new();
     for here in open {
         if !here.is_object {
@@ -154,16 +154,16 @@ fn pointer(open: &[Open<'_>]) -> String {
 }
 
 /// Where the reading stopped.
-struct Place<'t> {
+struct StopPosition<'t> {
     text: &'t str,
     at: usize,
-    open: &'t [Open<'t>],
+    open: &'t [UnclosedBracket<'t>],
 }
 
-impl<'t> Place<'t> {
-    fn fault(&self, kind: ParseErrorKind) -> Fault {
+impl<'t> StopPosition<'t> {
+    fn fault(&self, kind: ParseErrorKind) -> SyntaxProblem {
         match kind {
-            ParseErrorKind::ByteOrderMark => Fault::new(self.char(), kind.to_string()),
+            ParseErrorKind::ByteOrderMark => SyntaxProblem::new(self.char(), kind.to_string()),
             ParseErrorKind::ControlInString => self.control(),
             ParseErrorKind::End => match self.string_start(self.text.len()) {
                 Some(_) => self.unclosed_string(self.text.len()),
@@ -173,12 +173,12 @@ impl<'t> Place<'t> {
             ParseErrorKind::Expected(expected) => self.expected(expected),
             ParseErrorKind::Number => self.number(),
             ParseErrorKind::Profile(kind) => {
-                let fault = Fault::new(self.char(), kind.to_string());
+                let fault = SyntaxProblem::new(self.char(), kind.to_string());
                 match kind {
                     ProfileErrorKind::DocumentBytes { .. } => {
                         fault.help("make several policies of it: each grant names its own")
                     }
-                    ProfileErrorKind::LoneSurrogate => Fault {
+                    ProfileErrorKind::LoneSurrogate => SyntaxProblem {
                         // The whole escape, `\ud83d`.
                         span: self.at..(self.at + 6).min(self.text.len()),
                         ..fault.help("write the character itself")
@@ -250,32 +250,34 @@ impl<'t> Place<'t> {
         start
     }
 
-    fn unclosed_string(&self, end: usize) -> Fault {
+    fn unclosed_string(&self, end: usize) -> SyntaxProblem {
         let start = self.string_start(end).unwrap_or(end);
         let message = "the string that begins here is not closed on its line";
-        Fault::new(start..end, message)
+        SyntaxProblem::new(start..end, message)
             .help("put a `\"` at its end; a line break inside a text is written `\\n`")
     }
 
-    fn control(&self) -> Fault {
+    fn control(&self) -> SyntaxProblem {
         match self.rest().chars().next() {
             Some('\n' | '\r') => self.unclosed_string(self.at),
-            Some('\t') => Fault::new(self.char(), "a tab in a string").help("write it as `\\t`"),
+            Some('\t') => {
+                SyntaxProblem::new(self.char(), "a tab in a string").help("write it as `\\t`")
+            }
             Some(c) => {
                 let code = u32::from(c);
-                Fault::new(self.char(), "a control character in a string")
+                SyntaxProblem::new(self.char(), "a control character in a string")
                     .help(format!("write it as `\\u{code:04x}`, or take it out"))
             }
             None => self.unclosed_string(self.at),
         }
     }
 
-    fn escape(&self) -> Fault {
+    fn escape(&self) -> SyntaxProblem {
         let second = self.rest().chars().nth(1);
         let length = 1 + second.map_or(0, char::len_utf8);
         let given = self.rest().get(..length).unwrap_or_default();
         let message = format!("`{}` is no escape of JSON", shortened(given));
-        let fault = Fault::new(self.at..self.at + length, message);
+        let fault = SyntaxProblem::new(self.at..self.at + length, message);
         match second {
             Some('u') => fault.help("`\\u` needs four hexadecimal digits, such as `\\u00e9`"),
             Some('\'') => fault.help("`'` needs no backslash"),
@@ -285,10 +287,10 @@ impl<'t> Place<'t> {
         }
     }
 
-    fn number(&self) -> Fault {
+    fn number(&self) -> SyntaxProblem {
         let word = self.word();
         let message = format!("{} is not a number as JSON writes it", quoted(word));
-        let fault = Fault::new(self.word_span(), message);
+        let fault = SyntaxProblem::new(self.word_span(), message);
         let digits = word.trim_start_matches('-');
         if digits.starts_with("0x") || digits.starts_with("0X") {
             return fault.help("write it with decimal digits");
@@ -303,45 +305,46 @@ impl<'t> Place<'t> {
         fault.help("numbers look like `100`, `-1`, `0.5` or `1e3`")
     }
 
-    fn trailing(&self) -> Fault {
+    fn trailing(&self) -> SyntaxProblem {
         if let Some(fault) = self.comment() {
             return fault;
         }
         match self.rest().chars().next() {
-            Some('{' | '[' | '"') => Fault::new(
+            Some('{' | '[' | '"') => SyntaxProblem::new(
                 self.char(),
                 "a second document begins here; a policy is one JSON object",
             )
             .help("keep each policy in a file of its own"),
             Some(c @ ('}' | ']')) => {
                 let message = format!("`{c}` closes nothing: the policy ended before it");
-                Fault::new(self.char(), message).help("take it out, or look for one too many above")
+                SyntaxProblem::new(self.char(), message)
+                    .help("take it out, or look for one too many above")
             }
             Some(_) | None => {
-                Fault::new(self.word_span(), "something follows the end of the policy")
+                SyntaxProblem::new(self.word_span(), "something follows the end of the policy")
                     .help("nothing may stand behind the last `}`")
             }
         }
     }
 
-    fn comment(&self) -> Option<Fault> {
+    fn comment(&self) -> Option<SyntaxProblem> {
         let rest = self.rest();
         if !(rest.starts_with("//") || rest.starts_with("/*") || rest.starts_with('#')) {
             return None;
         }
         let line = rest.lines().next().unwrap_or_default();
-        let fault = Fault::new(self.at..self.at + line.len(), "JSON has no comments");
+        let fault = SyntaxProblem::new(self.at..self.at + line.len(), "JSON has no comments");
         Some(fault.help("say it in `description`, or leave it out"))
     }
 
-    fn expected(&self, expected: Expected) -> Fault {
+    fn expected(&self, expected: Expected) -> SyntaxProblem {
         let Some(here) = self.rest().chars().next() else {
             return self.too_short();
         };
         let trailing = self.before().filter(|(_, c)| *c == ',');
         if let (Some((comma, _)), '}' | ']') = (trailing, here) {
             let message = format!("a comma before the closing `{here}`");
-            return Fault::new(comma..comma + 1, message).help("take the comma out");
+            return SyntaxProblem::new(comma..comma + 1, message).help("take the comma out");
         }
         if let Some(fault) = self.comment() {
             return fault;
@@ -349,12 +352,13 @@ impl<'t> Place<'t> {
         match here {
             '\'' | '\u{2018}' | '\u{2019}' | '\u{201c}' | '\u{201d}' | '`' => {
                 let message = format!("`{here}` is no quote of JSON");
-                return Fault::new(self.char(), message).help("write texts in double quotes, `\"`");
+                return SyntaxProblem::new(self.char(), message)
+                    .help("write texts in double quotes, `\"`");
             }
             '}' | ']' if self.closes_another(here) => return self.wrong_bracket(here),
             ',' if expected == Expected::Value || expected == Expected::Key => {
                 let message = "a comma with nothing before it";
-                return Fault::new(self.char(), message).help("take the comma out");
+                return SyntaxProblem::new(self.char(), message).help("take the comma out");
             }
             _ => {}
         }
@@ -366,10 +370,10 @@ impl<'t> Place<'t> {
         }
     }
 
-    fn too_short(&self) -> Fault {
+    fn too_short(&self) -> SyntaxProblem {
         let end = self.text.trim_end().len();
         match self.open.last() {
-            None => Fault::new(0..0, "the file is empty; a policy is one JSON object")
+            None => SyntaxProblem::new(0..0, "the file is empty; a policy is one JSON object")
                 .help("the shortest is `{\"version\": \"1\"}`, which denies everything"),
             Some(open) => {
                 let (bracket, closing) = if open.is_object {
@@ -381,7 +385,8 @@ impl<'t> Place<'t> {
                     "the text ends before the `{bracket}` of line {} is closed",
                     self.line_of(open.at)
                 );
-                Fault::new(end..end, message).help(format!("add `{closing}`, or what is missing"))
+                SyntaxProblem::new(end..end, message)
+                    .help(format!("add `{closing}`, or what is missing"))
             }
         }
     }
@@ -391,9 +396,9 @@ impl<'t> Place<'t> {
         open.is_none_or(|open| open.is_object != (here == '}'))
     }
 
-    fn wrong_bracket(&self, here: char) -> Fault {
+    fn wrong_bracket(&self, here: char) -> SyntaxProblem {
         let Some(open) = self.open.last() else {
-            return Fault::new(self.char(), format!("`{here}` closes nothing"));
+            return SyntaxProblem::new(self.char(), format!("`{here}` closes nothing"));
         };
         let (bracket, closing) = if open.is_object {
             ("{", "}")
@@ -402,29 +407,29 @@ impl<'t> Place<'t> {
         };
         let line = self.line_of(open.at);
         let message = format!("`{here}` does not close the `{bracket}` of line {line}");
-        Fault::new(self.char(), message).help(format!("`{closing}` must come first"))
+        SyntaxProblem::new(self.char(), message).help(format!("`{closing}` must come first"))
     }
 
-    fn no_colon(&self, here: char) -> Fault {
+    fn no_colon(&self, here: char) -> SyntaxProblem {
         if here == '=' {
-            let fault = Fault::new(self.char(), "`=` where `:` must stand");
+            let fault = SyntaxProblem::new(self.char(), "`=` where `:` must stand");
             return fault.help("write `\"key\": value`");
         }
         if matches!(here, ',' | '}' | ']') {
-            let fault = Fault::new(self.char(), "the key before this has no value");
+            let fault = SyntaxProblem::new(self.char(), "the key before this has no value");
             return fault.help("write `\"key\": value`");
         }
-        Fault::new(self.char(), "`:` is missing between the key and its value")
+        SyntaxProblem::new(self.char(), "`:` is missing between the key and its value")
     }
 
-    fn no_comma(&self, expected: Expected, here: char) -> Fault {
+    fn no_comma(&self, expected: Expected, here: char) -> SyntaxProblem {
         let what = match expected {
             Expected::CommaOrBracket => "element",
             Expected::Colon | Expected::CommaOrBrace | Expected::Key | Expected::Value => "member",
         };
         if matches!(here, '"' | '{' | '[' | '-') || here.is_alphanumeric() {
             let line = self.before().map_or(1, |(at, _)| self.line_of(at));
-            let fault = Fault::new(
+            let fault = SyntaxProblem::new(
                 self.char(),
                 format!("a comma is missing before this {what}"),
             );
@@ -433,7 +438,7 @@ impl<'t> Place<'t> {
             ));
         }
         let message = format!("{expected}, not {}", quoted(self.word_or_char()));
-        Fault::new(self.char(), format!("expected {message}"))
+        SyntaxProblem::new(self.char(), format!("expected {message}"))
     }
 
     fn word_or_char(&self) -> &'t str {
@@ -443,23 +448,23 @@ impl<'t> Place<'t> {
         }
     }
 
-    fn no_key(&self, here: char) -> Fault {
+    fn no_key(&self, here: char) -> SyntaxProblem {
         if here.is_alphanumeric() || matches!(here, '_' | '$') {
             let word = self.word();
-            let fault = Fault::new(self.word_span(), "a key without quotes");
+            let fault = SyntaxProblem::new(self.word_span(), "a key without quotes");
             return fault.help(format!("write `\"{}\"`", shortened(word)));
         }
         let message = format!(
             "expected a key in double quotes, not {}",
             quoted(self.word_or_char())
         );
-        Fault::new(self.char(), message)
+        SyntaxProblem::new(self.char(), message)
     }
 
-    fn no_value(&self, here: char) -> Fault {
+    fn no_value(&self, here: char) -> SyntaxProblem {
         let word = self.word();
         let same = |name: &str| word.eq_ignore_ascii_case(name);
-        let fault = Fault::new(
+        let fault = SyntaxProblem::new(
             self.word_span(),
             format!("{} is no value of JSON", quoted(word)),
         );
@@ -484,10 +489,10 @@ impl<'t> Place<'t> {
             return fault.help("numbers look like `100`, `-1`, `0.5` or `1e3`, without `+`");
         }
         if here.is_alphabetic() || matches!(here, '_' | '$' | '*' | '/') {
-            let fault = Fault::new(self.word_span(), "a text without quotes");
+            let fault = SyntaxProblem::new(self.word_span(), "a text without quotes");
             return fault.help(format!("write `\"{}\"`", shortened(word)));
         }
         let message = format!("expected a value, not {}", quoted(self.word_or_char()));
-        Fault::new(self.char(), message)
+        SyntaxProblem::new(self.char(), message)
     }
 }

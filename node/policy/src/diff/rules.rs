@@ -12,16 +12,16 @@ use crate::check::shortened;
 use crate::constant::number;
 use crate::digest::digest;
 use crate::json::{Kind, Value};
-use crate::number::Reading;
+use crate::number::NumberReading;
 
 /// A step whose rules have conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum RuleStep {
     Require,
     DenyIf,
 }
 
-impl Step {
+impl RuleStep {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Require => "require",
@@ -104,7 +104,7 @@ impl<'o, 'n> Paired<'o, 'n> {
 
 /// What changes in the rules of one step.
 pub(super) fn compare_rules(
-    step: Step,
+    step: RuleStep,
     tool: &str,
     at: &str,
     old: Option<Value<'_>>,
@@ -175,7 +175,7 @@ fn parts(value: Value<'_>, names: &[&str]) -> Vec<u8> {
 }
 
 /// What changes between two rules that resemble each other.
-fn compare_rule(step: Step, one: Value<'_>, two: Value<'_>) -> (Direction, String) {
+fn compare_rule(step: RuleStep, one: Value<'_>, two: Value<'_>) -> (Direction, String) {
     let mut paired = Paired::of(one.get("conditions"), two.get("conditions"));
     let in_order = paired.is_in_order();
     paired.pairs.clear();
@@ -213,7 +213,7 @@ fn compare_rule(step: Step, one: Value<'_>, two: Value<'_>) -> (Direction, Strin
 }
 
 /// What a condition does that asks the same of another value.
-fn compare_value(step: Step, one: Value<'_>, two: Value<'_>) -> Direction {
+fn compare_value(step: RuleStep, one: Value<'_>, two: Value<'_>) -> Direction {
     let op = one.get("op").and_then(Value::as_str).unwrap_or_default();
     let (old, new) = (one.get("value"), two.get("value"));
     if &*op == "exists" {
@@ -337,7 +337,7 @@ fn compare_limit(one: Value<'_>, two: Value<'_>) -> (Direction, String) {
     let (old, new) = both("increment");
     let amount = |increment: Option<Value<'_>>| match increment {
         Some(increment) => number(increment),
-        None => Reading::of("1").exact(),
+        None => NumberReading::of("1").exact(),
     };
     if let (None, None, Some(before), Some(after)) = (from, to, amount(old), amount(new))
         && before != after

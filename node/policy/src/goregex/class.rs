@@ -4,14 +4,14 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::cursor::Cursor;
+use super::cursor::PatternCursor;
 use super::error::{GoRegexError, GoRegexErrorKind as Kind};
 use super::set::{RUNE_MAX, RuneSet};
-use super::unicode::{self, Folds, Tables};
+use super::unicode::{self, Folds, UnicodeTables};
 
 /// Whether letters that differ in case only are the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Case {
+pub(super) enum CaseFolding {
     Distinct,
     Folded,
 }
@@ -19,16 +19,16 @@ pub(super) enum Case {
 /// What was read of the tables, for all patterns that are compiled together.
 #[derive(Debug)]
 pub(super) struct Library {
-    tables: Tables,
+    tables: UnicodeTables,
     folds: Option<Folds>,
     /// By their name as it is looked up: as many as there are names, in two cases.
-    named: BTreeMap<(String, Case), RuneSet>,
+    named: BTreeMap<(String, CaseFolding), RuneSet>,
     /// How many bytes of ranges and tables were gone through.
     made_bytes: usize,
 }
 
 impl Library {
-    pub(super) fn new(tables: Tables) -> Self {
+    pub(super) fn new(tables: UnicodeTables) -> Self {
         Self {
             tables,
             folds: None,
@@ -42,10 +42,10 @@ impl Library {
     }
 
     /// The class of Unicode of this name.
-    fn named(&mut self, name: &str, case: Case) -> Option<RuneSet> {
+    fn named(&mut self, name: &str, case: CaseFolding) -> Option<RuneSet> {
         let name = unicode::plain(name);
         let case = match unicode::ignores_case(&name) {
-            true => Case::Distinct,
+            true => CaseFolding::Distinct,
             false => case,
         };
         let key = (name, case);
@@ -59,10 +59,12 @@ impl Library {
         Some(set)
     }
 
-    fn fold(&mut self, set: RuneSet, case: Case) -> RuneSet {
+    fn fold(&mut self, set: RuneSet, case: CaseFolding) -> RuneSet {
         match case {
-            Case::Distinct => set,
-            Case::Folded => set.folded(self.folds.get_or_insert_with(|| Folds::new(&self.tables))),
+            CaseFolding::Distinct => set,
+            CaseFolding::Folded => {
+                set.folded(self.folds.get_or_insert_with(|| Folds::new(&self.tables)))
+            }
         }
     }
 }
@@ -86,7 +88,7 @@ impl<'l> Classes<'l> {
     }
 
     /// This character, or all that are the same letter.
-    pub(super) fn single(&mut self, rune: u32, case: Case) -> RuneSet {
+    pub(super) fn single(&mut self, rune: u32, case: CaseFolding) -> RuneSet {
         self.library
             .fold(RuneSet::from_ranges([(rune, rune)].to_vec()), case)
     }
@@ -94,8 +96,8 @@ impl<'l> Classes<'l> {
     /// Reads `\d`, `\pL`, `\P{Greek}` and the like; `None` if the escape here is no class.
     pub(super) fn escape(
         &mut self,
-        cursor: &mut Cursor<'_>,
-        case: Case,
+        cursor: &mut PatternCursor<'_>,
+        case: CaseFolding,
     ) -> Result<Option<RuneSet>, GoRegexError> {
         let at = cursor.at();
         let mut ahead = *cursor;
@@ -128,8 +130,8 @@ impl<'l> Classes<'l> {
     /// Reads a class in brackets. The cursor stands at its `[`.
     pub(super) fn bracket(
         &mut self,
-        cursor: &mut Cursor<'_>,
-        case: Case,
+        cursor: &mut PatternCursor<'_>,
+        case: CaseFolding,
     ) -> Result<RuneSet, GoRegexError> {
         let at = cursor.at();
         cursor.eat("[");
@@ -161,8 +163,8 @@ impl<'l> Classes<'l> {
     /// Reads `[:alpha:]` or `[:^alpha:]` inside a class.
     fn posix(
         &mut self,
-        cursor: &mut Cursor<'_>,
-        case: Case,
+        cursor: &mut PatternCursor<'_>,
+        case: CaseFolding,
     ) -> Result<Option<RuneSet>, GoRegexError> {
         let at = cursor.at();
         let mut ahead = *cursor;
@@ -200,7 +202,7 @@ impl<'l> Classes<'l> {
 }
 
 /// Reads `L` or `{Greek}` after `\p`.
-fn unicode_name<'p>(cursor: &mut Cursor<'p>) -> Option<&'p str> {
+fn unicode_name<'p>(cursor: &mut PatternCursor<'p>) -> Option<&'p str> {
     if cursor.eat("{") {
         return cursor.eat_until("}");
     }
@@ -210,7 +212,10 @@ fn unicode_name<'p>(cursor: &mut Cursor<'p>) -> Option<&'p str> {
 }
 
 /// Reads `a` or `a-z` inside the class that begins at `class_at`.
-fn class_range(cursor: &mut Cursor<'_>, class_at: usize) -> Result<(u32, u32), GoRegexError> {
+fn class_range(
+    cursor: &mut PatternCursor<'_>,
+    class_at: usize,
+) -> Result<(u32, u32), GoRegexError> {
     let at = cursor.at();
     let lo = class_rune(cursor, class_at)?;
     // In `[a-]` the hyphen is itself.
@@ -229,7 +234,7 @@ fn class_range(cursor: &mut Cursor<'_>, class_at: usize) -> Result<(u32, u32), G
     Ok((lo, hi))
 }
 
-fn class_rune(cursor: &mut Cursor<'_>, class_at: usize) -> Result<u32, GoRegexError> {
+fn class_rune(cursor: &mut PatternCursor<'_>, class_at: usize) -> Result<u32, GoRegexError> {
     match cursor.peek() {
         None => Err(GoRegexError {
             at: class_at,
@@ -244,7 +249,7 @@ fn class_rune(cursor: &mut Cursor<'_>, class_at: usize) -> Result<u32, GoRegexEr
 }
 
 /// Reads an escape that stands for one code point. The cursor stands at its backslash.
-pub(super) fn escaped_rune(cursor: &mut Cursor<'_>) -> Result<u32, GoRegexError> {
+pub(super) fn escaped_rune(cursor: &mut PatternCursor<'_>) -> Result<u32, GoRegexError> {
     let at = cursor.at();
     cursor.eat("\\");
     let Some(c) = cursor.next() else {
@@ -277,7 +282,7 @@ pub(super) fn escaped_rune(cursor: &mut Cursor<'_>) -> Result<u32, GoRegexError>
 }
 
 /// Reads up to two more octal digits.
-fn octal(cursor: &mut Cursor<'_>, first: u32) -> u32 {
+fn octal(cursor: &mut PatternCursor<'_>, first: u32) -> u32 {
     let mut rune = first;
     for _ in 0..2 {
         match cursor.digit(8) {
@@ -289,7 +294,7 @@ fn octal(cursor: &mut Cursor<'_>, first: u32) -> u32 {
 }
 
 /// Reads `41` or `{1F600}` after `\x`.
-fn hexadecimal(cursor: &mut Cursor<'_>) -> Option<u32> {
+fn hexadecimal(cursor: &mut PatternCursor<'_>) -> Option<u32> {
     if !cursor.eat("{") {
         return Some(cursor.digit(16)? * 16 + cursor.digit(16)?);
     }

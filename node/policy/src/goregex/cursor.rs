@@ -2,12 +2,12 @@
 
 /// The pattern and how much of it was read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Cursor<'p> {
+pub(super) struct PatternCursor<'p> {
     pattern: &'p str,
     at: usize,
 }
 
-impl<'p> Cursor<'p> {
+impl<'p> PatternCursor<'p> {
     pub(super) fn new(pattern: &'p str) -> Self {
         Self { pattern, at: 0 }
     }

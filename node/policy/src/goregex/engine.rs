@@ -24,7 +24,7 @@ use regex_syntax::hir::{Dot, Hir, Look, Repetition};
 
 use super::error::{GoRegexError, GoRegexErrorKind};
 use super::vm::{self, Threads};
-use super::{Limits, SKIP_BEGINNINGS_MAX, SKIP_BYTES_MAX};
+use super::{PatternLimits, SKIP_BEGINNINGS_MAX, SKIP_BYTES_MAX};
 
 /// What a byte of a beginning counts as: a state of a table, most of whose classes are unused.
 const SKIP_MEMORY_A_BYTE: usize = 256;
@@ -41,7 +41,7 @@ const LAZY_STATE_BYTES_MIN: usize = 64;
 type Caches<C> = Pool<C, Box<dyn Fn() -> C + Send + Sync + UnwindSafe + RefUnwindSafe>>;
 
 /// A compiled expression.
-pub(super) struct Engine {
+pub(super) struct RegexEngine {
     nfa: NFA,
     /// Whether a search begins at its first byte only: see [`begin_at_characters`].
     anchored: Anchored,
@@ -73,9 +73,13 @@ struct Lazy {
     kept_bytes_max: usize,
 }
 
-impl Engine {
+impl RegexEngine {
     /// Adds the bytes of all automata that were made to `made`, also of those that were too large.
-    pub(super) fn new(hir: &Hir, limits: &Limits, made: &mut usize) -> Result<Self, GoRegexError> {
+    pub(super) fn new(
+        hir: &Hir,
+        limits: &PatternLimits,
+        made: &mut usize,
+    ) -> Result<Self, GoRegexError> {
         let skip = if hir.properties().look_set_prefix().contains(Look::Start) {
             // Looking for how a match begins is no use where it can begin in one place only.
             None
@@ -205,9 +209,9 @@ fn skip(hir: &Hir, made: &mut usize) -> Option<Prefilter> {
     Prefilter::new(MatchKind::LeftmostFirst, beginnings)
 }
 
-impl fmt::Debug for Engine {
+impl fmt::Debug for RegexEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Engine")
+        f.debug_struct("RegexEngine")
             .field("has_table", &self.has_table())
             .field("size_bytes", &self.size_bytes())
             .finish_non_exhaustive()
@@ -226,7 +230,11 @@ fn begin_at_characters(hir: &Hir) -> Hir {
     Hir::concat([any, hir.clone()].into())
 }
 
-pub(super) fn nfa(hir: &Hir, limits: &Limits, made: &mut usize) -> Result<NFA, GoRegexError> {
+pub(super) fn nfa(
+    hir: &Hir,
+    limits: &PatternLimits,
+    made: &mut usize,
+) -> Result<NFA, GoRegexError> {
     // While it is made it has states that the finished automaton does without.
     let max = limits.nfa_bytes_max.saturating_mul(2);
     let config = thompson::Config::new()
@@ -254,7 +262,7 @@ fn table(
     nfa: &NFA,
     anchored: Anchored,
     cost: usize,
-    limits: &Limits,
+    limits: &PatternLimits,
     made: &mut usize,
 ) -> Option<dense::DFA<Vec<u32>>> {
     // Each entry of the table takes the ways between states that no byte takes, at most all.
@@ -290,7 +298,7 @@ fn table(
 }
 
 /// The table that is made as it is needed, and gives up when it is full.
-fn lazy(nfa: NFA, limits: &Limits) -> Option<Lazy> {
+fn lazy(nfa: NFA, limits: &PatternLimits) -> Option<Lazy> {
     let classes = nfa.byte_classes();
     let row = size_of::<u32>().checked_shl(u32::try_from(classes.stride2()).ok()?)?;
     // As for the whole table: each entry takes the ways that no byte takes, and the states that

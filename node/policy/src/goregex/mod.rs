@@ -3,9 +3,9 @@
 //! no pattern is ever handed to another parser.
 //!
 //! Beyond Go's own refusals, these are refused, all when the pattern is compiled: what goes over
-//! [`Limits`], and half a surrogate pair after `^` ([`GoRegexErrorKind::SurrogateAlone`]). What is
-//! accepted has Go's verdict on every text. Texts are `str`, so that bytes which are not UTF-8,
-//! where Go has rules of its own, cannot occur.
+//! [`PatternLimits`], and half a surrogate pair after `^` ([`GoRegexErrorKind::SurrogateAlone`]).
+//! What is accepted has Go's verdict on every text. Texts are `str`, so that bytes which are not
+//! UTF-8, where Go has rules of its own, cannot occur.
 //!
 //! No engine here backtracks: a search takes time in proportion to the text, at worst times the
 //! states of the pattern, and without an answer ends after [`SEARCH_STEPS_MAX`].
@@ -30,10 +30,10 @@ use alloc::string::String;
 use core::fmt;
 
 use self::class::Library;
-use self::engine::Engine;
+use self::engine::RegexEngine;
 pub use self::error::{GoRegexError, GoRegexErrorKind};
 pub(crate) use self::finder::Finder;
-pub(crate) use self::shape::{Hole, Shape};
+pub(crate) use self::shape::{Hole, ParsedPattern};
 
 /// The version of Unicode in `\p{…}` and in letters that are the same but for their case.
 pub const UNICODE_VERSION: &str = "17.0.0";
@@ -68,7 +68,7 @@ pub const DEPTH_MAX: u32 = 250;
 /// What a pattern may cost. Going over one of these is an error, but for the DFA's: without a DFA
 /// a pattern is only slower.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct PatternLimits {
     /// See [`PATTERN_BYTES_MAX`].
     pub pattern_bytes_max: usize,
     /// See [`NFA_BYTES_MAX`].
@@ -91,7 +91,7 @@ pub struct Limits {
     pub depth_max: u32,
 }
 
-impl Default for Limits {
+impl Default for PatternLimits {
     fn default() -> Self {
         Self {
             pattern_bytes_max: PATTERN_BYTES_MAX,
@@ -111,14 +111,14 @@ impl Default for Limits {
 /// Compiles patterns, and counts what that costs.
 #[derive(Debug)]
 pub struct Compiler {
-    limits: Limits,
+    limits: PatternLimits,
     library: Library,
     automaton_bytes: usize,
 }
 
 impl Compiler {
     /// Every pattern by itself will be held to these limits.
-    pub fn new(limits: Limits) -> Self {
+    pub fn new(limits: PatternLimits) -> Self {
         Self {
             limits,
             library: Library::new(unicode::GO),
@@ -136,7 +136,7 @@ impl Compiler {
             });
         }
         let hir = parse::parse(pattern, &self.limits, &mut self.library)?;
-        let engine = Engine::new(&hir, &self.limits, &mut self.automaton_bytes)?;
+        let engine = RegexEngine::new(&hir, &self.limits, &mut self.automaton_bytes)?;
         Ok(GoRegex {
             pattern: pattern.to_owned(),
             engine,
@@ -155,18 +155,18 @@ impl Compiler {
 /// A compiled pattern. Safe to use from many threads at once.
 pub struct GoRegex {
     pattern: String,
-    engine: Engine,
+    engine: RegexEngine,
 }
 
 impl GoRegex {
     /// Compiles one pattern.
-    pub fn new(pattern: &str, limits: &Limits) -> Result<Self, GoRegexError> {
+    pub fn new(pattern: &str, limits: &PatternLimits) -> Result<Self, GoRegexError> {
         Compiler::new(limits.clone()).compile(pattern)
     }
 
     /// Whether the text has a match anywhere, as Go's `MatchString` says; `None` if finding out
-    /// takes over [`Limits::search_steps_max`], which no pattern with a table can. The same answer
-    /// for the same pattern, limits and text, always.
+    /// takes over [`PatternLimits::search_steps_max`], which no pattern with a table can. The same
+    /// answer for the same pattern, limits and text, always.
     pub fn is_match(&self, text: &str) -> Option<bool> {
         self.engine.search(text)
     }

@@ -6,11 +6,11 @@ use core::mem;
 
 use regex_syntax::hir::{Dot, Hir, Look};
 
-use super::Limits;
-use super::class::{self, Case, Classes, Library};
-use super::cursor::Cursor;
+use super::PatternLimits;
+use super::class::{self, CaseFolding, Classes, Library};
+use super::cursor::PatternCursor;
 use super::error::{GoRegexError, GoRegexErrorKind as Kind};
-use super::piece::Piece;
+use super::piece::PatternPiece;
 use super::set::{RuneSet, SURROGATES};
 
 /// The highest count, and the highest product of counts within each other. Go's.
@@ -38,11 +38,11 @@ impl Flags {
         self.0 = if on { self.0 | flag } else { self.0 & !flag };
     }
 
-    fn case(self) -> Case {
+    fn case(self) -> CaseFolding {
         if self.has(Self::FOLD_CASE) {
-            Case::Folded
+            CaseFolding::Folded
         } else {
-            Case::Distinct
+            CaseFolding::Distinct
         }
     }
 }
@@ -50,42 +50,42 @@ impl Flags {
 /// Parses a whole pattern.
 pub(super) fn parse(
     pattern: &str,
-    limits: &Limits,
+    limits: &PatternLimits,
     library: &mut Library,
 ) -> Result<Hir, GoRegexError> {
-    let mut parser = Parser {
-        cursor: Cursor::new(pattern),
+    let mut parser = PatternParser {
+        cursor: PatternCursor::new(pattern),
         flags: Flags::default(),
-        group: Group::default(),
+        group: OpenGroup::default(),
         outer: Vec::new(),
         classes: Classes::new(library, limits.class_ranges_max),
         depth_max: limits.depth_max,
         surrogate_at: None,
         has_text_start: false,
     };
-    parser.all().map(Piece::into_hir)
+    parser.all().map(PatternPiece::into_hir)
 }
 
 /// A group that is not closed yet, or the whole pattern.
 #[derive(Debug, Default)]
-struct Group {
+struct OpenGroup {
     /// Where its parenthesis stands.
     at: usize,
     capturing: bool,
     /// The flags outside of it, which come back after it.
     flags_outside: Flags,
     /// The branches before the last `|`.
-    branches: Vec<Piece>,
+    branches: Vec<PatternPiece>,
     /// The branch after it.
-    pieces: Vec<Piece>,
+    pieces: Vec<PatternPiece>,
 }
 
 #[derive(Debug)]
-struct Parser<'p, 'l> {
-    cursor: Cursor<'p>,
+struct PatternParser<'p, 'l> {
+    cursor: PatternCursor<'p>,
     flags: Flags,
-    group: Group,
-    outer: Vec<Group>,
+    group: OpenGroup,
+    outer: Vec<OpenGroup>,
     classes: Classes<'l>,
     depth_max: u32,
     /// Where the first literal stands that is half of a pair.
@@ -94,8 +94,8 @@ struct Parser<'p, 'l> {
     has_text_start: bool,
 }
 
-impl Parser<'_, '_> {
-    fn all(&mut self) -> Result<Piece, GoRegexError> {
+impl PatternParser<'_, '_> {
+    fn all(&mut self) -> Result<PatternPiece, GoRegexError> {
         // Where the repetition began that ends right here, if one does.
         let mut repeated_at = None;
         while let Some(c) = self.cursor.peek() {
@@ -128,7 +128,7 @@ impl Parser<'_, '_> {
             ')' => self.close()?,
             '|' => {
                 self.cursor.next();
-                let branch = Piece::concatenated(&mut self.group.pieces);
+                let branch = PatternPiece::concatenated(&mut self.group.pieces);
                 let branch = self.checked(branch, at)?;
                 self.group.branches.push(branch);
             }
@@ -155,7 +155,7 @@ impl Parser<'_, '_> {
                 } else {
                     Dot::AnyCharExceptLF
                 };
-                self.group.pieces.push(Piece::single(Hir::dot(dot)));
+                self.group.pieces.push(PatternPiece::single(Hir::dot(dot)));
             }
             '[' => {
                 let set = self.classes.bracket(&mut self.cursor, self.flags.case())?;
@@ -230,7 +230,7 @@ impl Parser<'_, '_> {
         {
             self.note_surrogate(*lo, at);
         }
-        self.group.pieces.push(Piece::single(set.to_hir()));
+        self.group.pieces.push(PatternPiece::single(set.to_hir()));
         Ok(())
     }
 
@@ -243,7 +243,7 @@ impl Parser<'_, '_> {
     fn literal(&mut self, rune: u32) {
         let case = self.flags.case();
         let hir = self.classes.single(rune, case).to_hir();
-        self.group.pieces.push(Piece::literal(hir, case));
+        self.group.pieces.push(PatternPiece::literal(hir, case));
     }
 
     /// Takes the characters that say so, all ASCII, and adds a place.
@@ -252,7 +252,9 @@ impl Parser<'_, '_> {
             self.cursor.next();
         }
         self.has_text_start |= look == Look::Start;
-        self.group.pieces.push(Piece::single(Hir::look(look)));
+        self.group
+            .pieces
+            .push(PatternPiece::single(Hir::look(look)));
     }
 
     /// Repeats the piece before. The cursor stands behind the operator, but for a `?` of its own.
@@ -320,11 +322,11 @@ impl Parser<'_, '_> {
     }
 
     fn push_group(&mut self, at: usize, capturing: bool, flags_outside: Flags) {
-        let group = Group {
+        let group = OpenGroup {
             at,
             capturing,
             flags_outside,
-            ..Group::default()
+            ..OpenGroup::default()
         };
         self.outer.push(mem::replace(&mut self.group, group));
     }
@@ -350,16 +352,16 @@ impl Parser<'_, '_> {
     }
 
     /// All of the innermost group, or of the pattern, as one piece.
-    fn group_content(&mut self, at: usize) -> Result<Piece, GoRegexError> {
-        let last = Piece::concatenated(&mut self.group.pieces);
+    fn group_content(&mut self, at: usize) -> Result<PatternPiece, GoRegexError> {
+        let last = PatternPiece::concatenated(&mut self.group.pieces);
         let last = self.checked(last, at)?;
         self.group.branches.push(last);
-        let whole = Piece::alternated(&mut self.group.branches);
+        let whole = PatternPiece::alternated(&mut self.group.branches);
         self.checked(whole, at)
     }
 
     /// The piece, if Go's limits and ours allow it.
-    fn checked(&self, piece: Piece, at: usize) -> Result<Piece, GoRegexError> {
+    fn checked(&self, piece: PatternPiece, at: usize) -> Result<PatternPiece, GoRegexError> {
         let kind = if piece.copies > REPEAT_MAX {
             Kind::RepeatCount { max: REPEAT_MAX }
         } else if piece.height > HEIGHT_MAX {
@@ -383,7 +385,7 @@ enum FlagsEnd {
 }
 
 /// Reads the rest of `(?i-s:` or `(?i-s)`, where `before` were the flags; `None` if it is neither.
-fn flags(cursor: &mut Cursor<'_>, before: Flags) -> Option<(Flags, FlagsEnd)> {
+fn flags(cursor: &mut PatternCursor<'_>, before: Flags) -> Option<(Flags, FlagsEnd)> {
     let mut flags = before;
     let mut on = true;
     let mut named_after_minus = false;
@@ -413,7 +415,7 @@ fn flags(cursor: &mut Cursor<'_>, before: Flags) -> Option<(Flags, FlagsEnd)> {
 }
 
 /// Reads `{2}`, `{2,}` or `{2,5}`; moves nothing and gives `None` if the brace begins no count.
-fn counts(cursor: &mut Cursor<'_>) -> Option<(u32, Option<u32>)> {
+fn counts(cursor: &mut PatternCursor<'_>) -> Option<(u32, Option<u32>)> {
     let mut ahead = *cursor;
     ahead.eat("{");
     let min = count(&mut ahead)?;
@@ -432,7 +434,7 @@ fn counts(cursor: &mut Cursor<'_>) -> Option<(u32, Option<u32>)> {
 }
 
 /// Reads a number without leading zeros.
-fn count(cursor: &mut Cursor<'_>) -> Option<u32> {
+fn count(cursor: &mut PatternCursor<'_>) -> Option<u32> {
     let mut number = cursor.digit(10)?;
     let leading_zero = number == 0;
     while let Some(digit) = cursor.digit(10) {

@@ -5,22 +5,22 @@ use core::mem;
 
 use regex_syntax::hir::{Hir, Repetition};
 
-use super::class::Case;
+use super::class::CaseFolding;
 
 /// How Go would hold a part, as far as its height depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Shape {
+enum GoShape {
     Alternation,
     Concatenation,
-    Literal(Case),
+    Literal(CaseFolding),
     Other,
 }
 
 /// One part of a pattern.
 #[derive(Debug)]
-pub(super) struct Piece {
+pub(super) struct PatternPiece {
     hir: Hir,
-    shape: Shape,
+    shape: GoShape,
     /// The height of Go's tree for it: capturing groups count, as they do there.
     pub(super) height: u32,
     /// The height of ours, in which groups that only capture do not stand.
@@ -29,10 +29,10 @@ pub(super) struct Piece {
     pub(super) copies: u32,
 }
 
-impl Piece {
-    pub(super) fn literal(hir: Hir, case: Case) -> Self {
+impl PatternPiece {
+    pub(super) fn literal(hir: Hir, case: CaseFolding) -> Self {
         Self {
-            shape: Shape::Literal(case),
+            shape: GoShape::Literal(case),
             ..Self::single(hir)
         }
     }
@@ -41,7 +41,7 @@ impl Piece {
     pub(super) fn single(hir: Hir) -> Self {
         Self {
             hir,
-            shape: Shape::Other,
+            shape: GoShape::Other,
             height: 1,
             depth: 1,
             copies: 1,
@@ -55,7 +55,7 @@ impl Piece {
     /// The part in a capturing group. Nobody asks what it captured, only whether all matched.
     pub(super) fn captured(self) -> Self {
         Self {
-            shape: Shape::Other,
+            shape: GoShape::Other,
             height: self.height + 1,
             ..self
         }
@@ -77,7 +77,7 @@ impl Piece {
         });
         Self {
             hir,
-            shape: Shape::Other,
+            shape: GoShape::Other,
             height,
             depth,
             copies,
@@ -87,9 +87,9 @@ impl Piece {
     /// One after the other. None is the empty text; one stays what it is.
     pub(super) fn concatenated(pieces: &mut Vec<Self>) -> Self {
         let first = pieces.first().map(|piece| piece.shape);
-        let one_string = matches!(first, Some(Shape::Literal(_)))
+        let one_string = matches!(first, Some(GoShape::Literal(_)))
             && pieces.iter().all(|piece| Some(piece.shape) == first);
-        let mut whole = Self::combined(pieces, Shape::Concatenation, Hir::concat);
+        let mut whole = Self::combined(pieces, GoShape::Concatenation, Hir::concat);
         if let (true, Some(shape)) = (one_string, first) {
             (whole.shape, whole.height) = (shape, 1);
         }
@@ -98,10 +98,10 @@ impl Piece {
 
     /// One of them.
     pub(super) fn alternated(pieces: &mut Vec<Self>) -> Self {
-        Self::combined(pieces, Shape::Alternation, Hir::alternation)
+        Self::combined(pieces, GoShape::Alternation, Hir::alternation)
     }
 
-    fn combined(pieces: &mut Vec<Self>, shape: Shape, make: fn(Vec<Hir>) -> Hir) -> Self {
+    fn combined(pieces: &mut Vec<Self>, shape: GoShape, make: fn(Vec<Hir>) -> Hir) -> Self {
         if pieces.len() == 1
             && let Some(only) = pieces.pop()
         {

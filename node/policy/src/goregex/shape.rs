@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use regex_syntax::hir::{Class, Hir, HirKind, Look, Repetition};
 
 use super::class::Library;
-use super::{Limits, parse, unicode};
+use super::{PatternLimits, parse, unicode};
 
 /// Bytes of a text that is built here.
 const TEXT_BYTES_MAX: usize = 512;
@@ -23,7 +23,7 @@ const ANYTHING: [char; 6] = ['a', ' ', ';', '/', '\'', 'é'];
 
 /// A pattern that was parsed.
 #[derive(Debug)]
-pub(crate) struct Shape(Hir);
+pub(crate) struct ParsedPattern(Hir);
 
 /// A place in a pattern where any number of characters of one class may stand, or just one.
 #[derive(Clone, Debug)]
@@ -56,10 +56,10 @@ impl Hole<'_> {
     }
 }
 
-impl Shape {
+impl ParsedPattern {
     /// Parses a pattern; None if it is none.
     pub(crate) fn of(pattern: &str) -> Option<Self> {
-        let limits = Limits::default();
+        let limits = PatternLimits::default();
         if pattern.len() > limits.pattern_bytes_max {
             return None;
         }

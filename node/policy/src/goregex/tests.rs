@@ -11,13 +11,13 @@ use std::println;
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
-use super::class::{Case, Classes, Library};
-use super::cursor::Cursor;
-use super::engine::Engine;
+use super::class::{CaseFolding, Classes, Library};
+use super::cursor::PatternCursor;
+use super::engine::RegexEngine;
 use super::set::{RUNE_MAX, RuneSet, SURROGATES};
-use super::unicode::{self, AsciiClass, Folds, Tables};
+use super::unicode::{self, AsciiClass, Folds, UnicodeTables};
 use super::vm::{self, Threads};
-use super::{Limits, parse};
+use super::{PatternLimits, parse};
 
 const VECTORS: &str = include_str!("../../tests/data/go-vectors.jsonl");
 const RANDOM: &str = include_str!("../../tests/data/go-random.jsonl");
@@ -38,11 +38,11 @@ const FNV_START: u64 = 0xCBF2_9CE4_8422_2325;
 fn class(pattern: &str) -> RuneSet {
     let bare = pattern.strip_prefix("(?i)");
     let case = if bare.is_some() {
-        Case::Folded
+        CaseFolding::Folded
     } else {
-        Case::Distinct
+        CaseFolding::Distinct
     };
-    let mut cursor = Cursor::new(bare.unwrap_or(pattern));
+    let mut cursor = PatternCursor::new(bare.unwrap_or(pattern));
     let mut library = Library::new(unicode::GO);
     let mut classes = Classes::new(&mut library, usize::MAX);
     let set = match classes.escape(&mut cursor, case).unwrap() {
@@ -83,7 +83,7 @@ fn every_letter_has_gos_likes() {
     let mut classes = Classes::new(&mut library, usize::MAX);
     let (mut count, mut sum) = (0, FNV_START);
     for rune in 0..=RUNE_MAX {
-        let set = classes.single(rune, Case::Folded);
+        let set = classes.single(rune, CaseFolding::Folded);
         let size: u32 = set.ranges().iter().map(|(lo, hi)| hi - lo + 1).sum();
         if size > 1 {
             count += usize::try_from(size).unwrap() - 1;
@@ -140,15 +140,15 @@ fn cases(words: &[&str]) -> Vec<Vector> {
 }
 
 /// How many of Go's verdicts would be others with these tables.
-fn differences(cases: &[Vector], tables: Tables) -> usize {
-    let limits = Limits {
+fn differences(cases: &[Vector], tables: UnicodeTables) -> usize {
+    let limits = PatternLimits {
         dfa_bytes_max: 0,
-        ..Limits::default()
+        ..PatternLimits::default()
     };
     let mut library = Library::new(tables);
     let differ = |case: &Vector| {
         let hir = parse::parse(&case.pattern, &limits, &mut library);
-        let engine = hir.and_then(|hir| Engine::new(&hir, &limits, &mut 0));
+        let engine = hir.and_then(|hir| RegexEngine::new(&hir, &limits, &mut 0));
         match (engine, &case.texts) {
             (Err(_), None) => 0,
             (Err(_), Some(texts)) => texts.len(),
@@ -192,27 +192,28 @@ fn with(classes: &'static [AsciiClass], class: AsciiClass) -> &'static [AsciiCla
 #[test]
 fn an_altered_class_of_perls_or_posix_is_noticed() {
     let mut count = 0;
-    let mut notice = |words: &[&str], class: AsciiClass, tables: &dyn Fn(AsciiClass) -> Tables| {
-        let cases = cases(words);
-        assert_eq!(differences(&cases, unicode::GO), 0, "{words:?}");
-        for altered in altered(class) {
-            let noticed = differences(&cases, tables(altered));
-            assert!(noticed > 0, "{altered:?}");
-            println!("{noticed} differences for {altered:?}");
-            count += 1;
-        }
-    };
+    let mut notice =
+        |words: &[&str], class: AsciiClass, tables: &dyn Fn(AsciiClass) -> UnicodeTables| {
+            let cases = cases(words);
+            assert_eq!(differences(&cases, unicode::GO), 0, "{words:?}");
+            for altered in altered(class) {
+                let noticed = differences(&cases, tables(altered));
+                assert!(noticed > 0, "{altered:?}");
+                println!("{noticed} differences for {altered:?}");
+                count += 1;
+            }
+        };
     for class in unicode::GO.perl {
         let upper = class.0.to_ascii_uppercase();
         let words = [&*format!("\\{}", class.0), &*format!("\\{upper}")];
-        notice(&words, *class, &|altered| Tables {
+        notice(&words, *class, &|altered| UnicodeTables {
             perl: with(unicode::GO.perl, altered),
             ..unicode::GO
         });
     }
     for class in unicode::GO.posix {
         let words = [&*format!("[:{}:]", class.0), &*format!("[:^{}:]", class.0)];
-        notice(&words, *class, &|altered| Tables {
+        notice(&words, *class, &|altered| UnicodeTables {
             posix: with(unicode::GO.posix, altered),
             ..unicode::GO
         });
@@ -234,7 +235,7 @@ fn an_altered_letter_is_noticed() {
     ] {
         let text = unicode::GO.unicode.replace(word, altered);
         assert_ne!(text, unicode::GO.unicode, "{word}");
-        let tables = Tables {
+        let tables = UnicodeTables {
             unicode: Box::leak(text.into_boxed_str()),
             ..unicode::GO
         };
@@ -314,7 +315,7 @@ fn table_of_differences() -> String {
     let mut library = Library::new(unicode::GO);
     let mut classes = Classes::new(&mut library, usize::MAX);
     for c in (0..=RUNE_MAX).filter_map(char::from_u32) {
-        let ours = classes.single(c.into(), Case::Folded);
+        let ours = classes.single(c.into(), CaseFolding::Folded);
         let mut theirs = ClassUnicode::new([ClassUnicodeRange::new(c, c)]);
         theirs.try_case_fold_simple().unwrap();
         let theirs = runes(&theirs);
@@ -346,12 +347,12 @@ fn threads_take_no_more_steps_than_their_cost_says() {
     for case in cases(&["(", "[", ".", "*", "+", "a"]) {
         let Ok(hir) = parse::parse(
             &case.pattern,
-            &Limits::default(),
+            &PatternLimits::default(),
             &mut Library::new(unicode::GO),
         ) else {
             continue;
         };
-        let nfa = super::engine::nfa(&hir, &Limits::default(), &mut 0).unwrap();
+        let nfa = super::engine::nfa(&hir, &PatternLimits::default(), &mut 0).unwrap();
         let cost = vm::cost(&nfa);
         let mut threads = Threads::new(&nfa);
         for (text, _) in case.texts.into_iter().flatten() {

@@ -14,7 +14,7 @@ pub(super) type AsciiClass = (&'static str, &'static [(u8, u8)]);
 /// What classes hold. There is one such set of tables, [`GO`]; tests alter a copy of it, to see
 /// that the vectors notice.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Tables {
+pub(super) struct UnicodeTables {
     pub(super) perl: &'static [AsciiClass],
     pub(super) posix: &'static [AsciiClass],
     /// The text of `unicode17.txt`.
@@ -22,7 +22,7 @@ pub(super) struct Tables {
 }
 
 /// The tables of Go 1.27.
-pub(super) const GO: Tables = Tables {
+pub(super) const GO: UnicodeTables = UnicodeTables {
     perl: &PERL,
     posix: &POSIX,
     unicode: include_str!("unicode17.txt"),
@@ -107,7 +107,7 @@ const CATEGORY_NAMES: [(&str, &str); 42] = [
     ("uppercaseletter", "Lu"),
 ];
 
-impl Tables {
+impl UnicodeTables {
     /// The ranges of `\d`, `\s` or `\w`, by the letter.
     pub(super) fn perl(&self, letter: char) -> Option<RuneSet> {
         let mut name = [0; 4];
@@ -191,13 +191,13 @@ fn is_called(table: &str, plain: &str) -> bool {
 }
 
 /// One table of the file: its words, over as many lines as it takes.
-struct Line {
+struct UnicodeTable {
     table: &'static str,
     name: &'static str,
     words: &'static str,
 }
 
-impl Line {
+impl UnicodeTable {
     fn ranges(&self) -> Option<Vec<(u32, u32)>> {
         let mut next = 0;
         let mut ranges = Vec::new();
@@ -218,16 +218,16 @@ fn hex(digits: &str) -> Option<u32> {
 
 /// The names of the tables of ranges.
 #[cfg(test)]
-pub(super) fn names(tables: Tables) -> impl Iterator<Item = &'static str> {
+pub(super) fn names(tables: UnicodeTables) -> impl Iterator<Item = &'static str> {
     lines(tables.unicode).map(|line| line.name)
 }
 
 /// The tables of ranges, in the order of the file.
-fn lines(unicode: &'static str) -> impl Iterator<Item = Line> {
+fn lines(unicode: &'static str) -> impl Iterator<Item = UnicodeTable> {
     tables(unicode).filter_map(|text| {
         let (table, rest) = text.split_once(' ')?;
         let (name, words) = rest.split_once(' ')?;
-        (table != "fold").then_some(Line { table, name, words })
+        (table != "fold").then_some(UnicodeTable { table, name, words })
     })
 }
 
@@ -253,7 +253,7 @@ pub(super) struct Folds {
 }
 
 impl Folds {
-    pub(super) fn new(tables: &Tables) -> Self {
+    pub(super) fn new(tables: &UnicodeTables) -> Self {
         let words = self::tables(tables.unicode)
             .find_map(|table| table.strip_prefix("fold "))
             .unwrap_or("");

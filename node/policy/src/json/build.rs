@@ -7,14 +7,14 @@ use core::ops::Range;
 use thiserror::Error;
 
 use super::letters::Letters;
-use super::{Json, Kind, Node};
+use super::{Json, Kind, TapeNode};
 
 /// Takes the nodes of one document in document order: an object's members as key, value, key,
 /// value. [`Builder::finish`] checks that they fit the text, so a mistake of the caller's walk
 /// becomes an error and never a wrong reading.
 #[derive(Debug)]
 pub struct Builder {
-    nodes: Vec<Node>,
+    nodes: Vec<TapeNode>,
     /// Arrays and objects that are not closed yet.
     open: Vec<u32>,
     depth: u32,
@@ -184,7 +184,7 @@ impl Builder {
             None if index > 0 => self.fail(span.start, BuildErrorKind::Shape),
             None => {}
         }
-        self.nodes.push(Node {
+        self.nodes.push(TapeNode {
             start,
             end,
             next,
@@ -239,7 +239,7 @@ struct Walk<'t> {
 }
 
 impl Walk<'_> {
-    fn node(&mut self, index: usize, node: &mut Node) -> Result<(), BuildError> {
+    fn node(&mut self, index: usize, node: &mut TapeNode) -> Result<(), BuildError> {
         self.close_until(index)?;
         let (start, end) = (node.start as usize, node.end as usize);
         let fail = |kind| Err(BuildError { at: start, kind });
@@ -280,7 +280,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn enter(&mut self, node: &Node, close: u8) {
+    fn enter(&mut self, node: &TapeNode, close: u8) {
         self.open
             .push((node.next as usize, node.end as usize, close));
         self.at = node.start as usize + 1;

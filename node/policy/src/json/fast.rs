@@ -13,7 +13,7 @@ use core::mem;
 use super::letters::{self, mark};
 use super::profile::number_fault;
 use super::unescape::{Unescaped, escape_len};
-use super::{Json, Kind, Node, ProfileLimits};
+use super::{Json, Kind, ProfileLimits, TapeNode};
 
 /// Keys of one object that are compared with each other as they come; when there are more, all
 /// are sorted at its end.
@@ -26,9 +26,9 @@ const NOTHING_CLOSES: u8 = 0;
 /// Memory of documents that are done with, for the next one.
 #[derive(Default)]
 pub struct Spare {
-    nodes: Vec<Node>,
-    open: Vec<Open>,
-    keys: Vec<Key>,
+    nodes: Vec<TapeNode>,
+    open: Vec<OpenContainer>,
+    keys: Vec<OpenKey>,
 }
 
 impl core::fmt::Debug for Spare {
@@ -57,9 +57,9 @@ impl Spare {
 
     /// Bytes that are kept.
     pub fn size_bytes(&self) -> usize {
-        self.nodes.capacity() * size_of::<Node>()
-            + self.open.capacity() * size_of::<Open>()
-            + self.keys.capacity() * size_of::<Key>()
+        self.nodes.capacity() * size_of::<TapeNode>()
+            + self.open.capacity() * size_of::<OpenContainer>()
+            + self.keys.capacity() * size_of::<OpenKey>()
     }
 }
 
@@ -73,7 +73,7 @@ pub fn read(text: String, limits: &ProfileLimits, spare: &mut Spare) -> Result<J
         open: mem::take(&mut spare.open),
         keys: mem::take(&mut spare.keys),
         count: 0,
-        here: Open::ROOT,
+        here: OpenContainer::ROOT,
         depth: 0,
     };
     tape.nodes.clear();
@@ -99,7 +99,7 @@ pub fn read(text: String, limits: &ProfileLimits, spare: &mut Spare) -> Result<J
 
 /// An array or object that is not closed yet, or what is around the root.
 #[derive(Clone, Copy)]
-struct Open {
+struct OpenContainer {
     /// Its closing byte.
     close: u8,
     /// A key of it has an escape.
@@ -111,7 +111,7 @@ struct Open {
     keys_from: usize,
 }
 
-impl Open {
+impl OpenContainer {
     const ROOT: Self = Self {
         close: NOTHING_CLOSES,
         has_escaped_key: false,
@@ -123,14 +123,14 @@ impl Open {
 
 /// A key of an object that is not closed yet.
 #[derive(Clone, Copy)]
-struct Key {
+struct OpenKey {
     mark: u64,
     node: u32,
 }
 
 /// Reads all there is. Here and below, None is the refusal.
 fn document(text: &str, limits: &ProfileLimits, tape: &mut Tape) -> Option<()> {
-    let mut cursor = Cursor { text, at: 0 };
+    let mut cursor = TextCursor { text, at: 0 };
     let mut first = cursor.peek()?;
     loop {
         // A member or element begins here, or the root.
@@ -168,11 +168,11 @@ fn document(text: &str, limits: &ProfileLimits, tape: &mut Tape) -> Option<()> {
             }
             b'-' | b'0'..=b'9' => {
                 cursor.number(limits)?;
-                tape.push(Node::new(Kind::Number, start, cursor.at));
+                tape.push(TapeNode::new(Kind::Number, start, cursor.at));
             }
             _ => {
                 let kind = cursor.word()?;
-                tape.push(Node::new(kind, start, cursor.at));
+                tape.push(TapeNode::new(kind, start, cursor.at));
             }
         }
         // A value ended here, and with it all that it is the last of.
@@ -198,7 +198,12 @@ fn document(text: &str, limits: &ProfileLimits, tape: &mut Tape) -> Option<()> {
 
 /// Takes a key and its colon, and gives the first byte of the value.
 #[inline(always)]
-fn key(first: u8, cursor: &mut Cursor<'_>, tape: &mut Tape, limits: &ProfileLimits) -> Option<u8> {
+fn key(
+    first: u8,
+    cursor: &mut TextCursor<'_>,
+    tape: &mut Tape,
+    limits: &ProfileLimits,
+) -> Option<u8> {
     if first != b'"' {
         return None;
     }
@@ -209,7 +214,7 @@ fn key(first: u8, cursor: &mut Cursor<'_>, tape: &mut Tape, limits: &ProfileLimi
         is_allowed_key(cursor.text, start, len, limits).then_some(())?;
         tape.here.has_escaped_key |= string.escaped;
     }
-    let own = Key {
+    let own = OpenKey {
         mark: mark(cursor.text.as_bytes().get(start as usize + 1..)?, len)?,
         node: tape.count,
     };
@@ -243,20 +248,20 @@ fn is_allowed_key(text: &str, start: u32, len: usize, limits: &ProfileLimits) ->
 
 /// Whether two keys with one mark are written differently.
 #[cold]
-fn is_another(text: &str, start: u32, end: u32, other: &Node) -> bool {
+fn is_another(text: &str, start: u32, end: u32, other: &TapeNode) -> bool {
     text.get(start as usize..end as usize) != text.get(other.start as usize..other.end as usize)
 }
 
 /// A place in the text. Small and free to copy, so that it need not be in memory.
 #[derive(Clone, Copy)]
-struct Cursor<'t> {
+struct TextCursor<'t> {
     text: &'t str,
     at: u32,
 }
 
 /// A string that was read.
 #[derive(Clone, Copy)]
-struct Text {
+struct StringToken {
     /// After its closing quote.
     end: u32,
     /// Printable ASCII without escapes.
@@ -264,18 +269,18 @@ struct Text {
     escaped: bool,
 }
 
-impl Text {
+impl StringToken {
     #[inline(always)]
-    fn node(self, start: u32) -> Node {
-        Node {
+    fn node(self, start: u32) -> TapeNode {
+        TapeNode {
             escaped: self.escaped,
             simple: self.plain,
-            ..Node::new(Kind::String, start, self.end)
+            ..TapeNode::new(Kind::String, start, self.end)
         }
     }
 }
 
-impl<'t> Cursor<'t> {
+impl<'t> TextCursor<'t> {
     /// The first byte that is not white space.
     #[inline(always)]
     fn peek(&mut self) -> Option<u8> {
@@ -308,7 +313,7 @@ impl<'t> Cursor<'t> {
 
     /// A string, from its first quote to the first one that no backslash hides.
     #[inline(always)]
-    fn string(&mut self) -> Option<Text> {
+    fn string(&mut self) -> Option<StringToken> {
         self.at += 1;
         self.at += letters::count_plain(self.rest()?);
         let plain = self.byte()? == b'"';
@@ -317,7 +322,7 @@ impl<'t> Cursor<'t> {
             (self.at, escaped) = self.rest_of_string()?;
         }
         self.at += 1;
-        Some(Text {
+        Some(StringToken {
             end: self.at,
             plain,
             escaped,
@@ -402,31 +407,31 @@ fn is_allowed_number(text: &str, limits: &ProfileLimits) -> bool {
 
 /// The nodes so far, and what is not closed yet.
 struct Tape {
-    nodes: Vec<Node>,
+    nodes: Vec<TapeNode>,
     /// How many those are.
     count: u32,
     /// The innermost array or object.
-    here: Open,
+    here: OpenContainer,
     /// Those around it.
-    open: Vec<Open>,
-    keys: Vec<Key>,
+    open: Vec<OpenContainer>,
+    keys: Vec<OpenKey>,
     depth: u32,
 }
 
 impl Tape {
     #[inline(always)]
-    fn push(&mut self, node: Node) {
+    fn push(&mut self, node: TapeNode) {
         self.count += 1;
         let next = self.count;
-        self.nodes.push(Node { next, ..node });
+        self.nodes.push(TapeNode { next, ..node });
     }
 
     #[inline(always)]
     fn enter(&mut self, kind: Kind, close: u8, start: u32, limits: &ProfileLimits) -> Option<()> {
         let node = self.count;
-        self.push(Node::new(kind, start, start));
+        self.push(TapeNode::new(kind, start, start));
         self.open.push(self.here);
-        self.here = Open {
+        self.here = OpenContainer {
             close,
             has_escaped_key: false,
             node,
@@ -440,7 +445,7 @@ impl Tape {
 
     /// Leaves what ends where `cursor` is.
     #[inline(always)]
-    fn leave(&mut self, cursor: Cursor<'_>, limits: &ProfileLimits) -> Option<()> {
+    fn leave(&mut self, cursor: TextCursor<'_>, limits: &ProfileLimits) -> Option<()> {
         let left = mem::replace(&mut self.here, self.open.pop()?);
         if left.close == b'}' {
             let count = left.count as usize;
@@ -478,7 +483,7 @@ impl Tape {
 }
 
 /// What a string means.
-fn meaning<'t>(text: &'t str, node: &Node) -> Cow<'t, str> {
+fn meaning<'t>(text: &'t str, node: &TapeNode) -> Cow<'t, str> {
     let written = inner_text(text, node);
     if node.escaped {
         Cow::Owned(Unescaped::new(written).collect())
@@ -488,7 +493,7 @@ fn meaning<'t>(text: &'t str, node: &Node) -> Cow<'t, str> {
 }
 
 /// What stands between a string's quotes.
-fn inner_text<'t>(text: &'t str, node: &Node) -> &'t str {
+fn inner_text<'t>(text: &'t str, node: &TapeNode) -> &'t str {
     let inner = node.start as usize + 1..node.end as usize - 1;
     text.get(inner).unwrap_or_default()
 }

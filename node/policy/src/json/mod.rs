@@ -63,7 +63,7 @@ impl Default for ProfileLimits {
 
 /// One value or key of a document.
 #[derive(Clone, Copy, Debug)]
-struct Node {
+struct TapeNode {
     /// First byte in the text; of a string its opening quote.
     start: u32,
     /// Byte after the last.
@@ -80,7 +80,7 @@ struct Node {
     simple: bool,
 }
 
-impl Node {
+impl TapeNode {
     /// Without what is in it, and its place on the tape left open.
     fn new(kind: Kind, start: u32, end: u32) -> Self {
         Self {
@@ -100,7 +100,7 @@ impl Node {
 pub struct Json {
     text: String,
     /// Document order; an object's members are its keys and values in turn. Never empty.
-    nodes: Vec<Node>,
+    nodes: Vec<TapeNode>,
     /// Deepest nesting of arrays and objects.
     depth: u32,
 }

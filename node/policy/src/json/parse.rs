@@ -131,7 +131,7 @@ pub fn parse_syntax(text: String, limits: &ProfileLimits) -> Result<Json, ParseE
             kind: ParseErrorKind::ByteOrderMark,
         });
     }
-    let mut parser = Parser {
+    let mut parser = JsonParser {
         text: &text,
         at: 0,
         builder: Builder::default(),
@@ -146,7 +146,7 @@ pub fn parse_syntax(text: String, limits: &ProfileLimits) -> Result<Json, ParseE
 
 /// What comes next inside the innermost array or object.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Next {
+enum NextToken {
     /// A value, or the end of the array or object that was just opened.
     FirstOrClose,
     /// A value after a comma, or the root.
@@ -155,30 +155,30 @@ enum Next {
     CommaOrClose,
 }
 
-struct Parser<'t> {
+struct JsonParser<'t> {
     text: &'t str,
     at: usize,
     builder: Builder,
     limits: &'t ProfileLimits,
 }
 
-impl Parser<'_> {
+impl JsonParser<'_> {
     fn document(&mut self) -> Result<(), ParseError> {
-        let mut next = Next::Item;
+        let mut next = NextToken::Item;
         loop {
             self.skip_space();
             let container = self.builder.container();
             next = match next {
-                Next::CommaOrClose => match container {
+                NextToken::CommaOrClose => match container {
                     None => break,
                     Some(container) => self.comma_or_close(container)?,
                 },
-                Next::FirstOrClose if self.closes(container) => {
+                NextToken::FirstOrClose if self.closes(container) => {
                     self.at += 1;
                     self.builder.close(self.at);
-                    Next::CommaOrClose
+                    NextToken::CommaOrClose
                 }
-                Next::FirstOrClose | Next::Item => {
+                NextToken::FirstOrClose | NextToken::Item => {
                     if container == Some(Kind::Object) {
                         self.key()?;
                     }
@@ -200,15 +200,15 @@ impl Parser<'_> {
         }
     }
 
-    fn comma_or_close(&mut self, container: Kind) -> Result<Next, ParseError> {
+    fn comma_or_close(&mut self, container: Kind) -> Result<NextToken, ParseError> {
         if self.peek() == Some(b',') {
             self.at += 1;
-            return Ok(Next::Item);
+            return Ok(NextToken::Item);
         }
         if self.closes(Some(container)) {
             self.at += 1;
             self.builder.close(self.at);
-            return Ok(Next::CommaOrClose);
+            return Ok(NextToken::CommaOrClose);
         }
         Err(self.expected(if container == Kind::Object {
             Expected::CommaOrBrace
@@ -231,20 +231,20 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn value(&mut self) -> Result<Next, ParseError> {
+    fn value(&mut self) -> Result<NextToken, ParseError> {
         let start = self.at;
         match self.peek() {
             Some(b'{') => {
                 self.deeper()?;
                 self.builder.open_object(start);
                 self.at += 1;
-                return Ok(Next::FirstOrClose);
+                return Ok(NextToken::FirstOrClose);
             }
             Some(b'[') => {
                 self.deeper()?;
                 self.builder.open_array(start);
                 self.at += 1;
-                return Ok(Next::FirstOrClose);
+                return Ok(NextToken::FirstOrClose);
             }
             Some(b'"') => self.string()?,
             Some(b'-' | b'0'..=b'9') => self.number()?,
@@ -255,7 +255,7 @@ impl Parser<'_> {
             Some(_) | None => return Err(self.expected(Expected::Value)),
         }
         self.bounded(start)?;
-        Ok(Next::CommaOrClose)
+        Ok(NextToken::CommaOrClose)
     }
 
     /// Before another array or object is opened: the limit on nesting, so that it bounds the work.

@@ -3,7 +3,7 @@
 use alloc::borrow::Cow;
 use core::ops::Range;
 
-use super::{Node, Unescaped};
+use super::{TapeNode, Unescaped};
 
 /// What a value is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,8 +40,8 @@ impl Kind {
 #[derive(Clone, Copy)]
 pub struct Value<'d> {
     text: &'d str,
-    nodes: &'d [Node],
-    node: &'d Node,
+    nodes: &'d [TapeNode],
+    node: &'d TapeNode,
     index: u32,
 }
 
@@ -58,7 +58,7 @@ impl core::fmt::Debug for Value<'_> {
 
 impl<'d> Value<'d> {
     #[inline]
-    pub(super) fn at(text: &'d str, nodes: &'d [Node], index: u32) -> Self {
+    pub(super) fn at(text: &'d str, nodes: &'d [TapeNode], index: u32) -> Self {
         let node = nodes
             .get(index as usize)
             .expect("a finished tape links only to its own nodes");
@@ -305,7 +305,7 @@ impl<'d> Value<'d> {
 #[derive(Clone)]
 pub struct Elements<'d> {
     text: &'d str,
-    nodes: &'d [Node],
+    nodes: &'d [TapeNode],
     at: u32,
     left: u32,
 }
@@ -336,7 +336,7 @@ impl<'d> Iterator for Elements<'d> {
 #[derive(Clone)]
 pub struct Entries<'d> {
     text: &'d str,
-    nodes: &'d [Node],
+    nodes: &'d [TapeNode],
     at: u32,
     left: u32,
 }

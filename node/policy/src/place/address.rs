@@ -13,10 +13,10 @@ use crate::limits::PLACE_TEXT_BYTES;
 
 /// The list of a `url_in`.
 #[derive(Debug)]
-pub(crate) struct Places(Box<[Place]>);
+pub(crate) struct AllowedUrls(Box<[AllowedUrl]>);
 
 #[derive(Debug)]
-struct Place {
+struct AllowedUrl {
     scheme: Box<str>,
     host: HostRule,
     port: Option<u16>,
@@ -34,7 +34,7 @@ enum HostRule {
 }
 
 /// An address that ordinary parsers read alike, without query and fragment, its dots resolved.
-struct Address {
+struct PlainUrl {
     url: Url,
     /// Where a server that merges slashes and drops parameters finds it, if that may differ.
     merged: Option<Url>,
@@ -71,12 +71,12 @@ pub(crate) enum PlaceFault {
     User,
 }
 
-impl Places {
+impl AllowedUrls {
     /// Reads a list; a fault comes with the index of its member.
     pub(crate) fn of<'t>(list: impl Iterator<Item = &'t str>) -> Result<Self, (usize, PlaceFault)> {
         let places: Result<Vec<_>, _> = list
             .enumerate()
-            .map(|(index, text)| Place::parse(text).map_err(|fault| (index, fault)))
+            .map(|(index, text)| AllowedUrl::parse(text).map_err(|fault| (index, fault)))
             .collect();
         Ok(Self(places?.into()))
     }
@@ -90,7 +90,7 @@ impl Places {
     }
 }
 
-impl Place {
+impl AllowedUrl {
     fn parse(text: &str) -> Result<Self, PlaceFault> {
         let (scheme, rest) = text.split_once("://").ok_or(PlaceFault::NotAbsolute)?;
         let below = rest.strip_prefix("*.");
@@ -98,7 +98,7 @@ impl Place {
         if text.contains('*') {
             return Err(PlaceFault::Star);
         }
-        let Address { url, merged } = read_address(&text)?;
+        let PlainUrl { url, merged } = read_address(&text)?;
         if !matches!(url.scheme(), "http" | "https" | "ws" | "wss" | "ftp") {
             return Err(PlaceFault::Scheme);
         }
@@ -120,8 +120,8 @@ impl Place {
         })
     }
 
-    fn has(&self, address: &Address) -> bool {
-        let Address { url, merged } = address;
+    fn has(&self, address: &PlainUrl) -> bool {
+        let PlainUrl { url, merged } = address;
         let host = match (&self.host, url.host()) {
             (HostRule::Is(own), Some(other)) => *own == other.to_owned(),
             (HostRule::Below(suffix), Some(Host::Domain(name))) => {
@@ -149,7 +149,7 @@ fn is_below(path: &str, own: &str) -> bool {
 }
 
 /// Reads an absolute address that no two parsers take for different ones.
-fn read_address(text: &str) -> Result<Address, PlaceFault> {
+fn read_address(text: &str) -> Result<PlainUrl, PlaceFault> {
     if text.len() > PLACE_TEXT_BYTES {
         return Err(PlaceFault::NotAbsolute);
     }
@@ -186,7 +186,7 @@ fn read_address(text: &str) -> Result<Address, PlaceFault> {
     }
     let may_differ = path.contains("//") || path.contains(';');
     let merged = may_differ.then(|| read(Slashes::Merged)).transpose()?;
-    Ok(Address { url, merged })
+    Ok(PlainUrl { url, merged })
 }
 
 /// Whether the host is written as it is read: nothing is mapped (full-width letters, other dots,

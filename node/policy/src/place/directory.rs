@@ -10,10 +10,10 @@ use crate::limits::PLACE_TEXT_BYTES;
 
 /// The list of a `path_in`.
 #[derive(Debug)]
-pub(crate) struct Directories(Box<[Directory]>);
+pub(crate) struct Directories(Box<[AllowedDirectory]>);
 
 #[derive(Debug)]
-struct Directory {
+struct AllowedDirectory {
     absolute: bool,
     segments: Box<[Box<str>]>,
 }
@@ -42,7 +42,7 @@ impl Directories {
     ) -> Result<Self, (usize, DirectoryFault)> {
         let directories: Result<Vec<_>, _> = list
             .enumerate()
-            .map(|(index, text)| Directory::parse(text).map_err(|fault| (index, fault)))
+            .map(|(index, text)| AllowedDirectory::parse(text).map_err(|fault| (index, fault)))
             .collect();
         Ok(Self(directories?.into()))
     }
@@ -53,7 +53,7 @@ impl Directories {
     }
 }
 
-impl Directory {
+impl AllowedDirectory {
     fn parse(text: &str) -> Result<Self, DirectoryFault> {
         read_path(text)?;
         let segments: Vec<Box<str>> = segments(text).map(Into::into).collect();

@@ -7,5 +7,5 @@ mod address;
 mod directory;
 mod disguise;
 
-pub(crate) use self::address::Places;
+pub(crate) use self::address::AllowedUrls;
 pub(crate) use self::directory::Directories;

@@ -12,13 +12,13 @@ use crate::limits::{PLACE_TEXT_BYTES, REGEX_TEXT_BYTES, STEPS_PER_BYTE};
 use crate::model::{Find, ResultRule};
 
 /// One rule at work on one message.
-pub(super) struct Search<'p> {
+pub(super) struct RuleSearch<'p> {
     pub(super) rule: &'p ResultRule,
     pub(super) count: u64,
     steps: usize,
 }
 
-impl<'p> Search<'p> {
+impl<'p> RuleSearch<'p> {
     pub(super) fn new(rule: &'p ResultRule) -> Self {
         Self {
             rule,

@@ -10,7 +10,7 @@ use core::cmp::Ordering;
 use regex_automata::util::pool::Pool;
 
 use super::references::References;
-use super::{Check, INTEGER, Name, NodeIndex, Properties, Schema, Unusable};
+use super::{INTEGER, KeywordCheck, NodeIndex, Properties, PropertyName, Schema, Unusable};
 use crate::constant::number;
 use crate::finding::{pointer_of, shortened};
 use crate::fold::folded;
@@ -35,7 +35,7 @@ const OTHER_DIALECT: &str = "names another dialect than 2020-12 or draft 7, or a
 
 /// What is built of a keyword, or what is wrong with it.
 type Built<T> = Result<T, &'static str>;
-type Checks = Vec<(&'static str, Check)>;
+type Checks = Vec<(&'static str, KeywordCheck)>;
 
 struct SchemaBuilder<'d> {
     root: Value<'d>,
@@ -68,7 +68,7 @@ impl Schema {
                 .ok_or_else(|| whole("$id", "or below is no address, or stands twice"))?,
             sources: Vec::new(),
             indexes: BTreeMap::new(),
-            compiler: Compiler::new(goregex::Limits::default()),
+            compiler: Compiler::new(goregex::PatternLimits::default()),
             patterns: Vec::new(),
             pattern_indexes: BTreeMap::new(),
         };
@@ -76,8 +76,9 @@ impl Schema {
             .node(root)
             .map_err(|why| whole("inputSchema", why))?;
         let nodes = builder.nodes();
-        *cost +=
-            builder.compiler.made_bytes() + text.len() + builder.sources.len() * size_of::<Check>();
+        *cost += builder.compiler.made_bytes()
+            + text.len()
+            + builder.sources.len() * size_of::<KeywordCheck>();
         let (nodes, patterns) = (nodes?, builder.patterns);
         Ok(Self {
             json,
@@ -151,7 +152,7 @@ impl<'d> SchemaBuilder<'d> {
 
     fn checks(&mut self, schema: Value<'d>) -> Result<Checks, Unusable> {
         if schema.as_bool() == Some(false) {
-            return Ok(vec![("false", Check::Never)]);
+            return Ok(vec![("false", KeywordCheck::Never)]);
         }
         if schema
             .get("$schema")
@@ -199,48 +200,50 @@ impl<'d> SchemaBuilder<'d> {
                     .references
                     .target(schema)
                     .ok_or("names nothing in this schema")?;
-                Check::All(vec![self.node(target)?])
+                KeywordCheck::All(vec![self.node(target)?])
             }
-            "allOf" => Check::All(self.list(value)?),
-            "anyOf" => Check::Count(self.list(value)?, 1..=u64::MAX),
-            "oneOf" => Check::Count(self.list(value)?, 1..=1),
-            "not" => Check::Count(vec![self.node(value)?], 0..=0),
-            "if" => Check::Conditional(
+            "allOf" => KeywordCheck::All(self.list(value)?),
+            "anyOf" => KeywordCheck::Count(self.list(value)?, 1..=u64::MAX),
+            "oneOf" => KeywordCheck::Count(self.list(value)?, 1..=1),
+            "not" => KeywordCheck::Count(vec![self.node(value)?], 0..=0),
+            "if" => KeywordCheck::Conditional(
                 self.node(value)?,
                 self.optional(schema, "then")?,
                 self.optional(schema, "else")?,
             ),
             "properties" | "patternProperties" | "additionalProperties" => {
-                if matches!(checks.last(), Some((_, Check::Properties(_)))) {
+                if matches!(checks.last(), Some((_, KeywordCheck::Properties(_)))) {
                     return Ok(());
                 }
-                Check::Properties(self.properties(schema)?)
+                KeywordCheck::Properties(self.properties(schema)?)
             }
-            "propertyNames" => Check::PropertyNames(self.node(value)?),
+            "propertyNames" => KeywordCheck::PropertyNames(self.node(value)?),
             "dependencies" | "dependentRequired" | "dependentSchemas" => {
                 for (key, then) in of_kind(value, Kind::Object)?.entries() {
                     let then = if then.kind() == Kind::Array {
                         required(then)?
                     } else {
-                        Check::All(vec![self.node(then)?])
+                        KeywordCheck::All(vec![self.node(then)?])
                     };
-                    checks.push((keyword, Check::Dependent(name(key)?, Box::new(then))));
+                    checks.push((keyword, KeywordCheck::Dependent(name(key)?, Box::new(then))));
                 }
                 return Ok(());
             }
-            "prefixItems" => Check::Items(self.list(value)?, self.optional(schema, "items")?),
+            "prefixItems" => {
+                KeywordCheck::Items(self.list(value)?, self.optional(schema, "items")?)
+            }
             "items" if self.is_draft_7 && value.kind() == Kind::Array => {
-                Check::Items(self.list(value)?, self.optional(schema, "additionalItems")?)
+                KeywordCheck::Items(self.list(value)?, self.optional(schema, "additionalItems")?)
             }
             "items" if schema.get("prefixItems").is_none() => {
-                Check::Items(Vec::new(), Some(self.node(value)?))
+                KeywordCheck::Items(Vec::new(), Some(self.node(value)?))
             }
-            "contains" => Check::Contains(
+            "contains" => KeywordCheck::Contains(
                 self.node(value)?,
                 count("minContains", 1)?..=count("maxContains", u64::MAX)?,
             ),
-            "pattern" => Check::Pattern(self.pattern(value)?),
-            "uniqueItems" if value.as_bool().ok_or(WRONG_VALUE)? => Check::Unique,
+            "pattern" => KeywordCheck::Pattern(self.pattern(value)?),
+            "uniqueItems" if value.as_bool().ok_or(WRONG_VALUE)? => KeywordCheck::Unique,
             "additionalItems" | "else" | "items" | "maxContains" | "minContains" | "then"
             | "uniqueItems" => return Ok(()),
             _ => assertion(keyword, value)?,
@@ -288,21 +291,21 @@ impl<'d> SchemaBuilder<'d> {
 }
 
 /// A keyword that holds no schema.
-fn assertion(keyword: &str, value: Value<'_>) -> Built<Check> {
+fn assertion(keyword: &str, value: Value<'_>) -> Built<KeywordCheck> {
     let bound = |holds: fn(Ordering) -> bool| {
         let near = value.number_text().and_then(|text| text.parse().ok());
-        near.map(|near| Check::Bound(number(value), near, holds))
+        near.map(|near| KeywordCheck::Bound(number(value), near, holds))
             .ok_or(WRONG_VALUE)
     };
     Ok(match keyword {
-        "type" if value.kind() == Kind::Array => Check::Type(
+        "type" if value.kind() == Kind::Array => KeywordCheck::Type(
             value
                 .elements()
                 .try_fold(0, |all, one| type_bit(one).map(|bit| all | bit))?,
         ),
-        "type" => Check::Type(type_bit(value)?),
-        "const" => Check::Enum(vec![value.index()]),
-        "enum" => Check::Enum(
+        "type" => KeywordCheck::Type(type_bit(value)?),
+        "const" => KeywordCheck::Enum(vec![value.index()]),
+        "enum" => KeywordCheck::Enum(
             of_kind(value, Kind::Array)?
                 .elements()
                 .map(Value::index)
@@ -315,14 +318,14 @@ fn assertion(keyword: &str, value: Value<'_>) -> Built<Check> {
         "exclusiveMaximum" => bound(Ordering::is_lt)?,
         "multipleOf" => {
             let positive = number(value).filter(|step| matches!(step.parts(), (false, 1.., _)));
-            Check::MultipleOf(positive.ok_or(WRONG_VALUE)?)
+            KeywordCheck::MultipleOf(positive.ok_or(WRONG_VALUE)?)
         }
-        "minLength" => Check::Length(Kind::String, whole(value)?..=u64::MAX),
-        "maxLength" => Check::Length(Kind::String, 0..=whole(value)?),
-        "minItems" => Check::Length(Kind::Array, whole(value)?..=u64::MAX),
-        "maxItems" => Check::Length(Kind::Array, 0..=whole(value)?),
-        "minProperties" => Check::Length(Kind::Object, whole(value)?..=u64::MAX),
-        "maxProperties" => Check::Length(Kind::Object, 0..=whole(value)?),
+        "minLength" => KeywordCheck::Length(Kind::String, whole(value)?..=u64::MAX),
+        "maxLength" => KeywordCheck::Length(Kind::String, 0..=whole(value)?),
+        "minItems" => KeywordCheck::Length(Kind::Array, whole(value)?..=u64::MAX),
+        "maxItems" => KeywordCheck::Length(Kind::Array, 0..=whole(value)?),
+        "minProperties" => KeywordCheck::Length(Kind::Object, whole(value)?..=u64::MAX),
+        "maxProperties" => KeywordCheck::Length(Kind::Object, 0..=whole(value)?),
         _ => return Err(WRONG_VALUE),
     })
 }
@@ -341,17 +344,17 @@ fn type_bit(name: Value<'_>) -> Built<u8> {
     Ok(1 << kind as u8)
 }
 
-fn required(names: Value<'_>) -> Built<Check> {
+fn required(names: Value<'_>) -> Built<KeywordCheck> {
     of_kind(names, Kind::Array)?
         .elements()
         .map(name)
         .collect::<Built<_>>()
-        .map(Check::Required)
+        .map(KeywordCheck::Required)
 }
 
-fn name(text: Value<'_>) -> Built<Name> {
+fn name(text: Value<'_>) -> Built<PropertyName> {
     let text = text.as_str().ok_or(WRONG_VALUE)?;
-    Ok(Name {
+    Ok(PropertyName {
         folded: folded(&text).into(),
         exact: text.into(),
     })
@@ -382,25 +385,25 @@ fn ends(nodes: &[Checks], at: NodeIndex, depth: usize, finished: &mut [bool]) ->
     all_end
 }
 
-fn on_same_value(check: &Check) -> Vec<NodeIndex> {
+fn on_same_value(check: &KeywordCheck) -> Vec<NodeIndex> {
     match check {
-        Check::All(nodes) | Check::Count(nodes, _) => nodes.clone(),
-        Check::Conditional(test, then, otherwise) => {
+        KeywordCheck::All(nodes) | KeywordCheck::Count(nodes, _) => nodes.clone(),
+        KeywordCheck::Conditional(test, then, otherwise) => {
             [*test].into_iter().chain(*then).chain(*otherwise).collect()
         }
-        Check::Dependent(_, check) => on_same_value(check),
-        Check::Bound(..)
-        | Check::Contains(..)
-        | Check::Enum(_)
-        | Check::Items(..)
-        | Check::Length(..)
-        | Check::MultipleOf(_)
-        | Check::Never
-        | Check::Pattern(_)
-        | Check::Properties(_)
-        | Check::PropertyNames(_)
-        | Check::Required(_)
-        | Check::Type(_)
-        | Check::Unique => Vec::new(),
+        KeywordCheck::Dependent(_, check) => on_same_value(check),
+        KeywordCheck::Bound(..)
+        | KeywordCheck::Contains(..)
+        | KeywordCheck::Enum(_)
+        | KeywordCheck::Items(..)
+        | KeywordCheck::Length(..)
+        | KeywordCheck::MultipleOf(_)
+        | KeywordCheck::Never
+        | KeywordCheck::Pattern(_)
+        | KeywordCheck::Properties(_)
+        | KeywordCheck::PropertyNames(_)
+        | KeywordCheck::Required(_)
+        | KeywordCheck::Type(_)
+        | KeywordCheck::Unique => Vec::new(),
     }
 }

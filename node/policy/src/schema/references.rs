@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use url::Url;
 
 use crate::json::{Kind, Value};
-use crate::subschemas::{Holds, holds};
+use crate::subschemas::{SubschemaForm, holds};
 
 /// The address of a schema that names none.
 const BASE: &str = "schema://tool/";
@@ -56,8 +56,8 @@ impl<'d> References<'d> {
         base.set_fragment(None);
         for (key, value) in schema.entries() {
             match holds(&key.as_str()?) {
-                Some(Holds::Directly) => self.add(value, &base)?,
-                Some(Holds::ByName) => value
+                Some(SubschemaForm::Directly) => self.add(value, &base)?,
+                Some(SubschemaForm::ByName) => value
                     .entries()
                     .try_for_each(|(_, one)| self.add(one, &base))?,
                 None => {}

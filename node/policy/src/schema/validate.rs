@@ -4,7 +4,7 @@
 use core::ops::RangeInclusive;
 
 use super::equal::{all, equal, is_unique};
-use super::{Check, INTEGER, Misfit, Name, NodeIndex, Properties, Schema};
+use super::{INTEGER, KeywordCheck, Misfit, NodeIndex, Properties, PropertyName, Schema};
 use crate::constant::number;
 use crate::fold::folds_to;
 use crate::json::{Kind, Value};
@@ -34,7 +34,7 @@ impl Schema {
         self.validate(value)?;
         let mut checks = self.nodes.first().into_iter().flatten();
         let named = checks.find_map(|(_, check)| {
-            if let Check::Properties(properties) = check {
+            if let KeywordCheck::Properties(properties) = check {
                 Some(&*properties.named)
             } else {
                 None
@@ -103,7 +103,7 @@ impl Validation<'_> {
             .ok_or_else(|| doubt(under, value))?;
         self.depth += 1;
         let judged = checks.iter().try_for_each(|(keyword, check)| {
-            let is_false = matches!(check, Check::Never);
+            let is_false = matches!(check, KeywordCheck::Never);
             self.check(if is_false { under } else { keyword }, check, value)
         });
         self.depth -= 1;
@@ -125,16 +125,16 @@ impl Validation<'_> {
     fn check(
         &mut self,
         keyword: &'static str,
-        check: &Check,
+        check: &KeywordCheck,
         value: Value<'_>,
     ) -> Result<(), Misfit> {
         let fits = match (check, value.kind()) {
-            (Check::All(nodes), _) => {
+            (KeywordCheck::All(nodes), _) => {
                 return nodes
                     .iter()
                     .try_for_each(|at| self.node(*at, keyword, value));
             }
-            (Check::Conditional(test, then, otherwise), _) => {
+            (KeywordCheck::Conditional(test, then, otherwise), _) => {
                 let branch = if self.fits(*test, keyword, value)? {
                     then
                 } else {
@@ -142,25 +142,25 @@ impl Validation<'_> {
                 };
                 return branch.map_or(Ok(()), |at| self.node(at, keyword, value));
             }
-            (Check::Count(nodes, wanted), _) => {
+            (KeywordCheck::Count(nodes, wanted), _) => {
                 Some(self.count(keyword, nodes.iter().map(|at| (*at, value)), wanted)?)
             }
-            (Check::Contains(at, wanted), Kind::Array) => {
+            (KeywordCheck::Contains(at, wanted), Kind::Array) => {
                 Some(self.count(keyword, value.elements().map(|one| (*at, one)), wanted)?)
             }
-            (Check::Dependent(name, then), _) => match self.has(value, name) {
+            (KeywordCheck::Dependent(name, then), _) => match self.has(value, name) {
                 Some(true) => return self.check(keyword, then, value),
                 has => has.map(|_| true),
             },
-            (Check::Items(first, rest), _) => {
+            (KeywordCheck::Items(first, rest), _) => {
                 let mut pairs = first
                     .iter()
                     .chain(rest.iter().cycle())
                     .zip(value.elements());
                 return pairs.try_for_each(|(at, element)| self.node(*at, keyword, element));
             }
-            (Check::Properties(properties), _) => return self.properties(properties, value),
-            (Check::PropertyNames(at), _) => {
+            (KeywordCheck::Properties(properties), _) => return self.properties(properties, value),
+            (KeywordCheck::PropertyNames(at), _) => {
                 return value
                     .entries()
                     .try_for_each(|(key, _)| self.node(*at, keyword, key));
@@ -172,30 +172,32 @@ impl Validation<'_> {
 
     /// A check that holds no schema. One that is about another type holds.
     #[inline]
-    fn assertion(&mut self, check: &Check, value: Value<'_>) -> Option<bool> {
+    fn assertion(&mut self, check: &KeywordCheck, value: Value<'_>) -> Option<bool> {
         let bit: u8 = 1 << value.kind() as u8;
         match (check, value.kind()) {
-            (Check::Never, _) => Some(false),
-            (Check::Type(bits), Kind::Number) if bits & (bit | INTEGER) != 0 => {
+            (KeywordCheck::Never, _) => Some(false),
+            (KeywordCheck::Type(bits), Kind::Number) if bits & (bit | INTEGER) != 0 => {
                 Some(number(value)?.is_integer() || bits & bit != 0)
             }
-            (Check::Type(bits), _) => Some(bits & bit != 0),
-            (Check::Bound(Some(bound), _, holds), Kind::Number) => {
+            (KeywordCheck::Type(bits), _) => Some(bits & bit != 0),
+            (KeywordCheck::Bound(Some(bound), _, holds), Kind::Number) => {
                 Some(holds(number(value)?.cmp(bound)))
             }
-            (Check::Bound(None, bound, holds), Kind::Number) => {
+            (KeywordCheck::Bound(None, bound, holds), Kind::Number) => {
                 let near: f64 = number(value).and_then(|_| value.raw().parse().ok())?;
                 near.partial_cmp(bound)
                     .filter(|order| order.is_ne())
                     .map(holds)
             }
-            (Check::MultipleOf(step), Kind::Number) => Some(number(value)?.is_multiple_of(*step)),
-            (Check::Enum(members), _) => {
+            (KeywordCheck::MultipleOf(step), Kind::Number) => {
+                Some(number(value)?.is_multiple_of(*step))
+            }
+            (KeywordCheck::Enum(members), _) => {
                 let members = members.iter().map(|index| self.schema.json.value(*index));
                 let differences = members.map(|one| Some(!equal(one, value, &mut self.steps)?));
                 Some(!all(differences)?)
             }
-            (Check::Length(Kind::String, wanted), Kind::String) => {
+            (KeywordCheck::Length(Kind::String, wanted), Kind::String) => {
                 self.spend(value.span().len() / 2)?;
                 let length = match value.as_plain_str() {
                     Some(plain) => plain.chars().count(),
@@ -203,14 +205,14 @@ impl Validation<'_> {
                 };
                 Some(wanted.contains(&(length as u64)))
             }
-            (Check::Length(of, wanted), kind) if *of == kind => {
+            (KeywordCheck::Length(of, wanted), kind) if *of == kind => {
                 Some(wanted.contains(&(value.len() as u64)))
             }
-            (Check::Pattern(at), Kind::String) => self.matches(*at, value),
-            (Check::Required(names), Kind::Object) => {
+            (KeywordCheck::Pattern(at), Kind::String) => self.matches(*at, value),
+            (KeywordCheck::Required(names), Kind::Object) => {
                 all(names.iter().map(|name| self.has(value, name)))
             }
-            (Check::Unique, Kind::Array) => is_unique(value, &mut self.steps),
+            (KeywordCheck::Unique, Kind::Array) => is_unique(value, &mut self.steps),
             _ => Some(true),
         }
     }
@@ -232,7 +234,7 @@ impl Validation<'_> {
         Ok(wanted.contains(&count))
     }
 
-    fn has(&mut self, object: Value<'_>, name: &Name) -> Option<bool> {
+    fn has(&mut self, object: Value<'_>, name: &PropertyName) -> Option<bool> {
         self.spend(1 + object.len())?;
         let mut folds = false;
         for (key, _) in object.entries_of_length([name.exact.len(), name.folded.len()]) {

@@ -4,8 +4,8 @@ use proptest::prelude::{ProptestConfig, prop, proptest};
 
 use tollbook_policy::json::{Kind, Value};
 use tollbook_policy::{
-    Counters, Explanation, LimitCause, Policy, Seen, Step, Trace, TracedCondition, TracedStep,
-    Truth, Why,
+    Counters, Explanation, IndeterminateReason, LimitCause, Policy, Trace, TraceStep,
+    TracedCondition, TracedStep, TracedValue, Truth,
 };
 
 use crate::common::{document, load, run};
@@ -19,18 +19,18 @@ fn first_denial(trace: &Trace<'_, '_>, tool: &str) -> Option<(String, Option<&'s
         }
         return Some(match step.step {
             // A tool named `*` is hidden by nothing: `hide` cannot name it.
-            Step::Hide => (format!("/hide/{tool}"), None),
-            Step::Default => ("/default".to_owned(), None),
-            Step::Deny => (format!("/tools/{tool}/deny"), None),
-            Step::Only => (format!("/tools/{tool}/only"), None),
-            Step::Schema => (format!("/tools/{tool}/schema"), None),
-            Step::Require => {
+            TraceStep::Hide => (format!("/hide/{tool}"), None),
+            TraceStep::Default => ("/default".to_owned(), None),
+            TraceStep::Deny => (format!("/tools/{tool}/deny"), None),
+            TraceStep::Only => (format!("/tools/{tool}/only"), None),
+            TraceStep::Schema => (format!("/tools/{tool}/schema"), None),
+            TraceStep::Require => {
                 let conditions = step.rules.iter().flat_map(|rule| &rule.conditions);
                 let mut unmet = conditions.filter(|one| one.truth != Truth::True);
                 (unmet.next().expect("one is unmet").row.rule.clone(), None)
             }
-            Step::DenyIf => first_match(step),
-            Step::Limits => {
+            TraceStep::DenyIf => first_match(step),
+            TraceStep::Limits => {
                 let mut spent = step.limits.iter().filter(|limit| limit.denies.is_some());
                 let limit = spent.next().expect("one denies");
                 let reason = match limit.denies.expect("it denies") {
@@ -91,7 +91,11 @@ fn hold(policy: &Policy, counters: &mut Counters, tool: &str, args: Option<Value
         Some(Explanation { pointer, .. }) => {
             let pointer = pointer.expect("each denial of a policy has a place");
             let is_row = trace.steps.iter().any(|step| {
-                step.decides && matches!(step.step, Step::Require | Step::DenyIf | Step::Limits)
+                step.decides
+                    && matches!(
+                        step.step,
+                        TraceStep::Require | TraceStep::DenyIf | TraceStep::Limits
+                    )
             });
             assert_eq!(marks.len(), if is_row { 2 } else { 1 }, "{marks:?}");
             assert!(!is_row || marks[1] == pointer, "{marks:?} {pointer}");
@@ -115,27 +119,36 @@ fn consistent(condition: &TracedCondition<'_, '_>, args: Option<Value<'_>>) {
     );
     assert_eq!(condition.elements.is_some(), condition.path.contains("[*]"));
     match (condition.seen, condition.why) {
-        (Seen::Indeterminate, why) => {
+        (TracedValue::Indeterminate, why) => {
             assert!(matches!(
                 why,
-                Some(Why::KeyFolds | Why::NotArray | Why::NotObject)
+                Some(
+                    IndeterminateReason::KeyFolds
+                        | IndeterminateReason::NotArray
+                        | IndeterminateReason::NotObject
+                )
             ));
         }
-        (Seen::Absent | Seen::NoElements | Seen::Sum(_), why) => assert_eq!(why, None),
-        (Seen::Value(value), Some(why)) => {
+        (TracedValue::Absent | TracedValue::NoElements | TracedValue::Sum(_), why) => {
+            assert_eq!(why, None);
+        }
+        (TracedValue::Value(value), Some(why)) => {
             assert!(!matches!(
                 why,
-                Why::KeyFolds | Why::NotArray | Why::NotObject
+                IndeterminateReason::KeyFolds
+                    | IndeterminateReason::NotArray
+                    | IndeterminateReason::NotObject
             ));
             assert!(value.kind() != Kind::Null);
         }
-        (Seen::Value(_), None) => {}
+        (TracedValue::Value(_), None) => {}
     }
     let deciding = condition
         .elements
         .as_ref()
         .and_then(|all| all.deciding.as_ref());
-    let Some((place, Seen::Value(value))) = deciding.map(|place| (place, condition.seen)) else {
+    let Some((place, TracedValue::Value(value))) = deciding.map(|place| (place, condition.seen))
+    else {
         return;
     };
     // The place that it names holds the very value that it shows.
@@ -166,7 +179,12 @@ proptest! {
     }
 }
 
-fn condition_of(path: &str, op: &str, value: &str, args: &str) -> (Truth, Option<Why>, String) {
+fn condition_of(
+    path: &str,
+    op: &str,
+    value: &str,
+    args: &str,
+) -> (Truth, Option<IndeterminateReason>, String) {
     let text = format!(
         r#"{{"version":"1","tools":{{"t":{{"deny_if":[{{"conditions":
         [{{"path":{path:?},"op":"{op}","value":{value}}}]}}]}}}}}}"#
@@ -183,57 +201,47 @@ fn condition_of(path: &str, op: &str, value: &str, args: &str) -> (Truth, Option
 
 #[test]
 fn why_something_is_indeterminate_is_named() {
+    use IndeterminateReason::{AmbiguousNumber, KeyFolds, NotArray, NotObject, WrongType};
+
     for (path, op, value, args, why) in [
-        ("args.a", "eq", "1", r#"{"A":1}"#, Why::KeyFolds),
-        ("args.a.b", "eq", "1", r#"{"a":1}"#, Why::NotObject),
-        ("args.a[0]", "eq", "1", r#"{"a":{}}"#, Why::NotArray),
-        ("args.a[*]", "eq", "1", r#"{"a":"x"}"#, Why::NotArray),
-        ("args.a", "eq", "1", r#"{"a":"1"}"#, Why::WrongType),
-        ("args.a", "lt", "1", r#"{"a":"1"}"#, Why::WrongType),
+        ("args.a", "eq", "1", r#"{"A":1}"#, KeyFolds),
+        ("args.a.b", "eq", "1", r#"{"a":1}"#, NotObject),
+        ("args.a[0]", "eq", "1", r#"{"a":{}}"#, NotArray),
+        ("args.a[*]", "eq", "1", r#"{"a":"x"}"#, NotArray),
+        ("args.a", "eq", "1", r#"{"a":"1"}"#, WrongType),
+        ("args.a", "lt", "1", r#"{"a":"1"}"#, WrongType),
         (
             "args.a",
             "lt",
             "1",
             r#"{"a":9007199254740993}"#,
-            Why::AmbiguousNumber,
+            AmbiguousNumber,
         ),
-        (
-            "args.a",
-            "not_in",
-            "[1]",
-            r#"{"a":1e16}"#,
-            Why::AmbiguousNumber,
-        ),
-        ("args.a", "in", "[\"x\"]", r#"{"a":1}"#, Why::WrongType),
-        (
-            "args.a",
-            "eq",
-            "[1]",
-            r#"{"a":[1e16]}"#,
-            Why::AmbiguousNumber,
-        ),
+        ("args.a", "not_in", "[1]", r#"{"a":1e16}"#, AmbiguousNumber),
+        ("args.a", "in", "[\"x\"]", r#"{"a":1}"#, WrongType),
+        ("args.a", "eq", "[1]", r#"{"a":[1e16]}"#, AmbiguousNumber),
         (
             "args.a",
             "contains",
             "1",
             r#"{"a":[1e16]}"#,
-            Why::AmbiguousNumber,
+            AmbiguousNumber,
         ),
-        ("args.a", "contains", "\"x\"", r#"{"a":{}}"#, Why::WrongType),
-        ("args.a", "regex", "\"x\"", r#"{"a":7}"#, Why::WrongType),
+        ("args.a", "contains", "\"x\"", r#"{"a":{}}"#, WrongType),
+        ("args.a", "regex", "\"x\"", r#"{"a":7}"#, WrongType),
         (
             "args.a",
             "url_in",
             "[\"https://a/\"]",
             r#"{"a":7}"#,
-            Why::WrongType,
+            WrongType,
         ),
         (
             "args.l[*].a",
             "eq",
             "1",
             r#"{"l":[{"a":2},{"a":2,"A":1}]}"#,
-            Why::KeyFolds,
+            KeyFolds,
         ),
     ] {
         let (truth, found, _) = condition_of(path, op, value, args);
@@ -245,7 +253,7 @@ fn why_something_is_indeterminate_is_named() {
     }
     let long = format!(r#"{{"a":"{}"}}"#, "x".repeat((1 << 20) + 1));
     let (_, why, _) = condition_of("args.a", "regex", "\"y\"", &long);
-    assert_eq!(why, Some(Why::TextBytes));
+    assert_eq!(why, Some(IndeterminateReason::TextBytes));
 }
 
 #[test]

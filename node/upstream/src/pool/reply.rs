@@ -19,7 +19,7 @@ const FIRST_BYTES_MAX: u64 = 64 << 10;
 /// What is read of a body that nobody wants any more, and for how long: most end at once, and their
 /// connection is kept.
 const REST_BYTES_MAX: usize = 256 << 10;
-const REST_WAIT: Duration = Duration::from_secs(1);
+const BODY_DRAINED_WITHIN: Duration = Duration::from_secs(1);
 
 /// What a program or a kept stream says, as the body of a reply.
 pub(crate) trait Messages: std::fmt::Debug + Send + Sync {
@@ -34,12 +34,12 @@ pub(crate) trait Messages: std::fmt::Debug + Send + Sync {
 /// program that nobody waits.
 #[derive(Debug)]
 pub struct ReplyBody {
-    source: Source,
+    source: BodySource,
     clock: Clock,
 }
 
 #[derive(Debug)]
-enum Source {
+enum BodySource {
     Connection {
         incoming: Incoming,
         lease: Option<Lease>,
@@ -55,7 +55,7 @@ impl ReplyBody {
         server_limit: Option<Duration>,
         clock: Clock,
     ) -> Self {
-        let source = Source::Connection {
+        let source = BodySource::Connection {
             incoming,
             lease: Some(lease),
             server_limit,
@@ -67,7 +67,7 @@ impl ReplyBody {
 
     /// What a program writes.
     pub(crate) fn of_program(messages: impl Messages + 'static, clock: Clock) -> Self {
-        let source = Source::Program(Box::new(messages));
+        let source = BodySource::Program(Box::new(messages));
         Self { source, clock }
     }
 
@@ -107,7 +107,7 @@ impl ReplyBody {
 
     /// Reads what is left in the background, for a moment, so that its connection can be kept.
     pub fn read_on(mut self, tasks: &TaskTracker) {
-        let Source::Connection { lease: Some(_), .. } = &self.source else {
+        let BodySource::Connection { lease: Some(_), .. } = &self.source else {
             return;
         };
         let clock = self.clock;
@@ -123,13 +123,13 @@ impl ReplyBody {
                 }
             };
             // Dropped before its end it closes the connection.
-            let ended = within(clock, clock.moment().after(REST_WAIT), rest).await;
+            let ended = within(clock, clock.moment().after(BODY_DRAINED_WITHIN), rest).await;
             ended.unwrap_or_default();
         });
     }
 
     fn finish_at_end(&mut self) {
-        if let Source::Connection {
+        if let BodySource::Connection {
             incoming,
             lease,
             server_limit,
@@ -151,11 +151,11 @@ impl Body for ReplyBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
         let (incoming, lease, server_limit) = match &mut self.source {
-            Source::Program(messages) => {
+            BodySource::Program(messages) => {
                 let next = messages.poll_next(cx);
                 return next.map(|next| next.map(|bytes| Ok(Frame::data(bytes))));
             }
-            Source::Connection {
+            BodySource::Connection {
                 incoming,
                 lease,
                 server_limit,
@@ -183,15 +183,15 @@ impl Body for ReplyBody {
 
     fn is_end_stream(&self) -> bool {
         match &self.source {
-            Source::Connection { incoming, .. } => incoming.is_end_stream(),
-            Source::Program(messages) => messages.is_done(),
+            BodySource::Connection { incoming, .. } => incoming.is_end_stream(),
+            BodySource::Program(messages) => messages.is_done(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.source {
-            Source::Connection { incoming, .. } => incoming.size_hint(),
-            Source::Program(_) => SizeHint::new(),
+            BodySource::Connection { incoming, .. } => incoming.size_hint(),
+            BodySource::Program(_) => SizeHint::new(),
         }
     }
 }

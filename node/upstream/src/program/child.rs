@@ -25,14 +25,14 @@ use tokio_util::task::TaskTracker;
 
 use tollbook_mcp::{Era, Id, sse};
 
-use super::routing::{Message, OPEN_MAX, OpenQuestion, Routing, Taken};
-use super::way::Way;
-use super::{Holder, MayAsk};
+use super::routing::{LineRoute, OPEN_MAX, OpenQuestion, ProgramMessage, Routing};
+use super::way::InputChannel;
+use super::{MayAsk, ProcessOwner};
 use crate::clock::{Clock, Moment};
 use crate::headers::JSON;
 use crate::headers::SESSION_ID;
 use crate::pool;
-use crate::secret::Carried;
+use crate::secret::SentCredentials;
 use crate::{Broken, NotSent, ReplyBody, within};
 
 /// For a program to end once its stdin is closed. Then it is told to.
@@ -41,7 +41,7 @@ const ENDS_WITHIN: Duration = Duration::from_secs(1);
 const MENTION_WITHIN: Duration = Duration::from_secs(5);
 /// After so long without a word the answer begins as a stream of events, which can be kept alive
 /// on its way to the client.
-const SILENT: Duration = Duration::from_secs(15);
+const EVENTS_BEGIN_AFTER: Duration = Duration::from_secs(15);
 /// What a program says on stderr: lines that are kept, and bytes of one.
 const LAST_WORDS: usize = 8;
 const WORDS_BYTES_MAX: usize = 512;
@@ -55,26 +55,26 @@ const HIDDEN: &str = "***";
 pub(super) struct Child {
     /// Its legacy session; a modern process has none.
     pub(super) session: String,
-    pub(super) holder: Holder,
+    pub(super) holder: ProcessOwner,
     pub(super) era: Era,
     /// Cancelled when it is to end, and once it has.
     pub(super) end: CancellationToken,
     clock: Clock,
-    way: Way,
+    way: InputChannel,
     routing: Mutex<Routing>,
     used: Mutex<Moment>,
     failed: AtomicBool,
     /// Kept credentials that it was begun with.
-    carried: OnceLock<Carried>,
+    carried: OnceLock<SentCredentials>,
     /// A credential has another value by now: it gets no new call.
     outdated: AtomicBool,
 }
 
 /// What a process is started with.
-pub(super) struct Start<'a> {
+pub(super) struct ChildStart<'a> {
     pub(super) command: Command,
     pub(super) session: String,
-    pub(super) holder: Holder,
+    pub(super) holder: ProcessOwner,
     pub(super) era: Era,
     pub(super) clock: Clock,
     pub(super) line_bytes: usize,
@@ -86,7 +86,7 @@ pub(super) struct Start<'a> {
 /// A message whose first byte is gone. Dropped before its answer, the program is told that nobody
 /// waits; the request may have run.
 #[derive(Debug)]
-pub struct Sent {
+pub struct SentMessage {
     awaited: Option<Awaited>,
     /// Whether this is the question by which a program's era is found out.
     discovers: bool,
@@ -100,13 +100,13 @@ struct Awaited {
     child: Arc<Child>,
     /// What the program calls the question.
     number: u64,
-    messages: mpsc::Receiver<Message>,
+    messages: mpsc::Receiver<ProgramMessage>,
     is_done: bool,
 }
 
 /// The body of a process's reply: a message at hand, or events as they come.
 #[derive(Debug)]
-struct Messages {
+struct ProgramReply {
     first: Option<Bytes>,
     rest: Rest,
 }
@@ -114,7 +114,7 @@ struct Messages {
 #[derive(Debug)]
 enum Rest {
     Answer(Awaited),
-    Listener(mpsc::Receiver<Message>),
+    Listener(mpsc::Receiver<ProgramMessage>),
     Nothing,
 }
 
@@ -122,10 +122,10 @@ impl Child {
     /// What is spoken with this way, until `end`.
     pub(super) fn new(
         session: String,
-        holder: Holder,
+        holder: ProcessOwner,
         era: Era,
         end: CancellationToken,
-        way: Way,
+        way: InputChannel,
         clock: Clock,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -144,7 +144,7 @@ impl Child {
     }
 
     /// Notes the kept credentials that it was begun with.
-    pub(super) fn begun_with(&self, carried: Carried) {
+    pub(super) fn begun_with(&self, carried: SentCredentials) {
         self.carried.get_or_init(|| carried);
     }
 
@@ -166,8 +166,8 @@ impl Child {
     }
 
     /// Starts a process. Its tasks run on `tasks` and end with it.
-    pub(super) fn start(start: Start<'_>) -> std::io::Result<Arc<Self>> {
-        let Start {
+    pub(super) fn start(start: ChildStart<'_>) -> std::io::Result<Arc<Self>> {
+        let ChildStart {
             mut command,
             session,
             holder,
@@ -187,7 +187,7 @@ impl Child {
         let stdout = process.stdout.take().ok_or_else(gone)?;
         let stderr = process.stderr.take().ok_or_else(gone)?;
         let end = CancellationToken::new();
-        let way = Way::to(stdin, end.clone(), clock, tasks);
+        let way = InputChannel::to(stdin, end.clone(), clock, tasks);
         let child = Self::new(session, holder, era, end, way, clock);
         let kept = Arc::clone(&child);
         tasks.spawn(async move {
@@ -257,9 +257,9 @@ impl Child {
     pub(super) fn hear(&self, message: Bytes) {
         let taken = self.routing().take(message);
         match taken {
-            Taken::Answered(answer) => self.mention(&answer),
-            Taken::Nothing => tracing::debug!("a server said what is no message for anybody"),
-            Taken::Placed => {}
+            LineRoute::Answered(answer) => self.mention(&answer),
+            LineRoute::Nothing => tracing::debug!("a server said what is no message for anybody"),
+            LineRoute::Placed => {}
         }
     }
 
@@ -286,7 +286,7 @@ impl Child {
 
     /// Whether it is a process of this machine.
     pub(super) fn is_process(&self) -> bool {
-        matches!(self.way, Way::Lines(_))
+        matches!(self.way, InputChannel::Lines(_))
     }
 
     /// Whether it ended before it had answered anything.
@@ -317,7 +317,7 @@ impl Child {
         method: &str,
         body: &[u8],
         by: Moment,
-    ) -> Result<Sent, NotSent> {
+    ) -> Result<SentMessage, NotSent> {
         let asked = self.routing().ask(id, method, body);
         let Some(OpenQuestion {
             number,
@@ -345,7 +345,7 @@ impl Child {
             self.routing().take_back(number);
             return Err(unsent);
         }
-        Ok(Sent {
+        Ok(SentMessage {
             awaited: Some(awaited),
             discovers: method == "server/discover",
             opens: method == "initialize",
@@ -354,12 +354,12 @@ impl Child {
     }
 
     /// Writes a notification, or the answer to a question of the server's own.
-    pub(super) async fn note(&self, body: &[u8], by: Moment) -> Result<Sent, NotSent> {
+    pub(super) async fn note(&self, body: &[u8], by: Moment) -> Result<SentMessage, NotSent> {
         let notice = self.routing().notice(body);
         if let Some(notice) = notice {
             self.tell(&notice, by).await?;
         }
-        Ok(Sent {
+        Ok(SentMessage {
             awaited: None,
             discovers: false,
             opens: false,
@@ -370,7 +370,7 @@ impl Child {
     /// All that answers no question, from here on.
     pub(super) fn listen(&self) -> Response<ReplyBody> {
         let listener = self.routing().listen();
-        let messages = Messages {
+        let messages = ProgramReply {
             first: None,
             rest: Rest::Listener(listener),
         };
@@ -435,18 +435,18 @@ impl Drop for Awaited {
     }
 }
 
-impl Sent {
+impl SentMessage {
     /// The reply's head, by `deadline`.
     pub(crate) async fn response(self, deadline: Moment) -> Result<Response<ReplyBody>, Broken> {
         let Some(mut awaited) = self.awaited else {
             return Ok(plain(StatusCode::ACCEPTED, Bytes::new(), self.clock));
         };
-        let silent = self.clock.moment().after(SILENT);
+        let silent = self.clock.moment().after(EVENTS_BEGIN_AFTER);
         let first = within(self.clock, silent.min(deadline), awaited.messages.recv()).await;
         let session = awaited.child.session.clone();
         let mut response = match first {
             Err(_late) if silent < deadline => {
-                let messages = Messages {
+                let messages = ProgramReply {
                     first: None,
                     rest: Rest::Answer(awaited),
                 };
@@ -454,14 +454,14 @@ impl Sent {
             }
             Err(_late) => return Err(Broken::TimedOut),
             Ok(None) => return Err(Broken::Ended),
-            Ok(Some(Message::Event(first, _room))) => {
-                let messages = Messages {
+            Ok(Some(ProgramMessage::Event(first, _room))) => {
+                let messages = ProgramReply {
                     first: Some(sse::frame(&first).into()),
                     rest: Rest::Answer(awaited),
                 };
                 events(messages, self.clock)
             }
-            Ok(Some(Message::Last(answer))) => {
+            Ok(Some(ProgramMessage::Last(answer))) => {
                 awaited.is_done = true;
                 let status = match awaited.child.era {
                     Era::Modern => status_of(&answer, self.discovers),
@@ -495,7 +495,7 @@ fn status_of(answer: &[u8], discovers: bool) -> StatusCode {
     }
 }
 
-fn events(messages: Messages, clock: Clock) -> Response<ReplyBody> {
+fn events(messages: ProgramReply, clock: Clock) -> Response<ReplyBody> {
     let mut response = Response::new(ReplyBody::of_program(messages, clock));
     let kind = HeaderValue::from_static("text/event-stream");
     response.headers_mut().insert(CONTENT_TYPE, kind);
@@ -505,7 +505,7 @@ fn events(messages: Messages, clock: Clock) -> Response<ReplyBody> {
 /// A reply that is whole.
 pub(super) fn plain(status: StatusCode, body: Bytes, clock: Clock) -> Response<ReplyBody> {
     let has_body = !body.is_empty();
-    let messages = Messages {
+    let messages = ProgramReply {
         first: Some(body).filter(|_| has_body),
         rest: Rest::Nothing,
     };
@@ -517,7 +517,7 @@ pub(super) fn plain(status: StatusCode, body: Bytes, clock: Clock) -> Response<R
     response
 }
 
-impl pool::Messages for Messages {
+impl pool::Messages for ProgramReply {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         if let Some(first) = self.first.take() {
             return Poll::Ready(Some(first));
@@ -528,8 +528,8 @@ impl pool::Messages for Messages {
             Rest::Nothing => return Poll::Ready(None),
         };
         next.map(|message| match message? {
-            Message::Event(line, _room) => Some(sse::frame(&line).into()),
-            Message::Last(line) => {
+            ProgramMessage::Event(line, _room) => Some(sse::frame(&line).into()),
+            ProgramMessage::Last(line) => {
                 if let Rest::Answer(awaited) = &mut self.rest {
                     awaited.is_done = true;
                 }
@@ -545,50 +545,4 @@ impl pool::Messages for Messages {
 }
 
 #[cfg(test)]
-mod tests {
-    use http_body_util::BodyExt as _;
-
-    use tollbook_mcp::inspect::{Seen, inspect};
-    use tollbook_state::command::{GrantId, ServerId};
-
-    use super::*;
-
-    /// Proxies close connections on which nothing comes for a minute.
-    #[tokio::test(start_paused = true)]
-    async fn a_long_call_becomes_a_stream_that_ends_with_its_answer() {
-        let (lines, _written) = mpsc::channel(1);
-        let holder = Holder {
-            grant: GrantId([1; 12]),
-            server: ServerId([2; 16]),
-            revision: 1,
-        };
-        let (end, clock) = (CancellationToken::new(), Clock::default());
-        let session = "s".to_owned();
-        let child = Child::new(session, holder, Era::Legacy, end, Way::Lines(lines), clock);
-        let call = br#"{"jsonrpc":"2.0","id":"a","method":"tools/call"}"#;
-        let Seen::Request { id, method } = inspect(call) else {
-            panic!("a request");
-        };
-        let asked = child.routing().ask(id, &method, call).expect("room");
-        let sent = Sent {
-            awaited: Some(Awaited {
-                child: Arc::clone(&child),
-                number: asked.number,
-                messages: asked.messages,
-                is_done: false,
-            }),
-            discovers: false,
-            opens: false,
-            clock,
-        };
-        let deadline = clock.moment().after(SILENT * 4);
-        let response = sent.response(deadline).await.expect("it has begun");
-        assert_eq!(response.headers()[CONTENT_TYPE], "text/event-stream");
-        child.hear(Bytes::from_static(
-            br#"{"jsonrpc":"2.0","id":1,"result":{}}"#,
-        ));
-        let body = response.into_body().collect().await.expect("whole");
-        let answer = r#"{"jsonrpc":"2.0","id":"a","result":{}}"#;
-        assert_eq!(body.to_bytes(), sse::frame(answer.as_bytes()));
-    }
-}
+mod tests;

@@ -17,19 +17,19 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use tollbook_mcp::inspect::{Seen, inspect};
+use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::{Era, Version};
 use tollbook_state::command::ServerId;
 
-use super::child::{Child, Sent, Start, plain};
+use super::child::{Child, ChildStart, SentMessage, plain};
 use super::confine::shared_folder;
 use super::events::Events;
-use super::way::{Posts, Way};
-use super::{Holder, MayAsk, Program, ProgramFailure};
+use super::way::{InputChannel, Posts};
+use super::{MayAsk, ProcessOwner, Program, ProgramFailure};
 use crate::clock::{Clock, Moment};
 use crate::headers::{PROTOCOL_VERSION, SESSION_ID};
 use crate::program::{ProgramMode, Programs};
-use crate::secret::{Carried, Reference, SecretError, Secrets};
+use crate::secret::{Reference, SecretError, Secrets, SentCredentials};
 use crate::{NotSent, Outgoing, Pool, ReplyBody};
 
 /// To who speaks without having begun a session.
@@ -38,9 +38,9 @@ const UNINITIALIZED: &str = "Bad Request: Server not initialized";
 /// wait for `initialize`.
 const OPENS_WITHIN: Duration = Duration::from_secs(60);
 /// Between two looks for processes that nobody uses.
-pub const LOOK: Duration = Duration::from_secs(5);
+pub const IDLE_CHECK_EVERY: Duration = Duration::from_secs(5);
 /// The longest wait after a program that ends before it answers.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const RESTART_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// What a program's own files are in, below the node's directory.
 const FOLDER: &str = "programs";
 /// Also where an upgrade has put another file in its place.
@@ -82,7 +82,7 @@ pub(crate) enum Handled {
     /// The gate's own answer, in the place of a server's.
     Answered(Response<ReplyBody>),
     /// It is with the program.
-    Sent(Sent),
+    Sent(SentMessage),
 }
 
 /// What servers are reached and started with.
@@ -110,11 +110,11 @@ pub(crate) struct Children {
     pool: Pool,
     clock: Clock,
     tasks: TaskTracker,
-    all: Mutex<All>,
+    all: Mutex<ChildTable>,
 }
 
 #[derive(Debug, Default)]
-struct All {
+struct ChildTable {
     running: Vec<Arc<Child>>,
     /// Programs that end before they answer, by server and revision.
     failing: HashMap<(ServerId, u64), Failing>,
@@ -171,10 +171,10 @@ impl Children {
     pub(crate) async fn send(
         &self,
         kept: Backend<'_>,
-        (holder, may_ask): (Holder, MayAsk),
+        (holder, may_ask): (ProcessOwner, MayAsk),
         outgoing: Outgoing,
         by: Moment,
-        carried: &mut Carried,
+        carried: &mut SentCredentials,
     ) -> Result<Handled, NotSent> {
         *carried = self.kept(kept, &holder).map_err(NotSent::Secret)?;
         let Outgoing {
@@ -200,16 +200,16 @@ impl Children {
         }
         let Some(session) = session else {
             return match inspect(&body) {
-                Seen::Request { id, method } if method == "initialize" => {
+                ServerMessage::Request { id, method } if method == "initialize" => {
                     let (child, by) = self.begin(kept, holder, &headers, by).await?;
                     child.begun_with(carried.clone());
                     child.go_by(may_ask);
                     child.ask(id, &method, &body, by).await.map(Handled::Sent)
                 }
-                Seen::Notification { .. }
-                | Seen::Request { .. }
-                | Seen::Response(_)
-                | Seen::Rubbish(_) => Err(refused(StatusCode::BAD_REQUEST, UNINITIALIZED)),
+                ServerMessage::Notification { .. }
+                | ServerMessage::Request { .. }
+                | ServerMessage::Response(_)
+                | ServerMessage::Rubbish(_) => Err(refused(StatusCode::BAD_REQUEST, UNINITIALIZED)),
             };
         };
         let Some(child) = self.find(|child| child.holder == holder && child.session == session)
@@ -233,12 +233,12 @@ impl Children {
             return Ok(Handled::Answered(child.listen()));
         }
         match inspect(&body) {
-            Seen::Request { id, method } => {
+            ServerMessage::Request { id, method } => {
                 child.ask(id, &method, &body, by).await.map(Handled::Sent)
             }
-            Seen::Notification { .. } | Seen::Response(_) | Seen::Rubbish(_) => {
-                child.note(&body, by).await.map(Handled::Sent)
-            }
+            ServerMessage::Notification { .. }
+            | ServerMessage::Response(_)
+            | ServerMessage::Rubbish(_) => child.note(&body, by).await.map(Handled::Sent),
         }
     }
 
@@ -246,7 +246,7 @@ impl Children {
     async fn begin(
         &self,
         kept: Backend<'_>,
-        holder: Holder,
+        holder: ProcessOwner,
         headers: &HeaderMap,
         by: Moment,
     ) -> Result<(Arc<Child>, Moment), NotSent> {
@@ -265,7 +265,11 @@ impl Children {
     }
 
     /// Kept credentials as of now, with their versions.
-    fn kept(&self, kept: Backend<'_>, holder: &Holder) -> Result<Carried, SecretError> {
+    fn kept(
+        &self,
+        kept: Backend<'_>,
+        holder: &ProcessOwner,
+    ) -> Result<SentCredentials, SecretError> {
         let references = kept.references().filter(|reference| reference.is_kept());
         let versions = references.map(|reference| {
             let version = self.secrets.kept(&holder.grant, reference)?.version;
@@ -278,11 +282,11 @@ impl Children {
     async fn ask_modern(
         &self,
         program: &Program,
-        holder: Holder,
+        holder: ProcessOwner,
         (body, by): (&[u8], Moment),
         carried: &[(String, u64)],
     ) -> Result<Handled, NotSent> {
-        let Seen::Request { id, method } = inspect(body) else {
+        let ServerMessage::Request { id, method } = inspect(body) else {
             // The protocol has no others from a client over HTTP.
             return Ok(Handled::Answered(plain(
                 StatusCode::ACCEPTED,
@@ -314,7 +318,7 @@ impl Children {
 
     /// Ends those that nobody has used for long, and those whose grant or server is no more as it
     /// was.
-    pub(crate) fn look_after(&self, is_live: impl Fn(&Holder) -> bool) {
+    pub(crate) fn look_after(&self, is_live: impl Fn(&ProcessOwner) -> bool) {
         let now = self.clock.moment();
         for child in &self.all().running {
             let since = child.idle_since();
@@ -331,7 +335,7 @@ impl Children {
     async fn start(
         &self,
         program: &Program,
-        holder: Holder,
+        holder: ProcessOwner,
         era: Era,
     ) -> Result<Arc<Child>, NotSent> {
         if self.settings.mode == ProgramMode::Off {
@@ -364,7 +368,7 @@ impl Children {
         }
         let is_process = |child: &Child| child.is_process();
         all.make_room(holder, is_process, self.settings.processes)?;
-        let child = Child::start(Start {
+        let child = Child::start(ChildStart {
             command,
             session,
             holder,
@@ -384,7 +388,7 @@ impl Children {
         &self,
         events: &Events,
         headers: HeaderMap,
-        holder: Holder,
+        holder: ProcessOwner,
         by: Moment,
     ) -> Result<Arc<Child>, NotSent> {
         let clock = self.clock;
@@ -395,7 +399,7 @@ impl Children {
         let opened = events.open(way, headers, self.line_bytes, clock, by);
         let opened = opened.await?;
         let end = CancellationToken::new();
-        let way = Way::Posts(Arc::new(Posts {
+        let way = InputChannel::Posts(Arc::new(Posts {
             pool: self.pool.clone(),
             target: opened.endpoint,
             headers: opened.headers,
@@ -424,7 +428,7 @@ impl Children {
     fn command(
         &self,
         program: &Program,
-        holder: Holder,
+        holder: ProcessOwner,
         credentials: &[(&str, String)],
     ) -> Result<Command, ProgramFailure> {
         let own = self
@@ -467,7 +471,7 @@ impl Children {
         found.map(Arc::clone)
     }
 
-    fn all(&self) -> MutexGuard<'_, All> {
+    fn all(&self) -> MutexGuard<'_, ChildTable> {
         self.all.lock()
     }
 }
@@ -490,12 +494,12 @@ fn refused(status: StatusCode, text: &'static str) -> NotSent {
     }
 }
 
-impl All {
+impl ChildTable {
     /// Ends the one of its kind that nobody has asked for the longest time, where there are too
     /// many: whoever comes now needs it more.
     fn make_room(
         &mut self,
-        holder: Holder,
+        holder: ProcessOwner,
         is_alike: impl Fn(&Child) -> bool,
         processes: usize,
     ) -> Result<(), ProgramFailure> {
@@ -531,7 +535,7 @@ impl All {
                 let times = failing
                     .get(&program)
                     .map_or(1, |f| f.times.saturating_add(1));
-                let wait = Duration::from_secs(1_u64 << times.min(6)).min(WAIT_MAX);
+                let wait = Duration::from_secs(1_u64 << times.min(6)).min(RESTART_PAUSE_MAX);
                 let until = now.after(wait);
                 failing.insert(program, Failing { times, until });
             } else {
@@ -540,7 +544,7 @@ impl All {
             false
         });
         // A program that is not asked for any more need not be remembered.
-        failing.retain(|_, failing| failing.until.after(WAIT_MAX) > now);
+        failing.retain(|_, failing| failing.until.after(RESTART_PAUSE_MAX) > now);
     }
 }
 

@@ -26,9 +26,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::hidden::hide;
 
 /// Between two looks at what the program takes.
-const LOOK: Duration = Duration::from_millis(250);
+const USAGE_CHECK_EVERY: Duration = Duration::from_millis(250);
 /// For the program to end when it is told to.
-const GRACE: Duration = Duration::from_secs(2);
+const PROGRAM_ENDS_WITHIN: Duration = Duration::from_secs(2);
 /// Processes of one program, itself included.
 const PROCESSES_MAX: usize = 256;
 /// Files that it may have open.
@@ -220,7 +220,7 @@ async fn look_after(
 ) -> Result<(), ConfineError> {
     let mut told = signal(SignalKind::terminate())?;
     let mut children = signal(SignalKind::child())?;
-    let mut looks = tokio::time::interval(LOOK);
+    let mut looks = tokio::time::interval(USAGE_CHECK_EVERY);
     loop {
         tokio::select! {
             _ = told.recv() => return Ok(()),
@@ -263,7 +263,7 @@ async fn end_all(program: Pid) {
         if all.is_empty() {
             return;
         }
-        let signal = if begin.elapsed() < GRACE {
+        let signal = if begin.elapsed() < PROGRAM_ENDS_WITHIN {
             Signal::TERM
         } else {
             Signal::KILL
@@ -274,7 +274,7 @@ async fn end_all(program: Pid) {
         }
         // Those that are told once more have had some time; those that are killed, none.
         let pause = if signal == Signal::TERM {
-            LOOK
+            USAGE_CHECK_EVERY
         } else {
             Duration::from_millis(1)
         };

@@ -16,7 +16,7 @@ use super::child::Child;
 use crate::clock::{Clock, Moment};
 use crate::headers::JSON;
 use crate::headers::{add_fixed, is_event_stream};
-use crate::secret::{Carried, FixedHeader, Secrets};
+use crate::secret::{FixedHeader, Secrets, SentCredentials};
 use crate::{NotSent, Outgoing, Pool, ReplyBody, Target, within};
 
 /// A server's address, and what it is sent with each request.
@@ -29,14 +29,14 @@ pub struct Events {
 }
 
 /// A stream that has named where messages go.
-pub(super) struct Opened {
+pub(super) struct EndpointStream {
     pub(super) endpoint: Target,
     pub(super) headers: HeaderMap,
-    pub(super) stream: Stream,
+    pub(super) stream: EventReader,
 }
 
 /// What is left of it.
-pub(super) struct Stream {
+pub(super) struct EventReader {
     body: ReplyBody,
     splitter: Splitter,
     /// Came together with the last one.
@@ -49,7 +49,7 @@ impl Events {
         &self,
         first: &HeaderMap,
         secrets: (&Secrets, &GrantId),
-        carried: &mut Carried,
+        carried: &mut SentCredentials,
     ) -> Result<HeaderMap, NotSent> {
         let mut headers = HeaderMap::new();
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
@@ -71,7 +71,7 @@ impl Events {
         event_bytes: usize,
         clock: Clock,
         by: Moment,
-    ) -> Result<Opened, NotSent> {
+    ) -> Result<EndpointStream, NotSent> {
         headers.insert(ACCEPT, HeaderValue::from_static("text/event-stream"));
         let outgoing = Outgoing {
             method: Method::GET,
@@ -85,7 +85,7 @@ impl Events {
         if response.status() != StatusCode::OK || !kind.is_some_and(is_event_stream) {
             return Err(NotSent::NoStream);
         }
-        let mut stream = Stream {
+        let mut stream = EventReader {
             body: response.into_body(),
             splitter: Splitter::new(event_bytes),
             ready: Vec::new().into_iter(),
@@ -98,7 +98,7 @@ impl Events {
         let endpoint = path.and_then(|path| target.beside(path.trim()));
         headers.remove(ACCEPT);
         headers.insert(CONTENT_TYPE, JSON);
-        Ok(Opened {
+        Ok(EndpointStream {
             endpoint: endpoint.ok_or(NotSent::NoStream)?,
             headers,
             stream,
@@ -106,7 +106,7 @@ impl Events {
     }
 }
 
-impl Stream {
+impl EventReader {
     /// The next event with data, and what it is called; none: it has ended, or cannot be read.
     async fn next(&mut self) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
         loop {

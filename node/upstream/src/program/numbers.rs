@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 
 /// Where a message names a request, each as a part of its text.
 #[derive(Debug, Default)]
-pub(crate) struct Names<'m> {
+pub(crate) struct IdPositions<'m> {
     /// The message's own id.
     pub(super) id: Option<&'m RawValue>,
     /// What `notifications/cancelled` is about.
@@ -30,7 +30,7 @@ struct Envelope<'m> {
 }
 
 #[derive(Default, Deserialize)]
-struct Params<'m> {
+struct ParamIds<'m> {
     #[serde(borrow, rename = "progressToken")]
     progress: Option<&'m RawValue>,
     #[serde(borrow, rename = "requestId")]
@@ -40,23 +40,23 @@ struct Params<'m> {
 }
 
 #[derive(Default, Deserialize)]
-struct Meta<'m> {
+struct MetaIds<'m> {
     #[serde(borrow, rename = "progressToken")]
     progress: Option<&'m RawValue>,
     #[serde(borrow, rename = "io.modelcontextprotocol/subscriptionId")]
     subscription: Option<&'m RawValue>,
 }
 
-impl<'m> Names<'m> {
+impl<'m> IdPositions<'m> {
     /// Looks a message through. What cannot be read names nothing.
     pub(super) fn of(message: &'m [u8]) -> Self {
         let Envelope { id, params } = serde_json::from_slice(message).unwrap_or_default();
-        let Params {
+        let ParamIds {
             progress,
             request,
             meta,
         } = within(params);
-        let Meta {
+        let MetaIds {
             progress: token,
             subscription,
         } = within(meta);
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn words_are_replaced_where_they_stand_and_nowhere_else() {
         let message = br#"{ "params":{"_meta":{"progressToken": "a" ,"x":[1]},"id":1}, "id" : 1}"#;
-        let names = Names::of(message);
+        let names = IdPositions::of(message);
         let (id, token) = (names.id.expect("an id"), names.token.expect("a token"));
         assert_eq!(
             reworded(message, &mut [(id, "17"), (token, "17")]),
@@ -115,11 +115,11 @@ mod tests {
 
     #[test]
     fn odd_parts_name_nothing_and_hide_nothing() {
-        let names = Names::of(br#"{"id":1,"params":{"_meta":null,"requestId":"x"}}"#);
+        let names = IdPositions::of(br#"{"id":1,"params":{"_meta":null,"requestId":"x"}}"#);
         assert_eq!(names.id.map(RawValue::get), Some("1"));
         assert_eq!(names.cancelled.map(RawValue::get), Some("\"x\""));
-        let names = Names::of(br#"{"id":1,"params":7}"#);
+        let names = IdPositions::of(br#"{"id":1,"params":7}"#);
         assert_eq!(names.id.map(RawValue::get), Some("1"));
-        assert!(Names::of(b"rubbish").id.is_none());
+        assert!(IdPositions::of(b"rubbish").id.is_none());
     }
 }

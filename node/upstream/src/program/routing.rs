@@ -8,12 +8,12 @@ use bytes::Bytes;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use tollbook_mcp::inspect::{Class, RpcResponse, Seen, inspect};
+use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, inspect};
 use tollbook_mcp::methods::TOOLS_LIST;
 use tollbook_mcp::{Era, Id, reply};
 
 use super::MayAsk;
-use super::numbers::{Names, number, reworded};
+use super::numbers::{IdPositions, number, reworded};
 
 /// Questions that one process has at once.
 pub(super) const OPEN_MAX: usize = 256;
@@ -29,7 +29,7 @@ const WAITING_KIB_MAX: usize = 16 << 10;
 
 /// Something that the program wrote.
 #[derive(Debug)]
-pub(super) enum Message {
+pub(super) enum ProgramMessage {
     /// On the way to the answer, or to nobody's question; and the room that it takes.
     Event(Bytes, OwnedSemaphorePermit),
     /// The answer.
@@ -38,7 +38,7 @@ pub(super) enum Message {
 
 /// What becomes of a line of the program's.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum LineRoute {
     /// The gate answers it with this: nobody else is there to do so.
     Answered(Vec<u8>),
     /// It was no message, or nobody's answer.
@@ -49,7 +49,7 @@ pub(super) enum Taken {
 
 /// A request that the program has not answered.
 #[derive(Debug)]
-struct Question {
+struct PendingRequest {
     /// As the program knows it.
     number: u64,
     /// As its client does.
@@ -57,8 +57,8 @@ struct Question {
     /// Whether a question of the program's own could concern it: a list is read whole, and nobody
     /// can be asked anything meanwhile.
     may_ask: bool,
-    events: mpsc::Sender<Message>,
-    last: mpsc::OwnedPermit<Message>,
+    events: mpsc::Sender<ProgramMessage>,
+    last: mpsc::OwnedPermit<ProgramMessage>,
 }
 
 /// A request that can be written.
@@ -67,7 +67,7 @@ pub(super) struct OpenQuestion {
     pub(super) number: u64,
     /// With the number in the place of the client's words.
     pub(super) body: Bytes,
-    pub(super) messages: mpsc::Receiver<Message>,
+    pub(super) messages: mpsc::Receiver<ProgramMessage>,
 }
 
 /// Who waits for what of one process.
@@ -76,7 +76,7 @@ pub(super) struct Routing {
     /// Only in the legacy one may servers ask.
     era: Era,
     /// In the order they were asked.
-    open: Vec<Question>,
+    open: Vec<PendingRequest>,
     /// Questions so far; the last one's number.
     count: u64,
     /// What clients call the progress of their questions, by number.
@@ -86,7 +86,7 @@ pub(super) struct Routing {
     /// Decides which questions of the program's own may wait for somebody. None: none may.
     may_ask: MayAsk,
     /// Who takes what is nobody's.
-    listener: Option<mpsc::Sender<Message>>,
+    listener: Option<mpsc::Sender<ProgramMessage>>,
     kept: VecDeque<(Bytes, OwnedSemaphorePermit)>,
     room: Arc<Semaphore>,
     /// The program has given an answer: it works.
@@ -135,7 +135,7 @@ impl Routing {
         self.count += 1;
         let number = self.count;
         let word = number.to_string();
-        let names = Names::of(body);
+        let names = IdPositions::of(body);
         let parts = names.id.into_iter().chain(names.token);
         let mut parts: Vec<_> = parts.map(|part| (part, &*word)).collect();
         let asked = reworded(body, &mut parts);
@@ -148,7 +148,7 @@ impl Routing {
         let (events, messages) = mpsc::channel(WAITING_MAX);
         let last = events.clone().try_reserve_owned();
         let last = last.expect("a channel that nobody has used has room");
-        self.open.push(Question {
+        self.open.push(PendingRequest {
             number,
             id,
             may_ask: self.era == Era::Legacy && method != TOOLS_LIST,
@@ -165,7 +165,7 @@ impl Routing {
     /// A client's notification as the program understands it. None: it cancels a request that the
     /// program knows nothing of, or is done with.
     pub(super) fn notice(&self, body: &[u8]) -> Option<Bytes> {
-        let Some(part) = Names::of(body).cancelled else {
+        let Some(part) = IdPositions::of(body).cancelled else {
             return Some(Bytes::copy_from_slice(body));
         };
         let mut open = self.open.iter().rev();
@@ -190,11 +190,11 @@ impl Routing {
 
     /// From here on this one takes what is nobody's, and what was kept so far. Who listened before
     /// hears its stream end.
-    pub(super) fn listen(&mut self) -> mpsc::Receiver<Message> {
+    pub(super) fn listen(&mut self) -> mpsc::Receiver<ProgramMessage> {
         let (events, messages) = mpsc::channel(WAITING_MAX);
         for (line, room) in self.kept.drain(..) {
             // There is a place for all that is kept.
-            drop(events.try_send(Message::Event(line, room)));
+            drop(events.try_send(ProgramMessage::Event(line, room)));
         }
         if !self.ended {
             self.listener = Some(events);
@@ -211,28 +211,28 @@ impl Routing {
     }
 
     /// Places a line of the program's.
-    pub(super) fn take(&mut self, line: Bytes) -> Taken {
+    pub(super) fn take(&mut self, line: Bytes) -> LineRoute {
         match inspect(&line) {
-            Seen::Response(answer) => self.answer(&answer, &line),
-            Seen::Notification { .. } => {
+            ServerMessage::Response(answer) => self.answer(&answer, &line),
+            ServerMessage::Notification { .. } => {
                 self.place(line, false);
-                Taken::Placed
+                LineRoute::Placed
             }
             // Whether the other side is there, the gate can say itself, and at once.
-            Seen::Request { id, method } if method == "ping" => {
+            ServerMessage::Request { id, method } if method == "ping" => {
                 let id = id.token();
                 let alive = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{{}}}}"#);
-                Taken::Answered(alive.into())
+                LineRoute::Answered(alive.into())
             }
-            Seen::Request { id, method } => {
+            ServerMessage::Request { id, method } => {
                 let is_heard = self.listener().is_some() || self.newest(true).is_some();
                 if !is_heard && !self.lets_through(&method) {
-                    return Taken::Answered(reply::method_denied(&id, &method).body);
+                    return LineRoute::Answered(reply::method_denied(&id, &method).body);
                 }
                 self.place(line, true);
-                Taken::Placed
+                LineRoute::Placed
             }
-            Seen::Rubbish(_) => Taken::Nothing,
+            ServerMessage::Rubbish(_) => LineRoute::Nothing,
         }
     }
 
@@ -240,36 +240,36 @@ impl Routing {
         self.era == Era::Legacy && self.may_ask.allows(method)
     }
 
-    fn listener(&self) -> Option<&mpsc::Sender<Message>> {
+    fn listener(&self) -> Option<&mpsc::Sender<ProgramMessage>> {
         self.listener.as_ref().filter(|to| !to.is_closed())
     }
 
     /// The last question that a message of the program's own may concern.
-    fn newest(&self, asks: bool) -> Option<&Question> {
+    fn newest(&self, asks: bool) -> Option<&PendingRequest> {
         self.open.iter().rev().find(|open| open.may_ask || !asks)
     }
 
-    fn answer(&mut self, answer: &RpcResponse, line: &Bytes) -> Taken {
+    fn answer(&mut self, answer: &RpcResponse, line: &Bytes) -> LineRoute {
         let at = match &answer.id {
             Some(id) => {
                 let number = number(id.token());
-                let is_it = |open: &Question| Some(open.number) == number;
+                let is_it = |open: &PendingRequest| Some(open.number) == number;
                 self.open.iter().position(is_it)
             }
             // For a message that the program could not read: only with one open is it known whose.
             None => (self.open.len() == 1 && !self.gave_up).then_some(0),
         };
         let Some(at) = at else {
-            return Taken::Nothing;
+            return LineRoute::Nothing;
         };
-        self.has_answered |= answer.class != Class::RpcError;
+        self.has_answered |= answer.class != ResponseClass::RpcError;
         let question = self.open.remove(at);
-        let answer = match Names::of(line).id {
+        let answer = match IdPositions::of(line).id {
             Some(part) => reworded(line, &mut [(part, question.id.token())]),
             None => line.clone(),
         };
-        question.last.send(Message::Last(answer));
-        Taken::Placed
+        question.last.send(ProgramMessage::Last(answer));
+        LineRoute::Placed
     }
 
     /// A message that answers nothing: to the question that it names, else to the newest that it
@@ -291,8 +291,8 @@ impl Routing {
         let Some(events) = whose else {
             return self.keep(line, room);
         };
-        if let Err(TrySendError::Closed(Message::Event(line, room))) =
-            events.try_send(Message::Event(line, room))
+        if let Err(TrySendError::Closed(ProgramMessage::Event(line, room))) =
+            events.try_send(ProgramMessage::Event(line, room))
         {
             self.keep(line, room);
         }
@@ -300,7 +300,7 @@ impl Routing {
 
     /// The question that a message names, and the message as that question's client has to read it.
     fn in_clients_words(&self, line: Bytes) -> (Option<u64>, Bytes) {
-        let names = Names::of(&line);
+        let names = IdPositions::of(&line);
         let told = names.progress.and_then(|part| {
             let number = number(part.get())?;
             let (_, token) = self.progress.iter().find(|(known, _)| *known == number)?;
@@ -339,7 +339,7 @@ mod tests {
     use super::*;
 
     fn id(text: &str) -> Id {
-        let Seen::Request { id, .. } =
+        let ServerMessage::Request { id, .. } =
             inspect(format!(r#"{{"id":{text},"method":"x"}}"#).as_bytes())
         else {
             panic!("{text} is an id");
@@ -359,7 +359,7 @@ mod tests {
         asked.expect("room")
     }
 
-    fn say(routing: &mut Routing, line: &str) -> Taken {
+    fn say(routing: &mut Routing, line: &str) -> LineRoute {
         routing.take(Bytes::copy_from_slice(line.as_bytes()))
     }
 
@@ -368,17 +368,17 @@ mod tests {
     }
 
     /// The next message that is no answer.
-    fn event(messages: &mut mpsc::Receiver<Message>) -> Option<Bytes> {
+    fn event(messages: &mut mpsc::Receiver<ProgramMessage>) -> Option<Bytes> {
         match messages.try_recv() {
-            Ok(Message::Event(line, _room)) => Some(line),
-            Ok(Message::Last(_)) | Err(_) => None,
+            Ok(ProgramMessage::Event(line, _room)) => Some(line),
+            Ok(ProgramMessage::Last(_)) | Err(_) => None,
         }
     }
 
-    fn last(messages: &mut mpsc::Receiver<Message>) -> Option<Bytes> {
+    fn last(messages: &mut mpsc::Receiver<ProgramMessage>) -> Option<Bytes> {
         match messages.try_recv() {
-            Ok(Message::Last(line)) => Some(line),
-            Ok(Message::Event(..)) | Err(_) => None,
+            Ok(ProgramMessage::Last(line)) => Some(line),
+            Ok(ProgramMessage::Event(..)) | Err(_) => None,
         }
     }
 
@@ -390,17 +390,20 @@ mod tests {
         let mut two = call(&mut routing, "1", "1");
         let mut text = call(&mut routing, r#""é""#, "1");
         assert!(one.body != two.body);
-        assert_eq!(say(&mut routing, &result(text.number)), Taken::Placed);
+        assert_eq!(say(&mut routing, &result(text.number)), LineRoute::Placed);
         assert_eq!(
             last(&mut text.messages).expect("its answer"),
             r#"{"id":"é","result":{}}"#
         );
-        assert_eq!(say(&mut routing, &result(text.number)), Taken::Nothing);
-        assert_eq!(say(&mut routing, &result(99)), Taken::Nothing);
-        assert_eq!(say(&mut routing, "Server running on stdio"), Taken::Nothing);
+        assert_eq!(say(&mut routing, &result(text.number)), LineRoute::Nothing);
+        assert_eq!(say(&mut routing, &result(99)), LineRoute::Nothing);
+        assert_eq!(
+            say(&mut routing, "Server running on stdio"),
+            LineRoute::Nothing
+        );
         // Some servers make texts of all ids.
         let answer = format!(r#"{{"result":{{}},"id":"{}"}}"#, two.number);
-        assert_eq!(say(&mut routing, &answer), Taken::Placed);
+        assert_eq!(say(&mut routing, &answer), LineRoute::Placed);
         assert_eq!(
             last(&mut two.messages).expect("its answer"),
             r#"{"result":{},"id":1}"#
@@ -408,7 +411,7 @@ mod tests {
         // An error without an id can only be the one question's.
         assert!(one.messages.try_recv().is_err());
         let error = r#"{"id":null,"error":{"code":-32700}}"#;
-        assert_eq!(say(&mut routing, error), Taken::Placed);
+        assert_eq!(say(&mut routing, error), LineRoute::Placed);
         assert!(last(&mut one.messages).is_some());
         assert!(routing.is_idle());
     }
@@ -455,7 +458,7 @@ mod tests {
         let mut routing = Routing::new(Era::Legacy);
         routing.go_by(MayAsk::by(|method| method == "roots/list"));
         let ask = r#"{"id":7,"method":"roots/list"}"#;
-        assert_eq!(say(&mut routing, ask), Taken::Placed);
+        assert_eq!(say(&mut routing, ask), LineRoute::Placed);
         let mut listener = routing.listen();
         assert_eq!(event(&mut listener).expect("kept until now"), ask);
         let mut one = call(&mut routing, "1", "1");
@@ -464,7 +467,7 @@ mod tests {
             TOOLS_LIST,
             r#"{"id":2,"method":"tools/list"}"#,
         );
-        assert_eq!(say(&mut routing, ask), Taken::Placed);
+        assert_eq!(say(&mut routing, ask), LineRoute::Placed);
         assert_eq!(event(&mut one.messages).expect("the call's"), ask);
         assert!(list.messages.try_recv().is_err());
         assert!(listener.try_recv().is_err());
@@ -475,11 +478,11 @@ mod tests {
         let mut routing = Routing::new(Era::Legacy);
         let alive = br#"{"jsonrpc":"2.0","id":"p","result":{}}"#.to_vec();
         let ping = r#"{"id":"p","method":"ping"}"#;
-        assert_eq!(say(&mut routing, ping), Taken::Answered(alive.clone()));
+        assert_eq!(say(&mut routing, ping), LineRoute::Answered(alive.clone()));
         let ask = r#"{"id":7,"method":"roots/list"}"#;
         let denied = |taken| match taken {
-            Taken::Answered(answer) => String::from_utf8_lossy(&answer).contains("-31001"),
-            Taken::Nothing | Taken::Placed => false,
+            LineRoute::Answered(answer) => String::from_utf8_lossy(&answer).contains("-31001"),
+            LineRoute::Nothing | LineRoute::Placed => false,
         };
         assert!(denied(say(&mut routing, ask)), "nothing is let through");
         // While a list is read nobody can be asked anything.
@@ -490,9 +493,9 @@ mod tests {
         drop(routing.listen());
         assert!(denied(say(&mut routing, ask)), "who listened has gone");
         let mut listener = routing.listen();
-        assert_eq!(say(&mut routing, ask), Taken::Placed);
+        assert_eq!(say(&mut routing, ask), LineRoute::Placed);
         assert_eq!(event(&mut listener).expect("heard"), ask);
-        assert_eq!(say(&mut routing, ping), Taken::Answered(alive));
+        assert_eq!(say(&mut routing, ping), LineRoute::Answered(alive));
         assert!(list.messages.try_recv().is_err());
     }
 
@@ -503,7 +506,7 @@ mod tests {
         routing.go_by(MayAsk::by(|method| method == "roots/list"));
         let mut one = call(&mut routing, "1", "1");
         let taken = say(&mut routing, r#"{"id":7,"method":"roots/list"}"#);
-        assert!(matches!(taken, Taken::Answered(_)), "{taken:?}");
+        assert!(matches!(taken, LineRoute::Answered(_)), "{taken:?}");
         assert!(one.messages.try_recv().is_err());
     }
 
@@ -516,9 +519,9 @@ mod tests {
             assert!(!routing.give_up(gone.number));
         }
         let mut next = call(&mut routing, "1", "1");
-        assert_eq!(say(&mut routing, &result(1)), Taken::Nothing);
+        assert_eq!(say(&mut routing, &result(1)), LineRoute::Nothing);
         let error = r#"{"id":null,"error":{"code":-32700}}"#;
-        assert_eq!(say(&mut routing, error), Taken::Nothing, "whose is it?");
+        assert_eq!(say(&mut routing, error), LineRoute::Nothing, "whose is it?");
         assert!(next.messages.try_recv().is_err());
         for _ in 1..OPEN_MAX {
             call(&mut routing, "1", "1");
@@ -552,9 +555,9 @@ mod tests {
         let mut slow = call(&mut routing, "1", "1");
         let note = r#"{"method":"notifications/message"}"#;
         for _ in 0..2 * WAITING_MAX {
-            assert_eq!(say(&mut routing, note), Taken::Placed);
+            assert_eq!(say(&mut routing, note), LineRoute::Placed);
         }
-        assert_eq!(say(&mut routing, &result(slow.number)), Taken::Placed);
+        assert_eq!(say(&mut routing, &result(slow.number)), LineRoute::Placed);
         let mut all = Vec::new();
         while let Ok(message) = slow.messages.try_recv() {
             all.push(message);
@@ -564,6 +567,6 @@ mod tests {
             routing.room.available_permits(),
             WAITING_KIB_MAX - all.len() + 1
         );
-        assert!(matches!(all.last(), Some(Message::Last(_))));
+        assert!(matches!(all.last(), Some(ProgramMessage::Last(_))));
     }
 }

@@ -24,14 +24,14 @@ const TAKEN_BYTES_MAX: usize = 64 << 10;
 
 /// See the module.
 #[derive(Debug)]
-pub(super) enum Way {
-    Lines(mpsc::Sender<Line>),
+pub(super) enum InputChannel {
+    Lines(mpsc::Sender<StdinLine>),
     Posts(Arc<Posts>),
 }
 
 /// A message on its way to stdin.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct StdinLine {
     bytes: Vec<u8>,
     by: Moment,
     /// Told right before the first byte. Closed: nobody wants it written any more. None: nobody
@@ -51,7 +51,7 @@ pub(super) struct Posts {
     pub(super) end: CancellationToken,
 }
 
-impl Way {
+impl InputChannel {
     /// To a process's stdin, until it is to end.
     pub(super) fn to(
         stdin: ChildStdin,
@@ -77,7 +77,7 @@ impl Way {
             Self::Posts(posts) => return posts.send(Bytes::copy_from_slice(body), by).await,
         };
         let (begins, mut begun) = oneshot::channel();
-        let line = Line {
+        let line = StdinLine {
             bytes: one_line(body),
             by,
             begins: Some(begins),
@@ -102,7 +102,7 @@ impl Way {
     pub(super) fn mention(&self, body: &[u8], by: Moment) {
         match self {
             Self::Lines(lines) => {
-                let line = Line {
+                let line = StdinLine {
                     bytes: one_line(body),
                     by,
                     begins: None,
@@ -160,7 +160,7 @@ pub fn one_line(body: &[u8]) -> Vec<u8> {
 /// Writes lines whole, one after the other, until the process is to end.
 async fn write(
     mut stdin: ChildStdin,
-    mut waiting: mpsc::Receiver<Line>,
+    mut waiting: mpsc::Receiver<StdinLine>,
     end: CancellationToken,
     clock: Clock,
 ) {

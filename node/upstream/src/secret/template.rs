@@ -6,11 +6,11 @@ use super::{HeaderError, Reference};
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Template(Vec<Part>);
+pub struct Template(Vec<TemplatePart>);
 
 /// A part of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum TemplatePart {
     /// What stands elsewhere.
     From(Reference),
     /// As it is: no secret.
@@ -22,12 +22,12 @@ impl Template {
     /// refused: it is most likely a secret.
     pub fn parse(text: &str) -> Result<Self, HeaderError> {
         match Reference::parse(text) {
-            Ok(reference) => return Ok(Self(vec![Part::From(reference)])),
+            Ok(reference) => return Ok(Self(vec![TemplatePart::From(reference)])),
             Err(HeaderError::Unreferenced) => {}
             Err(wrong) => return Err(wrong),
         }
         if let Some(plain) = text.strip_prefix("text:") {
-            return Ok(Self(vec![Part::Text(shown(plain)?)]));
+            return Ok(Self(vec![TemplatePart::Text(shown(plain)?)]));
         }
         if !text.contains('{') {
             return Err(HeaderError::Unreferenced);
@@ -36,7 +36,7 @@ impl Template {
         while let Some((before, behind)) = rest.split_once('{') {
             let (reference, after) = behind.split_once('}').ok_or(HeaderError::Braces)?;
             if !before.is_empty() {
-                parts.push(Part::Text(shown(before)?));
+                parts.push(TemplatePart::Text(shown(before)?));
             }
             let reference = Reference::parse(reference).map_err(|wrong| {
                 // Not repeated: it may be what stands in a secret.
@@ -47,25 +47,25 @@ impl Template {
                     wrong
                 }
             })?;
-            parts.push(Part::From(reference));
+            parts.push(TemplatePart::From(reference));
             rest = after;
         }
         if !rest.is_empty() {
-            parts.push(Part::Text(shown(rest)?));
+            parts.push(TemplatePart::Text(shown(rest)?));
         }
         Ok(Self(parts))
     }
 
     /// In their order.
-    pub fn parts(&self) -> &[Part] {
+    pub fn parts(&self) -> &[TemplatePart] {
         &self.0
     }
 
     /// What it needs of elsewhere.
     pub fn references(&self) -> impl Iterator<Item = &Reference> {
         self.0.iter().filter_map(|part| match part {
-            Part::From(reference) => Some(reference),
-            Part::Text(_) => None,
+            TemplatePart::From(reference) => Some(reference),
+            TemplatePart::Text(_) => None,
         })
     }
 
@@ -77,7 +77,7 @@ impl Template {
     /// Whether programs from before credentials were kept can read it.
     pub fn is_old(&self) -> bool {
         match self.0.as_slice() {
-            [Part::From(reference)] => !reference.is_kept(),
+            [TemplatePart::From(reference)] => !reference.is_kept(),
             _ => false,
         }
     }
@@ -94,13 +94,13 @@ mod tests {
 
     #[test]
     fn text_needs_a_reference_or_says_that_it_is_no_secret() {
-        let stored = |name: &str| Part::From(Reference::Stored(name.into()));
-        let plain = |text: &'static str| Part::Text(HeaderValue::from_static(text));
+        let stored = |name: &str| TemplatePart::From(Reference::Stored(name.into()));
+        let plain = |text: &'static str| TemplatePart::Text(HeaderValue::from_static(text));
         let cases = [
             ("stored:a", Ok(vec![stored("a")])),
             (
                 "own:b.c-d",
-                Ok(vec![Part::From(Reference::Own("b.c-d".into()))]),
+                Ok(vec![TemplatePart::From(Reference::Own("b.c-d".into()))]),
             ),
             ("text:eu-1", Ok(vec![plain("eu-1")])),
             ("Bearer {stored:a}", Ok(vec![plain("Bearer "), stored("a")])),

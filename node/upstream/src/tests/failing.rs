@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::*;
 use crate::ConnectFailure;
-use crate::gate::{Gate, Gated, Shut};
+use crate::gate::{Gated, SendGuard, Shut};
 
 #[tokio::test]
 async fn a_passed_deadline_sends_nothing_and_opens_nothing() {
@@ -303,7 +303,7 @@ async fn a_reply_over_its_limit_is_refused_declared_or_not() {
     }
 }
 
-async fn shut(gate: &Gate) -> Shut {
+async fn shut(gate: &SendGuard) -> Shut {
     std::future::poll_fn(|cx| gate.poll_shut(cx)).await
 }
 
@@ -315,7 +315,7 @@ async fn the_gate_lets_no_first_byte_pass_after_the_deadline() {
         .await
         .expect("connected");
     let (mut far, _peer) = listener.accept().await.expect("accepted");
-    let gate = Gate::new(Clock::default());
+    let gate = SendGuard::new(Clock::default());
     let mut gated = Gated::new(near, Arc::clone(&gate), false);
 
     gate.arm(soon(LONG));
@@ -354,7 +354,7 @@ async fn a_shut_gate_stays_shut() {
         .await
         .expect("connected");
     let (mut far, _peer) = listener.accept().await.expect("accepted");
-    let gate = Gate::new(Clock::default());
+    let gate = SendGuard::new(Clock::default());
     let mut gated = Gated::new(near, Arc::clone(&gate), false);
     gate.arm(soon(LONG));
     assert_eq!(shut(&gate).await, Shut::Unsent);

@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
 use super::connect::tls_config;
-use super::{Broken, NotSent, Outgoing, Pool, PoolLimits, Sent, Target};
+use super::{Broken, NotSent, Outgoing, Pool, PoolLimits, SentRequest, Target};
 use crate::clock::{Clock, Moment};
 
 /// Long enough for anything that should happen.
@@ -111,7 +111,7 @@ impl Bench {
         (target, seen)
     }
 
-    async fn send(&self, target: &Target) -> Result<Sent, NotSent> {
+    async fn send(&self, target: &Target) -> Result<SentRequest, NotSent> {
         self.pool.send(target, post("hello"), soon(LONG)).await
     }
 

@@ -3,7 +3,7 @@
 use tokio::io::AsyncWriteExt as _;
 
 use super::{Bench, OK, SHORT, read_request};
-use crate::{ConnectFailure, NotSent, PoolLimits, Target, Ways};
+use crate::{ConnectFailure, ConnectRules, NotSent, PoolLimits, Target};
 
 /// A server whose address is the gate's would let a grant in through another one's door.
 #[tokio::test]
@@ -13,7 +13,7 @@ async fn the_gate_is_no_server_of_its_own() {
         .server(|_, mut stream, seen| async move { super::drain(&mut stream, &seen).await })
         .await;
     let bench = Bench::with(PoolLimits {
-        ways: Ways {
+        ways: ConnectRules {
             own_ports: vec![target.port()],
             proxy: None,
         },
@@ -48,7 +48,7 @@ async fn what_leaves_this_machine_goes_through_the_proxy() {
         })
         .await;
     let bench = Bench::with(PoolLimits {
-        ways: Ways {
+        ways: ConnectRules {
             own_ports: Vec::new(),
             proxy: Some(format!("127.0.0.1:{}", proxy.port())),
         },

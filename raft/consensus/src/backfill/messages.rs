@@ -28,7 +28,7 @@ pub(crate) enum SegmentsRequest {
 
 /// A whole segment of a peer, as it says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Listed {
+pub(crate) struct ListedSegment {
     /// Index of its first record.
     pub(crate) segment: u64,
     /// Index of the first record of the next.
@@ -39,7 +39,7 @@ pub(crate) struct Listed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SegmentsAnswer {
     Bytes(Bytes),
-    List(Vec<Listed>),
+    List(Vec<ListedSegment>),
     /// The question cannot be read, or the answer cannot be had.
     Refused,
 }
@@ -112,7 +112,7 @@ impl SegmentsAnswer {
             LIST => {
                 let mut list = Vec::new();
                 while !rest.is_empty() && list.len() as u64 <= u64::from(LIST_ENTRIES_LIMIT) {
-                    list.push(Listed {
+                    list.push(ListedSegment {
                         segment: rest.try_get_u64().ok()?,
                         next: rest.try_get_u64().ok()?,
                         bytes: rest.try_get_u64().ok()?,
@@ -157,14 +157,14 @@ pub fn answer<E: Engine>(engine: &E, message: &[u8]) -> Bytes {
     answer.encode()
 }
 
-fn list<E: Engine>(engine: &E, below: u64) -> Vec<Listed> {
+fn list<E: Engine>(engine: &E, below: u64) -> Vec<ListedSegment> {
     let held = engine.segments();
     let next = held.iter().skip(1).map(|held| held.segment);
-    let mut list: Vec<Listed> = held
+    let mut list: Vec<ListedSegment> = held
         .iter()
         .zip(next)
         .filter(|(held, _)| held.extent == Extent::Whole && held.segment < below)
-        .map(|(held, next)| Listed {
+        .map(|(held, next)| ListedSegment {
             segment: held.segment,
             next,
             bytes: held.bytes,
@@ -208,7 +208,7 @@ mod tests {
             }
             assert_eq!(SegmentsRequest::decode(&[&bytes[..], &[0]].concat()), None);
         }
-        let listed = Listed {
+        let listed = ListedSegment {
             segment: 1,
             next: 2,
             bytes: 3,

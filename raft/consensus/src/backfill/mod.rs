@@ -31,8 +31,8 @@ use crate::types::NodeId;
 
 use self::limits::{LIST_ENTRIES_LIMIT, LISTS_LIMIT, READ_BYTES_LIMIT, RETRY_PAUSE};
 pub use self::messages::answer;
-use self::messages::{Listed, SegmentsAnswer, SegmentsRequest};
-pub(crate) use self::ways::Ways;
+use self::messages::{ListedSegment, SegmentsAnswer, SegmentsRequest};
+pub(crate) use self::ways::BackfillPeers;
 
 /// Named limits of this module.
 pub mod limits {
@@ -60,7 +60,7 @@ pub mod limits {
 pub type Fetch = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Option<Bytes>> + Send + Sync>;
 
 /// Whom to ask, in that order: who leads comes last, since it has the most to do.
-pub type Sources = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
+pub type BackfillSources = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
 
 /// Index of the first record that the cluster keeps: nobody misses what is below.
 pub type Floor = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -80,7 +80,7 @@ pub struct Reach {
 pub struct Backfill<E> {
     engine: Arc<E>,
     fetch: Fetch,
-    sources: Sources,
+    sources: BackfillSources,
     bytes_per_second: u64,
     pruned: Floor,
     reach: watch::Sender<Reach>,
@@ -112,7 +112,7 @@ pub enum FetchError {
 }
 
 /// A node's segments, by the first record of the next.
-type List = BTreeMap<u64, Listed>;
+type SegmentList = BTreeMap<u64, ListedSegment>;
 
 /// What came of asking everyone once.
 enum Filled {
@@ -122,14 +122,14 @@ enum Filled {
 }
 
 /// Why one peer was of no use.
-enum Trouble {
+enum BackfillTrouble {
     Engine(EngineError),
     /// No answer, or one that cannot be read.
     Silent,
     Unfit(Unfit),
 }
 
-impl From<TakeError> for Trouble {
+impl From<TakeError> for BackfillTrouble {
     fn from(error: TakeError) -> Self {
         match error {
             TakeError::Engine(error) => Self::Engine(error),
@@ -144,7 +144,7 @@ impl<E: Engine> Backfill<E> {
     pub fn new(
         engine: Arc<E>,
         fetch: Fetch,
-        sources: Sources,
+        sources: BackfillSources,
         bytes_per_second: u64,
         pruned: Floor,
     ) -> Self {
@@ -236,9 +236,9 @@ impl<E: Engine> Backfill<E> {
             for with_ours in [true, false] {
                 match self.bring_head(node, head, with_ours).await {
                     Ok(()) => return Ok(()),
-                    Err(Trouble::Engine(error)) => return Err(FetchError::Engine(error)),
-                    Err(Trouble::Silent) => break,
-                    Err(Trouble::Unfit(unfit)) => {
+                    Err(BackfillTrouble::Engine(error)) => return Err(FetchError::Engine(error)),
+                    Err(BackfillTrouble::Silent) => break,
+                    Err(BackfillTrouble::Unfit(unfit)) => {
                         tracing::warn!(
                             node,
                             %unfit,
@@ -253,7 +253,12 @@ impl<E: Engine> Backfill<E> {
         Err(FetchError::Nobody { segment })
     }
 
-    async fn bring_head(&self, node: NodeId, head: &Head, with_ours: bool) -> Result<(), Trouble> {
+    async fn bring_head(
+        &self,
+        node: NodeId,
+        head: &Head,
+        with_ours: bool,
+    ) -> Result<(), BackfillTrouble> {
         let HeadPlace { segment, bytes, .. } = head_place(head);
         let mut incoming = Incoming::head(segment, bytes, chain_place(head));
         while !incoming.is_whole() {
@@ -278,10 +283,10 @@ impl<E: Engine> Backfill<E> {
         Ok(self.engine.put_in(incoming)?)
     }
 
-    fn read_ours(&self, segment: u64, at: u64, length: u32) -> Result<Bytes, Trouble> {
+    fn read_ours(&self, segment: u64, at: u64, length: u32) -> Result<Bytes, BackfillTrouble> {
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         let ours = self.engine.read_segment(segment, at, length);
-        ours.map(Bytes::from).map_err(Trouble::Engine)
+        ours.map(Bytes::from).map_err(BackfillTrouble::Engine)
     }
 
     /// Asks each source once for all that it has. `due`: when the next bytes may be asked for.
@@ -322,7 +327,7 @@ impl<E: Engine> Backfill<E> {
     async fn fill_from(
         &self,
         node: NodeId,
-        list: &List,
+        list: &SegmentList,
         due: &mut Instant,
     ) -> Result<bool, EngineError> {
         let mut filled = false;
@@ -342,9 +347,9 @@ impl<E: Engine> Backfill<E> {
                     bytes = bytes.saturating_sub(listed.bytes);
                     self.look(Some(bytes));
                 }
-                Err(Trouble::Engine(error)) => return Err(error),
-                Err(Trouble::Silent) => break,
-                Err(Trouble::Unfit(unfit)) => {
+                Err(BackfillTrouble::Engine(error)) => return Err(error),
+                Err(BackfillTrouble::Silent) => break,
+                Err(BackfillTrouble::Unfit(unfit)) => {
                     tracing::error!(
                         node,
                         %unfit,
@@ -363,7 +368,7 @@ impl<E: Engine> Backfill<E> {
         segment: u64,
         hole: &Missing,
         due: &mut Instant,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), BackfillTrouble> {
         let mut incoming = Incoming::segment(segment, hole);
         while !incoming.is_whole() {
             sleep_until(*due).await;
@@ -392,7 +397,7 @@ impl<E: Engine> Backfill<E> {
         segment: u64,
         offset: u64,
         length: u32,
-    ) -> Result<Bytes, Trouble> {
+    ) -> Result<Bytes, BackfillTrouble> {
         let request = SegmentsRequest::Read {
             segment,
             offset,
@@ -403,12 +408,12 @@ impl<E: Engine> Backfill<E> {
                 Ok(bytes)
             }
             Some(SegmentsAnswer::Bytes(_) | SegmentsAnswer::List(_) | SegmentsAnswer::Refused)
-            | None => Err(Trouble::Silent),
+            | None => Err(BackfillTrouble::Silent),
         }
     }
 
     /// What of these segments is not here.
-    fn bytes_missing(&self, list: &List) -> u64 {
+    fn bytes_missing(&self, list: &SegmentList) -> u64 {
         let (holes, held) = (self.missing(), self.engine.segments());
         let missing = list.values().map(|listed| {
             let hole = holes.partition_point(|hole| hole.until.records <= listed.segment);
@@ -428,8 +433,8 @@ impl<E: Engine> Backfill<E> {
     }
 
     /// The whole segments of a node below the newest hole.
-    async fn list(&self, node: NodeId) -> Option<List> {
-        let mut list = List::new();
+    async fn list(&self, node: NodeId) -> Option<SegmentList> {
+        let mut list = SegmentList::new();
         let mut below = u64::MAX;
         for _ in 0..LISTS_LIMIT {
             let Some(SegmentsAnswer::List(some)) =

@@ -13,7 +13,7 @@ use tollbook_storage::{Crash, Disk, Memory, MetaKey};
 
 use super::*;
 use crate::cluster::Cluster;
-use crate::options::{Options, Replay};
+use crate::options::{ClusterOptions, Replay};
 use crate::recovery;
 use crate::snapshot::Snapshot;
 use crate::tests::{runtime, stores};
@@ -70,7 +70,7 @@ impl Node {
         self.boot += 1;
         let clock = Arc::clone(&self.clock);
         let clock = Arc::new(move || Micros(clock.fetch_add(TICK_US, Ordering::Relaxed)));
-        let mut options = Options::new(1, self.boot, clock);
+        let mut options = ClusterOptions::new(1, self.boot, clock);
         options.replay = Replay {
             bytes: u64::MAX,
             entries: 5,

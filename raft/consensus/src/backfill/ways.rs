@@ -12,24 +12,24 @@ use tokio_util::task::TaskTracker;
 
 use crate::peers::Peers;
 use crate::transport::Urgency;
-use crate::types::{Membership, Metrics, NodeId, Peer};
+use crate::types::{MetricsReceiver, NodeId, Peer, RaftMembership};
 use crate::wire::{PeerAnswer, PeerRequest};
 
 use super::limits::ANSWER_WAIT;
-use super::{Fetch, Sources};
+use super::{BackfillSources, Fetch};
 
 /// Members as this node knows them. Clones are the same.
 #[derive(Clone)]
-pub(crate) struct Ways {
+pub(crate) struct BackfillPeers {
     me: NodeId,
     peers: Peers,
-    metrics: Metrics,
+    metrics: MetricsReceiver,
     /// Of the newest snapshot that was offered: all that a node knows before its first one.
     offered: Arc<Mutex<BTreeMap<NodeId, Peer>>>,
 }
 
-impl Ways {
-    pub(crate) fn new(me: NodeId, peers: Peers, metrics: Metrics) -> Self {
+impl BackfillPeers {
+    pub(crate) fn new(me: NodeId, peers: Peers, metrics: MetricsReceiver) -> Self {
         Self {
             me,
             peers,
@@ -39,7 +39,7 @@ impl Ways {
     }
 
     /// A snapshot names these members.
-    pub(crate) fn offer(&self, members: &Membership) {
+    pub(crate) fn offer(&self, members: &RaftMembership) {
         let members = members.nodes().map(|(node, peer)| (*node, peer.clone()));
         *self.offered.lock() = members.collect();
     }
@@ -57,7 +57,7 @@ impl Ways {
     }
 
     /// The others, then the leader.
-    pub(crate) fn sources(&self) -> Sources {
+    pub(crate) fn sources(&self) -> BackfillSources {
         let ways = self.clone();
         Arc::new(move || {
             let leader = ways.metrics.borrow_watched().current_leader;

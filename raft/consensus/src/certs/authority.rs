@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use tollbook_audit::Micros;
 
-use super::key::{NodeKey, ProvedKey};
+use super::key::{PeerKey, ProvedKey};
 use super::trust::{CaCertificate, is_for};
 use super::{AUTHORITY_LIFE, BACKDATE, CertError, name_of};
 use crate::types::NodeId;
@@ -24,7 +24,7 @@ const LAST_SECOND: u64 = 253_402_300_799;
 /// Signs the certificates of a cluster's nodes. Whoever holds it can be any node.
 pub struct Authority {
     cluster: [u8; 16],
-    key: NodeKey,
+    key: PeerKey,
     certificate: CaCertificate,
 }
 
@@ -42,7 +42,7 @@ impl Authority {
     /// # Errors
     /// When the system has no randomness, or `now` cannot stand in a certificate.
     pub fn generate(cluster: [u8; 16], now: Micros) -> Result<Self, CertError> {
-        let key = NodeKey::generate()?;
+        let key = PeerKey::generate()?;
         let ends = seconds(now, AUTHORITY_LIFE)?;
         let mut params = params(now, ends, subject(&cluster, &key))?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -61,7 +61,7 @@ impl Authority {
     /// # Errors
     /// When the text lacks a key or a certificate, or they do not belong together or to `cluster`.
     pub fn from_pem(cluster: [u8; 16], text: &str) -> Result<Self, CertError> {
-        let key = NodeKey::from_pem(text)?;
+        let key = PeerKey::from_pem(text)?;
         let certificate = CaCertificate::from_pem(text)?;
         if !is_for(&certificate.der, key.signs())? {
             return Err(CertError::ForeignKey);
@@ -138,7 +138,7 @@ impl Authority {
 }
 
 /// Two authorities of one cluster differ by their key's beginning, so that a chain leads to one.
-fn subject(cluster: &[u8; 16], key: &NodeKey) -> DistinguishedName {
+fn subject(cluster: &[u8; 16], key: &PeerKey) -> DistinguishedName {
     let cluster = u128::from_be_bytes(*cluster);
     let hash = blake3::hash(key.signs().der_bytes()).to_hex();
     let short: String = hash.chars().take(16).collect();

@@ -6,24 +6,24 @@ use zeroize::Zeroizing;
 
 use tollbook_audit::Micros;
 
-use super::key::{NodeKey, bounded};
-use super::trust::{CaCertificate, Role, check, expires, is_for, pem};
+use super::key::{PeerKey, bounded};
+use super::trust::{CaCertificate, ConnectionEnd, check, expires, is_for, pem};
 use super::{AUTHORITIES_LIMIT, CertError, PEM_BYTES_LIMIT, name_of, node_of};
 use crate::types::NodeId;
 
 /// A node's key, its certificate, and the authorities that it trusts: one, or two during a
 /// change of authority. Complete and consistent by construction; it may have expired.
 #[derive(Debug)]
-pub struct Identity {
+pub struct PeerIdentity {
     cluster: [u8; 16],
     node: NodeId,
-    key: NodeKey,
+    key: PeerKey,
     certificate: CertificateDer<'static>,
     trusted: Vec<CaCertificate>,
     expires: Micros,
 }
 
-impl Identity {
+impl PeerIdentity {
     /// Puts an identity together.
     ///
     /// # Errors
@@ -32,7 +32,7 @@ impl Identity {
     pub fn new(
         cluster: [u8; 16],
         node: NodeId,
-        key: NodeKey,
+        key: PeerKey,
         certificate: &[u8],
         trusted: Vec<CaCertificate>,
     ) -> Result<Self, CertError> {
@@ -55,7 +55,7 @@ impl Identity {
         // At its own last moment: a node whose certificate has run out starts all the same, so
         // that it can say so.
         let last = std::time::Duration::from_micros(expires.0);
-        for role in [Role::Dialer, Role::Listener] {
+        for role in [ConnectionEnd::Dialer, ConnectionEnd::Listener] {
             let last = UnixTime::since_unix_epoch(last);
             check(&trusted, &certificate, role, last)?;
         }
@@ -87,7 +87,7 @@ impl Identity {
             .iter()
             .map(|der| CaCertificate::from_der(der))
             .collect::<Result<_, _>>()?;
-        Self::new(cluster, node, NodeKey::from_pem(text)?, own, trusted)
+        Self::new(cluster, node, PeerKey::from_pem(text)?, own, trusted)
     }
 
     /// Key, certificate and trusted authorities as text, for a file that only the node's user
@@ -141,7 +141,7 @@ impl Identity {
 
     /// The node's key.
     #[must_use]
-    pub const fn key(&self) -> &NodeKey {
+    pub const fn key(&self) -> &PeerKey {
         &self.key
     }
 

@@ -14,18 +14,18 @@ use super::{CertError, PEM_BYTES_LIMIT, TOKEN_ID_BYTES_LIMIT};
 const PROOF_CONTEXT: &[u8] = b"tollbook join: proof of possession v1\n";
 
 /// A node's Ed25519 key. Made on the node, and kept there.
-pub struct NodeKey {
+pub struct PeerKey {
     // rcgen wipes it when told to, and `Zeroizing` tells it on drop.
     pair: Zeroizing<KeyPair>,
 }
 
-impl fmt::Debug for NodeKey {
+impl fmt::Debug for PeerKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeKey").finish_non_exhaustive()
+        f.debug_struct("PeerKey").finish_non_exhaustive()
     }
 }
 
-impl NodeKey {
+impl PeerKey {
     /// A fresh key.
     ///
     /// # Errors
@@ -109,7 +109,7 @@ pub struct ProvedKey {
 }
 
 impl ProvedKey {
-    /// Checks what [`NodeKey::prove`] made.
+    /// Checks what [`PeerKey::prove`] made.
     ///
     /// # Errors
     /// [`CertError::Proof`] when it was made for another token or key, or by another key.

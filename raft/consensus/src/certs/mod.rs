@@ -3,7 +3,7 @@
 //!
 //! One Ed25519 [`Authority`] signs one certificate a node, for the name
 //! `node-<id>.<cluster id in hex>.tollbook.internal`. A node trusts one authority, or two while
-//! the cluster goes from one to the next ([`Identity`]). A certificate says who a peer is and
+//! the cluster goes from one to the next ([`PeerIdentity`]). A certificate says who a peer is and
 //! nothing about what it may do: membership is the log's.
 
 mod authority;
@@ -18,11 +18,11 @@ mod verifier;
 use std::time::Duration;
 
 pub use self::authority::Authority;
-pub use self::identity::Identity;
-pub use self::key::{NodeKey, ProvedKey};
+pub use self::identity::PeerIdentity;
+pub use self::key::{PeerKey, ProvedKey};
 pub(crate) use self::name::{name_of, node_of};
 pub use self::trust::{CaCertificate, Fingerprint};
-pub(crate) use self::trust::{Role, check, key_of};
+pub(crate) use self::trust::{ConnectionEnd, check, key_of};
 pub use self::verifier::known_by;
 use crate::types::NodeId;
 

@@ -20,13 +20,13 @@ fn authority() -> Authority {
     Authority::generate(CLUSTER, NOW).unwrap()
 }
 
-fn identity(authority: &Authority, node: NodeId) -> Identity {
-    let key = NodeKey::generate().unwrap();
+fn identity(authority: &Authority, node: NodeId) -> PeerIdentity {
+    let key = PeerKey::generate().unwrap();
     let certificate = authority
         .issue(node, &key.proved(), NOW, CERTIFICATE_LIFE)
         .unwrap();
     let trusted = vec![authority.certificate().clone()];
-    Identity::new(CLUSTER, node, key, &certificate, trusted).unwrap()
+    PeerIdentity::new(CLUSTER, node, key, &certificate, trusted).unwrap()
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn a_certificate_is_good_from_an_hour_before_until_its_end() {
     let hour = 3_600_000_000;
     let good = [NOW.0 - hour, NOW.0, identity.expires().0];
     let bad = [NOW.0 - hour - 1_000_000, identity.expires().0 + 1_000_000];
-    for role in [Role::Dialer, Role::Listener] {
+    for role in [ConnectionEnd::Dialer, ConnectionEnd::Listener] {
         for micros in good {
             check(&trusted, &certificate, role, at(Micros(micros))).unwrap();
         }
@@ -66,7 +66,7 @@ fn a_certificate_is_good_from_an_hour_before_until_its_end() {
 #[test]
 fn no_certificate_outlives_its_authority() {
     let authority = authority();
-    let key = NodeKey::generate().unwrap();
+    let key = PeerKey::generate().unwrap();
     let ten_years_on = Micros(NOW.0 + 9 * 365 * 24 * 3_600_000_000 + 360 * 24 * 3_600_000_000);
     let certificate = authority.issue(7, &key.proved(), ten_years_on, CERTIFICATE_LIFE);
     let end = authority.certificate().expires().unwrap();
@@ -83,12 +83,12 @@ fn another_authority_is_not_believed_until_it_is_trusted() {
     let certificate = CertificateDer::from(identity.certificate());
     let one = [old.certificate().clone()];
     assert!(matches!(
-        check(&one, &certificate, Role::Dialer, at(NOW)),
+        check(&one, &certificate, ConnectionEnd::Dialer, at(NOW)),
         Err(CertError::Untrusted(webpki::Error::UnknownIssuer))
     ));
     let both = [old.certificate().clone(), young.certificate().clone()];
-    check(&both, &certificate, Role::Dialer, at(NOW)).unwrap();
-    check(&both, &certificate, Role::Listener, at(NOW)).unwrap();
+    check(&both, &certificate, ConnectionEnd::Dialer, at(NOW)).unwrap();
+    check(&both, &certificate, ConnectionEnd::Listener, at(NOW)).unwrap();
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_node_is_no_authority() {
     ));
     let ca = CertificateDer::from(authority.certificate().der());
     let trusted = [authority.certificate().clone()];
-    assert!(check(&trusted, &ca, Role::Listener, at(NOW)).is_err());
+    assert!(check(&trusted, &ca, ConnectionEnd::Listener, at(NOW)).is_err());
 }
 
 #[test]
@@ -115,11 +115,11 @@ fn texts_read_as_they_were_written() {
         made.certificate().fingerprint()
     );
     // What the one that was read signs, those who trust the one that was made believe.
-    let key = NodeKey::generate().unwrap();
+    let key = PeerKey::generate().unwrap();
     let certificate = read.issue(7, &key.proved(), NOW, CERTIFICATE_LIFE).unwrap();
     let trusted = vec![made.certificate().clone()];
-    let identity = Identity::new(CLUSTER, 7, key, &certificate, trusted).unwrap();
-    let again = Identity::from_pem(CLUSTER, 7, &identity.to_pem()).unwrap();
+    let identity = PeerIdentity::new(CLUSTER, 7, key, &certificate, trusted).unwrap();
+    let again = PeerIdentity::from_pem(CLUSTER, 7, &identity.to_pem()).unwrap();
     assert_eq!(again.certificate(), identity.certificate());
     assert_eq!(again.key().public(), identity.key().public());
     assert_eq!(again.trusted(), identity.trusted());
@@ -139,35 +139,35 @@ fn an_authority_is_of_one_cluster() {
 fn an_identity_fits_together_or_is_none() {
     let authority = authority();
     let trusted = || vec![authority.certificate().clone()];
-    let key = NodeKey::generate().unwrap();
+    let key = PeerKey::generate().unwrap();
     let certificate = authority
         .issue(7, &key.proved(), NOW, CERTIFICATE_LIFE)
         .unwrap();
-    let key = || NodeKey::from_pem(&key.to_pem()).unwrap();
-    let made = Identity::new(CLUSTER, 8, key(), &certificate, trusted());
+    let key = || PeerKey::from_pem(&key.to_pem()).unwrap();
+    let made = PeerIdentity::new(CLUSTER, 8, key(), &certificate, trusted());
     assert!(matches!(made, Err(CertError::AnotherNode { .. })));
-    let made = Identity::new([2; 16], 7, key(), &certificate, trusted());
+    let made = PeerIdentity::new([2; 16], 7, key(), &certificate, trusted());
     assert!(matches!(made, Err(CertError::AnotherNode { .. })));
-    let foreign = NodeKey::generate().unwrap();
-    let made = Identity::new(CLUSTER, 7, foreign, &certificate, trusted());
+    let foreign = PeerKey::generate().unwrap();
+    let made = PeerIdentity::new(CLUSTER, 7, foreign, &certificate, trusted());
     assert!(matches!(made, Err(CertError::ForeignKey)));
-    let made = Identity::new(CLUSTER, 7, key(), &certificate, Vec::new());
+    let made = PeerIdentity::new(CLUSTER, 7, key(), &certificate, Vec::new());
     assert!(matches!(made, Err(CertError::Authorities { count: 0 })));
     let three = [trusted(), trusted(), trusted()].concat();
-    let made = Identity::new(CLUSTER, 7, key(), &certificate, three);
+    let made = PeerIdentity::new(CLUSTER, 7, key(), &certificate, three);
     assert!(matches!(made, Err(CertError::Authorities { count: 3 })));
     let stranger = vec![self::authority().certificate().clone()];
-    let made = Identity::new(CLUSTER, 7, key(), &certificate, stranger);
+    let made = PeerIdentity::new(CLUSTER, 7, key(), &certificate, stranger);
     assert!(matches!(made, Err(CertError::Untrusted(_))));
-    Identity::new(CLUSTER, 7, key(), &certificate, trusted()).unwrap();
+    PeerIdentity::new(CLUSTER, 7, key(), &certificate, trusted()).unwrap();
 }
 
 #[test]
 fn possession_is_proved_for_one_token_and_one_key() {
-    let key = NodeKey::generate().unwrap();
+    let key = PeerKey::generate().unwrap();
     let proof = key.prove(b"token").unwrap();
     ProvedKey::check(key.public(), b"token", &proof).unwrap();
-    let other = NodeKey::generate().unwrap();
+    let other = PeerKey::generate().unwrap();
     for (public, token, proof) in [
         (other.public(), &b"token"[..], &proof[..]),
         (key.public(), b"tokem", &proof),
@@ -186,7 +186,7 @@ fn possession_is_proved_for_one_token_and_one_key() {
 #[test]
 fn ids_that_no_node_has_get_no_certificate() {
     let authority = authority();
-    let key = NodeKey::generate().unwrap();
+    let key = PeerKey::generate().unwrap();
     for node in [0, u64::from(u32::MAX) + 1, u64::MAX] {
         let issued = authority.issue(node, &key.proved(), NOW, CERTIFICATE_LIFE);
         assert!(matches!(issued, Err(CertError::NodeId { .. })));
@@ -202,6 +202,6 @@ fn bytes_that_are_no_certificate_are_refused() {
         assert!(expires(&der).is_err());
     }
     assert!(CaCertificate::from_pem("").is_err());
-    assert!(NodeKey::from_pem("").is_err());
-    assert!(Identity::from_pem(CLUSTER, 7, "").is_err());
+    assert!(PeerKey::from_pem("").is_err());
+    assert!(PeerIdentity::from_pem(CLUSTER, 7, "").is_err());
 }

@@ -90,7 +90,7 @@ impl CaCertificate {
 
 /// Which end of a connection a certificate stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum ConnectionEnd {
     Dialer,
     Listener,
 }
@@ -99,7 +99,7 @@ pub(crate) enum Role {
 pub(crate) fn check(
     trusted: &[CaCertificate],
     certificate: &CertificateDer<'_>,
-    role: Role,
+    role: ConnectionEnd,
     now: UnixTime,
 ) -> Result<(), CertError> {
     let anchors = trusted
@@ -107,8 +107,8 @@ pub(crate) fn check(
         .map(CaCertificate::anchor)
         .collect::<Result<Vec<_>, _>>()?;
     let usage = match role {
-        Role::Dialer => KeyUsage::client_auth(),
-        Role::Listener => KeyUsage::server_auth(),
+        ConnectionEnd::Dialer => KeyUsage::client_auth(),
+        ConnectionEnd::Listener => KeyUsage::server_auth(),
     };
     let algorithms = [webpki::ring::ED25519];
     // An authority signs nodes and nothing between, so there are no certificates in between.

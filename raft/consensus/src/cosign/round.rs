@@ -11,13 +11,13 @@ use crate::types::NodeId;
 /// Whose cosignatures count, and how many are enough: what the auditor's trust file of these
 /// voters says.
 #[derive(Clone, Debug)]
-pub(super) struct Rule {
+pub(super) struct CosignQuorum {
     voters: BTreeMap<NodeId, VerifierKey>,
     trust: Trust,
     majority: usize,
 }
 
-impl Rule {
+impl CosignQuorum {
     /// Of no voters, of two with one key, or of more than a trust file names, none is made.
     pub(super) fn new(
         log: &VerifierKey,
@@ -52,7 +52,7 @@ impl Rule {
 
 /// What has come of it so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum RoundStatus {
     /// So many voters have another root at this size that no majority can have this one; what the
     /// first of them said.
     Contradicted(Divergence),
@@ -64,18 +64,18 @@ pub(super) enum Standing {
 
 /// A checkpoint that this node has promised and signed, and what the voters answered.
 #[derive(Clone, Debug)]
-pub(super) struct Round {
+pub(super) struct CosignRound {
     checkpoint: Checkpoint,
     /// Signed by the log's key.
     note: String,
-    rule: Rule,
+    rule: CosignQuorum,
     lines: BTreeMap<NodeId, String>,
     differing: BTreeSet<NodeId>,
     other: Option<(NodeId, Root)>,
 }
 
-impl Round {
-    pub(super) fn new(checkpoint: Checkpoint, note: String, rule: Rule) -> Self {
+impl CosignRound {
+    pub(super) fn new(checkpoint: Checkpoint, note: String, rule: CosignQuorum) -> Self {
         Self {
             checkpoint,
             note,
@@ -107,11 +107,11 @@ impl Round {
         }
     }
 
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn standing(&self) -> RoundStatus {
         if let Some((node, root)) = self.other
             && self.rule.voters.len() - self.differing.len() < self.rule.majority
         {
-            return Standing::Contradicted(Divergence {
+            return RoundStatus::Contradicted(Divergence {
                 size: self.checkpoint.size,
                 own: self.checkpoint.root,
                 other: root,
@@ -120,13 +120,13 @@ impl Round {
             });
         }
         if self.lines.len() < self.rule.majority {
-            return Standing::Open;
+            return RoundStatus::Open;
         }
         match join_signatures(&self.note, self.lines.values().map(String::as_str)) {
-            Ok(note) if self.rule.holds(&self.checkpoint, &note) => Standing::Signed { note },
+            Ok(note) if self.rule.holds(&self.checkpoint, &note) => RoundStatus::Signed { note },
             // Verified lines of distinct keys meet the rule, unless there are more than a note
             // holds. What the auditor would refuse is not published.
-            Ok(_) | Err(_) => Standing::Open,
+            Ok(_) | Err(_) => RoundStatus::Open,
         }
     }
 }
@@ -153,10 +153,10 @@ mod tests {
         }
     }
 
-    fn round(voters: u8) -> Round {
+    fn round(voters: u8) -> CosignRound {
         let voters = (1..=voters).map(|node| (u64::from(node), key(node).verifier()));
-        let rule = Rule::new(&log().verifier(), voters.collect()).unwrap();
-        Round::new(checkpoint(), log().sign(&checkpoint()), rule)
+        let rule = CosignQuorum::new(&log().verifier(), voters.collect()).unwrap();
+        CosignRound::new(checkpoint(), log().sign(&checkpoint()), rule)
     }
 
     #[test]
@@ -164,11 +164,11 @@ mod tests {
         for (voters, majority) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (64, 33)] {
             let mut round = round(voters);
             for node in 1..=majority {
-                assert_eq!(round.standing(), Standing::Open, "{node} of {voters}");
+                assert_eq!(round.standing(), RoundStatus::Open, "{node} of {voters}");
                 let line = key(node).cosign(&checkpoint(), 5);
                 assert_eq!(round.signed(u64::from(node), line), Ok(()));
             }
-            let Standing::Signed { note } = round.standing() else {
+            let RoundStatus::Signed { note } = round.standing() else {
                 panic!("{majority} of {voters} are enough");
             };
             assert!(round.rule.holds(&checkpoint(), &note));
@@ -198,7 +198,7 @@ mod tests {
         ] {
             assert_eq!(round.signed(node, line), Err(error));
         }
-        assert_eq!(round.standing(), Standing::Open);
+        assert_eq!(round.standing(), RoundStatus::Open);
     }
 
     #[test]
@@ -208,7 +208,7 @@ mod tests {
         round.differs(9, [2; 32]);
         round.differs(2, [2; 32]);
         round.differs(2, [3; 32]);
-        assert_eq!(round.standing(), Standing::Open);
+        assert_eq!(round.standing(), RoundStatus::Open);
         round.differs(3, [2; 32]);
         let divergence = Divergence {
             size: 3,
@@ -217,7 +217,7 @@ mod tests {
             node: 2,
             note: None,
         };
-        assert_eq!(round.standing(), Standing::Contradicted(divergence));
+        assert_eq!(round.standing(), RoundStatus::Contradicted(divergence));
     }
 
     #[test]
@@ -225,19 +225,19 @@ mod tests {
         for (voters, differing) in [(2, 1), (4, 2), (5, 3)] {
             let mut round = round(voters);
             for node in 1..=differing {
-                assert_eq!(round.standing(), Standing::Open, "{node} of {voters}");
+                assert_eq!(round.standing(), RoundStatus::Open, "{node} of {voters}");
                 round.differs(node, [2; 32]);
             }
             let standing = round.standing();
-            assert!(matches!(standing, Standing::Contradicted(_)), "{voters}");
+            assert!(matches!(standing, RoundStatus::Contradicted(_)), "{voters}");
         }
     }
 
     #[test]
     fn no_rule_is_made_of_nobody_or_of_one_key_twice() {
         let log = log().verifier();
-        assert!(Rule::new(&log, BTreeMap::new()).is_err());
+        assert!(CosignQuorum::new(&log, BTreeMap::new()).is_err());
         let twice = BTreeMap::from([(1, key(1).verifier()), (2, key(1).verifier())]);
-        assert!(Rule::new(&log, twice).is_err());
+        assert!(CosignQuorum::new(&log, twice).is_err());
     }
 }

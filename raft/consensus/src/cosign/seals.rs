@@ -9,7 +9,7 @@ use crate::limits::SEALS_REMEMBERED_LIMIT;
 
 /// Where a size stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum SealPosition {
     /// The book has not come so far, or its seal may not be signed yet.
     Ahead,
     /// Sealed here, with this root.
@@ -27,9 +27,9 @@ impl Seals {
     /// new is learnt. Whether the size had another root before: then the book is not what it was.
     pub(super) fn add(&mut self, checkpoint: Checkpoint) -> Result<(), Root> {
         match self.place(checkpoint.size) {
-            Place::Ahead => {}
-            Place::Sealed(root) if root != checkpoint.root => return Err(root),
-            Place::Sealed(_) | Place::Gone => return Ok(()),
+            SealPosition::Ahead => {}
+            SealPosition::Sealed(root) if root != checkpoint.root => return Err(root),
+            SealPosition::Sealed(_) | SealPosition::Gone => return Ok(()),
         }
         if self.0.len() == SEALS_REMEMBERED_LIMIT {
             self.0.pop_front();
@@ -42,12 +42,14 @@ impl Seals {
         self.0.back()
     }
 
-    pub(super) fn place(&self, size: u64) -> Place {
+    pub(super) fn place(&self, size: u64) -> SealPosition {
         if self.newest().is_none_or(|newest| newest.size < size) {
-            return Place::Ahead;
+            return SealPosition::Ahead;
         }
         let found = self.0.iter().find(|checkpoint| checkpoint.size == size);
-        found.map_or(Place::Gone, |checkpoint| Place::Sealed(checkpoint.root))
+        found.map_or(SealPosition::Gone, |checkpoint| {
+            SealPosition::Sealed(checkpoint.root)
+        })
     }
 }
 
@@ -66,13 +68,13 @@ mod tests {
     #[test]
     fn sizes_are_ahead_sealed_or_gone() {
         let mut seals = Seals::default();
-        assert_eq!(seals.place(0), Place::Ahead);
+        assert_eq!(seals.place(0), SealPosition::Ahead);
         assert_eq!(seals.add(checkpoint(5, 1)), Ok(()));
         assert_eq!(seals.add(checkpoint(9, 2)), Ok(()));
-        assert_eq!(seals.place(4), Place::Gone);
-        assert_eq!(seals.place(5), Place::Sealed([1; 32]));
-        assert_eq!(seals.place(6), Place::Gone);
-        assert_eq!(seals.place(10), Place::Ahead);
+        assert_eq!(seals.place(4), SealPosition::Gone);
+        assert_eq!(seals.place(5), SealPosition::Sealed([1; 32]));
+        assert_eq!(seals.place(6), SealPosition::Gone);
+        assert_eq!(seals.place(10), SealPosition::Ahead);
         // A replay.
         assert_eq!(seals.add(checkpoint(5, 1)), Ok(()));
         assert_eq!(seals.add(checkpoint(7, 1)), Ok(()));
@@ -87,8 +89,8 @@ mod tests {
         for size in 1..=limit + 1 {
             assert_eq!(seals.add(checkpoint(size, 1)), Ok(()));
         }
-        assert_eq!(seals.place(1), Place::Gone);
-        assert_eq!(seals.place(2), Place::Sealed([1; 32]));
+        assert_eq!(seals.place(1), SealPosition::Gone);
+        assert_eq!(seals.place(2), SealPosition::Sealed([1; 32]));
         assert_eq!(seals.0.len(), SEALS_REMEMBERED_LIMIT);
     }
 }

@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use tollbook_audit::note::{Checkpoint, Note, VerifierKey};
 
-use super::round::{Round, Rule, Standing};
-use super::seals::{Place, Seals};
+use super::round::{CosignQuorum, CosignRound, RoundStatus};
+use super::seals::{SealPosition, Seals};
 use super::wire::{CosignAnswer, CosignRequest};
 use super::{
     COSIGN_ANSWERED_WITHIN, COSIGN_RETRY_EVERY, CosignError, CosignOptions, Divergence,
@@ -36,7 +36,7 @@ struct Claim {
     note: String,
 }
 
-enum Event {
+enum SignerEvent {
     Again,
     Answered(Answered),
     Asked(QueuedRequest),
@@ -54,7 +54,7 @@ pub(super) struct Signer {
     waiting: VecDeque<(Claim, oneshot::Sender<CosignAnswer>)>,
     /// Notes of sizes that this node's book has not reached, oldest first.
     early: VecDeque<Claim>,
-    round: Option<Round>,
+    round: Option<CosignRound>,
     /// The voters of the round that have not answered.
     asked: FuturesUnordered<BoxFuture<'static, Answered>>,
     /// Notes on their way to members.
@@ -102,23 +102,23 @@ impl Signer {
             let event = tokio::select! {
                 biased;
                 changed = self.options.sealed.changed() => match changed {
-                    Ok(()) => Event::Sealed,
+                    Ok(()) => SignerEvent::Sealed,
                     Err(_) => return Ok(()),
                 },
-                Some(answered) = self.asked.next() => Event::Answered(answered),
-                Some(sent) = self.sent.next() => Event::Sent(sent),
-                () = until(again) => Event::Again,
-                Some(request) = self.requests.recv() => Event::Asked(request),
+                Some(answered) = self.asked.next() => SignerEvent::Answered(answered),
+                Some(sent) = self.sent.next() => SignerEvent::Sent(sent),
+                () = until(again) => SignerEvent::Again,
+                Some(request) = self.requests.recv() => SignerEvent::Asked(request),
             };
             match event {
-                Event::Again => {
+                SignerEvent::Again => {
                     self.tried = 0;
                     self.begin_round().await?;
                 }
-                Event::Answered((node, answer)) => self.answered(node, answer).await?,
-                Event::Asked(request) => self.asked_for(request).await?,
-                Event::Sealed => self.sealed().await?,
-                Event::Sent((node, answer)) => {
+                SignerEvent::Answered((node, answer)) => self.answered(node, answer).await?,
+                SignerEvent::Asked(request) => self.asked_for(request).await?,
+                SignerEvent::Sealed => self.sealed().await?,
+                SignerEvent::Sent((node, answer)) => {
                     tracing::debug!(node, ?answer, "a cosigned checkpoint was sent to a member");
                 }
             }
@@ -147,7 +147,7 @@ impl Signer {
             return self.diverge(self.contradicted(&checkpoint, before)).await;
         }
         for (claim, reply) in std::mem::take(&mut self.waiting) {
-            if self.seals.place(claim.checkpoint.size) == Place::Ahead {
+            if self.seals.place(claim.checkpoint.size) == SealPosition::Ahead {
                 self.waiting.push_back((claim, reply));
             } else if !reply.is_closed() {
                 // Else who asked has given up, and a promise for nobody binds all the same.
@@ -188,7 +188,7 @@ impl Signer {
             note,
         };
         match message {
-            CosignRequest::Cosign { note } if place == Place::Ahead && !self.diverged => {
+            CosignRequest::Cosign { note } if place == SealPosition::Ahead && !self.diverged => {
                 if self.waiting.len() == COSIGN_WAITING_LIMIT
                     && let Some((_, oldest)) = self.waiting.pop_front()
                 {
@@ -216,10 +216,10 @@ impl Signer {
             return Ok(CosignAnswer::Stopped);
         }
         match self.seals.place(claim.checkpoint.size) {
-            Place::Ahead => Ok(CosignAnswer::Behind),
-            Place::Gone => Ok(CosignAnswer::Passed),
-            Place::Sealed(_) if !self.vouches() => Ok(CosignAnswer::Behind),
-            Place::Sealed(root) if root != claim.checkpoint.root => {
+            SealPosition::Ahead => Ok(CosignAnswer::Behind),
+            SealPosition::Gone => Ok(CosignAnswer::Passed),
+            SealPosition::Sealed(_) if !self.vouches() => Ok(CosignAnswer::Behind),
+            SealPosition::Sealed(root) if root != claim.checkpoint.root => {
                 let Claim {
                     from, checkpoint, ..
                 } = claim;
@@ -233,12 +233,12 @@ impl Signer {
                 );
                 Ok(CosignAnswer::Differs { root })
             }
-            Place::Sealed(_) => Ok(match self.promise(&claim.checkpoint).await? {
-                Promised::Kept => CosignAnswer::Signed {
+            SealPosition::Sealed(_) => Ok(match self.promise(&claim.checkpoint).await? {
+                PromiseResult::Kept => CosignAnswer::Signed {
                     line: self.own_line(&claim.checkpoint),
                 },
-                Promised::Past => CosignAnswer::Passed,
-                Promised::Otherwise => CosignAnswer::Stopped,
+                PromiseResult::Past => CosignAnswer::Passed,
+                PromiseResult::Otherwise => CosignAnswer::Stopped,
             }),
         }
     }
@@ -257,20 +257,20 @@ impl Signer {
         }
         let size = claim.checkpoint.size;
         match self.seals.place(size) {
-            Place::Ahead => {
+            SealPosition::Ahead => {
                 if self.early.len() == NOTES_WAITING_LIMIT {
                     self.early.pop_front();
                 }
                 self.early.push_back(claim);
                 Ok(CosignAnswer::Later)
             }
-            Place::Gone => Ok(CosignAnswer::Passed),
-            Place::Sealed(root) => {
+            SealPosition::Gone => Ok(CosignAnswer::Passed),
+            SealPosition::Sealed(root) => {
                 let agrees = root == claim.checkpoint.root;
                 if agrees && size <= *self.kept.borrow() {
                     return Ok(CosignAnswer::Kept);
                 }
-                let rule = Rule::new(&self.log, (self.options.view)().voters);
+                let rule = CosignQuorum::new(&self.log, (self.options.view)().voters);
                 if !rule.is_ok_and(|rule| rule.holds(&claim.checkpoint, &claim.note)) {
                     let from = claim.from;
                     tracing::warn!(
@@ -307,7 +307,7 @@ impl Signer {
             return Ok(());
         }
         self.tried = newest.size;
-        let rule = match Rule::new(&self.log, view.voters) {
+        let rule = match CosignQuorum::new(&self.log, view.voters) {
             Ok(rule) => rule,
             Err(error) => {
                 tracing::error!(
@@ -319,14 +319,14 @@ impl Signer {
             }
         };
         match self.promise(&newest).await? {
-            Promised::Kept => {}
+            PromiseResult::Kept => {}
             // A replay after a crash; what comes after it is not below the promise.
-            Promised::Past | Promised::Otherwise => return Ok(()),
+            PromiseResult::Past | PromiseResult::Otherwise => return Ok(()),
         }
         let note = self.options.log_key.sign(&newest);
         let message = CosignRequest::Cosign { note: note.clone() }.encode();
         let voters: Vec<NodeId> = rule.voters().collect();
-        let mut round = Round::new(newest.clone(), note, rule);
+        let mut round = CosignRound::new(newest.clone(), note, rule);
         for voter in voters {
             if voter == self.options.node {
                 if !self.vouches() {
@@ -397,9 +397,9 @@ impl Signer {
         };
         let size = round.size();
         match round.standing() {
-            Standing::Contradicted(divergence) => self.diverge(divergence).await,
-            Standing::Open if !self.asked.is_empty() => Ok(()),
-            Standing::Open => {
+            RoundStatus::Contradicted(divergence) => self.diverge(divergence).await,
+            RoundStatus::Open if !self.asked.is_empty() => Ok(()),
+            RoundStatus::Open => {
                 tracing::warn!(
                     size,
                     "no majority of the voters cosigned a checkpoint; a later one will cover its \
@@ -408,7 +408,7 @@ impl Signer {
                 self.end_round();
                 Box::pin(self.begin_round()).await
             }
-            Standing::Signed { note } => {
+            RoundStatus::Signed { note } => {
                 // Ours first: what members hear of is on a disk.
                 self.keep(size, note.clone()).await?;
                 self.send(&note);
@@ -449,19 +449,19 @@ impl Signer {
     }
 
     /// A promise to sign this checkpoint, which is one of our own book.
-    async fn promise(&mut self, checkpoint: &Checkpoint) -> Result<Promised, CosignError> {
+    async fn promise(&mut self, checkpoint: &Checkpoint) -> Result<PromiseResult, CosignError> {
         let (size, root) = (checkpoint.size, checkpoint.root);
         match self.options.notebook.promise(size, root).await {
-            Ok(()) => Ok(Promised::Kept),
+            Ok(()) => Ok(PromiseResult::Kept),
             Err(PromiseError::Failed(error)) => Err(CosignError::Notebook(error)),
             Err(PromiseError::OtherRoot { promised }) => {
                 let divergence = self.contradicted(checkpoint, promised);
                 self.diverge(divergence).await?;
-                Ok(Promised::Otherwise)
+                Ok(PromiseResult::Otherwise)
             }
             Err(PromiseError::Smaller { .. }) => {
                 self.settled = self.settled.max(size);
-                Ok(Promised::Past)
+                Ok(PromiseResult::Past)
             }
         }
     }
@@ -541,7 +541,7 @@ impl Claim {
 }
 
 /// What came of a promise.
-enum Promised {
+enum PromiseResult {
     /// It is written down.
     Kept,
     /// Another root has been promised there: this node signs no more.

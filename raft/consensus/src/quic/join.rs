@@ -20,11 +20,13 @@ use super::limits::{
     CLOSE_TIME, DIAL_ADDRESSES_LIMIT, HANDSHAKE_TIME, JOIN_ANSWER_BYTES_LIMIT,
     JOIN_REQUEST_BYTES_LIMIT, JOIN_TIME,
 };
-use super::shared::{CLOSING, Shared, close};
-use super::streams::{Reader, Writer, say};
-use super::tls::{JOIN, TlsError, chain, client, dialer_transport};
-use crate::certs::{CaCertificate, CertError, Fingerprint, Role, check, known_by, node_of};
-use crate::options::Clock;
+use super::shared::{CLOSING, QuicShared, close};
+use super::streams::{StreamReader, StreamWriter, say};
+use super::tls::{JOIN, PeerTlsError, chain, client, dialer_transport};
+use crate::certs::{
+    CaCertificate, CertError, ConnectionEnd, Fingerprint, check, known_by, node_of,
+};
+use crate::options::WallClock;
 use crate::transport::Urgency;
 use crate::types::NodeId;
 
@@ -103,7 +105,7 @@ pub async fn ask_to_join(
     address: &str,
     fingerprint: Fingerprint,
     request: Bytes,
-    clock: &Clock,
+    clock: &WallClock,
     within: Duration,
 ) -> Result<Joined, JoinError> {
     if request.len() > JOIN_REQUEST_BYTES_LIMIT {
@@ -185,10 +187,10 @@ async fn ask(
         .ok_or_else(|| broken(Lost::new("its certificate cannot be read")))?;
     let opened = connection.open_bi().await.map_err(Lost::from);
     let (send, receive) = opened.map_err(broken)?;
-    let mut writer = Writer::new(send, Urgency::Usual);
+    let mut writer = StreamWriter::new(send, Urgency::Usual);
     say(&mut writer, &[], request).await.map_err(broken)?;
     let budget = tokio::sync::Semaphore::new(JOIN_ANSWER_BYTES_LIMIT);
-    let mut reader = Reader::new(receive, &Arc::new(budget));
+    let mut reader = StreamReader::new(receive, &Arc::new(budget));
     let answer = reader.only(JOIN_ANSWER_BYTES_LIMIT).await;
     Ok(Joined {
         answer: answer.map_err(|failure| broken(failure.into()))?,
@@ -198,7 +200,10 @@ async fn ask(
     })
 }
 
-fn config(fingerprint: Fingerprint, clock: &Clock) -> Result<quinn::ClientConfig, TlsError> {
+fn config(
+    fingerprint: Fingerprint,
+    clock: &WallClock,
+) -> Result<quinn::ClientConfig, PeerTlsError> {
     let provider = Arc::new(default_provider());
     let verifier = known_by(&provider, move |own, others, now| {
         judge(fingerprint, own, others, now)
@@ -231,7 +236,7 @@ fn judge(
 ) -> Result<(), CertificateError> {
     let authority = find(others, fingerprint).ok_or(CertificateError::UnknownIssuer)?;
     node_of(own).map_err(|_| CertificateError::NotValidForName)?;
-    match check(&[authority], own, Role::Listener, now) {
+    match check(&[authority], own, ConnectionEnd::Listener, now) {
         Ok(()) => Ok(()),
         Err(CertError::Untrusted(webpki::Error::CertExpired { .. })) => {
             Err(CertificateError::Expired)
@@ -241,7 +246,7 @@ fn judge(
 }
 
 /// The node's end: one request, one answer.
-pub(super) async fn answer(shared: &Arc<Shared>, connection: &Connection) {
+pub(super) async fn answer(shared: &Arc<QuicShared>, connection: &Connection) {
     let address = connection.remote_address();
     let Some(hook) = &shared.on_join else {
         return close(connection, Code::WrongProtocol);
@@ -254,8 +259,8 @@ pub(super) async fn answer(shared: &Arc<Shared>, connection: &Connection) {
     let answered = async {
         let accepted = connection.accept_bi().await;
         let (send, receive) = accepted.map_err(Lost::from)?;
-        let mut writer = Writer::new(send, Urgency::Usual);
-        let mut reader = Reader::new(receive, &shared.budget);
+        let mut writer = StreamWriter::new(send, Urgency::Usual);
+        let mut reader = StreamReader::new(receive, &shared.budget);
         let request = reader.only(JOIN_REQUEST_BYTES_LIMIT).await?;
         let answer = hook(address, request);
         // In a task: a token that is being used up must not stay half used when time runs out.

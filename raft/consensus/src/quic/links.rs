@@ -15,10 +15,10 @@ use tracing::{debug, info};
 use super::codes::{Code, reason};
 use super::limits::{BACK_OFF_FIRST, BACK_OFF_MOST, DIAL_ADDRESSES_LIMIT, DIAL_TIME, LINKS_LIMIT};
 use super::listen::GREETING;
-use super::shared::{Shared, add, close, guard};
-use super::tls::Tls;
-use crate::certs::{Role, name_of};
-use crate::transport::{LinkError, Target};
+use super::shared::{QuicShared, add, close, guard};
+use super::tls::PeerTls;
+use crate::certs::{ConnectionEnd, name_of};
+use crate::transport::{Addressee, LinkError};
 use crate::types::NodeId;
 
 /// A connection that a peer has greeted.
@@ -34,20 +34,20 @@ pub(super) struct Live {
 type Dialled = Result<Live, Arc<str>>;
 
 #[derive(Debug, Default)]
-pub(super) struct Links(Mutex<HashMap<NodeId, Link>>);
+pub(super) struct Links(Mutex<HashMap<NodeId, PeerLink>>);
 
 #[derive(Debug)]
-struct Link {
+struct PeerLink {
     address: String,
     /// What it was dialled with: another identity dials anew.
-    tls: Arc<Tls>,
-    state: State,
+    tls: Arc<PeerTls>,
+    state: LinkState,
     /// How long the peer is left alone after the next failure.
     back_off: Duration,
 }
 
 #[derive(Debug)]
-enum State {
+enum LinkState {
     Dialling(watch::Receiver<Option<Dialled>>),
     Down { reason: Arc<str>, until: Instant },
     Up(Live),
@@ -65,7 +65,7 @@ enum Look {
 
 impl Links {
     /// What there is for a peer. Who is told to dial must: others wait for it.
-    fn look(&self, to: &Target, tls: &Arc<Tls>) -> Result<Look, Arc<str>> {
+    fn look(&self, to: &Addressee, tls: &Arc<PeerTls>) -> Result<Look, Arc<str>> {
         let mut links = self.0.lock();
         if links.len() >= LINKS_LIMIT && !links.contains_key(&to.node) {
             links.retain(|_, link| link.is_of_use());
@@ -79,22 +79,22 @@ impl Links {
         let mut back_off = BACK_OFF_FIRST;
         if let Some(link) = known {
             match &link.state {
-                State::Dialling(wait) => return Ok(Look::Wait(wait.clone())),
-                State::Down { reason, until } if Instant::now() < *until => {
+                LinkState::Dialling(wait) => return Ok(Look::Wait(wait.clone())),
+                LinkState::Down { reason, until } if Instant::now() < *until => {
                     return Ok(Look::Down(Arc::clone(reason)));
                 }
-                State::Up(live) if live.connection.close_reason().is_none() => {
+                LinkState::Up(live) if live.connection.close_reason().is_none() => {
                     return Ok(Look::Up(live.clone()));
                 }
-                State::Down { .. } => back_off = link.back_off,
-                State::Up(_) => {}
+                LinkState::Down { .. } => back_off = link.back_off,
+                LinkState::Up(_) => {}
             }
         }
         let (done, wait) = watch::channel(None);
-        let link = Link {
+        let link = PeerLink {
             address: to.peer.peer_address.clone(),
             tls: Arc::clone(tls),
-            state: State::Dialling(wait.clone()),
+            state: LinkState::Dialling(wait.clone()),
             back_off,
         };
         // A connection that this one takes the place of ends with the last of its streams.
@@ -109,32 +109,32 @@ impl Links {
             return;
         };
         match &link.state {
-            State::Dialling(wait) if wait.same_channel(&done.subscribe()) => {}
-            State::Dialling(_) | State::Down { .. } | State::Up(_) => return,
+            LinkState::Dialling(wait) if wait.same_channel(&done.subscribe()) => {}
+            LinkState::Dialling(_) | LinkState::Down { .. } | LinkState::Up(_) => return,
         }
         link.state = match dialled {
-            Ok(live) => State::Up(live.clone()),
+            Ok(live) => LinkState::Up(live.clone()),
             Err(reason) => {
                 let until = Instant::now() + link.back_off;
                 link.back_off = BACK_OFF_MOST.min(link.back_off * 2);
                 let reason = Arc::clone(reason);
-                State::Down { reason, until }
+                LinkState::Down { reason, until }
             }
         };
     }
 }
 
-impl Link {
+impl PeerLink {
     fn is_of_use(&self) -> bool {
         match &self.state {
-            State::Dialling(_) => true,
-            State::Down { until, .. } => Instant::now() < *until,
-            State::Up(live) => live.connection.close_reason().is_none(),
+            LinkState::Dialling(_) => true,
+            LinkState::Down { until, .. } => Instant::now() < *until,
+            LinkState::Up(live) => live.connection.close_reason().is_none(),
         }
     }
 }
 
-pub(super) fn unreachable(to: &Target, reason: &str) -> LinkError {
+pub(super) fn unreachable(to: &Addressee, reason: &str) -> LinkError {
     LinkError::Unreachable {
         node: to.node,
         address: to.peer.peer_address.clone(),
@@ -145,8 +145,8 @@ pub(super) fn unreachable(to: &Target, reason: &str) -> LinkError {
 /// The connection to a peer, made if there is none. All who ask meanwhile share one attempt,
 /// which goes on when they give up.
 pub(super) async fn connection(
-    shared: &Arc<Shared>,
-    to: &Target,
+    shared: &Arc<QuicShared>,
+    to: &Addressee,
     deadline: Instant,
 ) -> Result<Live, LinkError> {
     if shared.running.get().is_none() || shared.stop.is_cancelled() {
@@ -173,9 +173,9 @@ pub(super) async fn connection(
 }
 
 async fn dial(
-    shared: Arc<Shared>,
-    tls: Arc<Tls>,
-    to: Target,
+    shared: Arc<QuicShared>,
+    tls: Arc<PeerTls>,
+    to: Addressee,
     done: watch::Sender<Option<Dialled>>,
 ) {
     let dialled = tokio::select! {
@@ -202,7 +202,7 @@ async fn dial(
 }
 
 /// Tries each address of the name, which may have moved since the last time.
-async fn attempt(shared: &Arc<Shared>, tls: &Arc<Tls>, to: &Target) -> Dialled {
+async fn attempt(shared: &Arc<QuicShared>, tls: &Arc<PeerTls>, to: &Addressee) -> Dialled {
     let address = to.peer.peer_address.as_str();
     let addresses: Vec<_> = match timeout(DIAL_TIME, lookup_host(address)).await {
         Ok(Ok(addresses)) => addresses.take(DIAL_ADDRESSES_LIMIT).collect(),
@@ -222,9 +222,9 @@ async fn attempt(shared: &Arc<Shared>, tls: &Arc<Tls>, to: &Target) -> Dialled {
 }
 
 async fn handshake(
-    shared: &Arc<Shared>,
-    tls: &Arc<Tls>,
-    to: &Target,
+    shared: &Arc<QuicShared>,
+    tls: &Arc<PeerTls>,
+    to: &Addressee,
     address: SocketAddr,
 ) -> Dialled {
     let said = |error: &quinn::ConnectionError| Arc::<str>::from(reason(error));
@@ -268,7 +268,7 @@ async fn handshake(
         live.connection.clone(),
         to.node,
         certificate,
-        Role::Listener,
+        ConnectionEnd::Listener,
         Some(users),
     ));
     Ok(live)

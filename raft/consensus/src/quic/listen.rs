@@ -11,10 +11,10 @@ use tracing::{debug, info};
 use super::codes::{Code, Lost, reason};
 use super::join;
 use super::limits::{HANDSHAKE_TIME, MESSAGE_TIME, OPENING_TIME, STREAMS_LIMIT};
-use super::shared::{CLOSING, Shared, Slot, Taken, add, close, guard};
-use super::streams::{Kind, ReadFailure, Reader, Writer, limit, say, take};
+use super::shared::{CLOSING, HandshakeAdmission, HandshakePermit, QuicShared, add, close, guard};
+use super::streams::{ReadFailure, StreamKind, StreamReader, StreamWriter, limit, say, take};
 use super::tls::Who;
-use crate::certs::{Role, key_of};
+use crate::certs::{ConnectionEnd, key_of};
 use crate::transport::{Service, Urgency};
 use crate::types::NodeId;
 
@@ -22,7 +22,7 @@ use crate::types::NodeId;
 pub(super) const GREETING: [u8; 1] = [1];
 
 /// Takes connections until the transport stops.
-pub(super) async fn listen(shared: Arc<Shared>, endpoint: Endpoint, service: Arc<dyn Service>) {
+pub(super) async fn listen(shared: Arc<QuicShared>, endpoint: Endpoint, service: Arc<dyn Service>) {
     while let Some(Some(incoming)) = shared.stop.run_until_cancelled(endpoint.accept()).await {
         admit(&shared, incoming, &service);
     }
@@ -31,19 +31,19 @@ pub(super) async fn listen(shared: Arc<Shared>, endpoint: Endpoint, service: Arc
 
 /// Says whether a stranger may take the time of a handshake. Nothing of it is known but where
 /// its first packet says that it comes from.
-fn admit(shared: &Arc<Shared>, incoming: Incoming, service: &Arc<dyn Service>) {
+fn admit(shared: &Arc<QuicShared>, incoming: Incoming, service: &Arc<dyn Service>) {
     let proved = incoming.remote_address_validated();
     match shared.slots.take(incoming.remote_address().ip(), proved) {
-        Slot::Free(slot) => {
+        HandshakeAdmission::Free(slot) => {
             let (shared, service) = (Arc::clone(shared), Arc::clone(service));
             let tasks = shared.tasks.clone();
             drop(tasks.spawn(greet(shared, incoming, slot, service)));
         }
-        Slot::Prove => {
+        HandshakeAdmission::Prove => {
             // An error says that it cannot be asked, and drops, which refuses it.
             drop(incoming.retry());
         }
-        Slot::Full => {
+        HandshakeAdmission::Full => {
             add(&shared.counts.turned_away);
             // An answer to an address that may be another's would be a favour to its enemies.
             if proved {
@@ -55,7 +55,12 @@ fn admit(shared: &Arc<Shared>, incoming: Incoming, service: &Arc<dyn Service>) {
     }
 }
 
-async fn greet(shared: Arc<Shared>, incoming: Incoming, slot: Taken, service: Arc<dyn Service>) {
+async fn greet(
+    shared: Arc<QuicShared>,
+    incoming: Incoming,
+    slot: HandshakePermit,
+    service: Arc<dyn Service>,
+) {
     let address = incoming.remote_address();
     let connecting = match incoming.accept() {
         Ok(connecting) => connecting,
@@ -86,7 +91,7 @@ async fn greet(shared: Arc<Shared>, incoming: Incoming, slot: Taken, service: Ar
                 kept,
                 node,
                 certificate,
-                Role::Dialer,
+                ConnectionEnd::Dialer,
                 None,
             ));
             answer(&shared, node, &connection, &service).await;
@@ -110,7 +115,7 @@ async fn say_greeting(connection: &Connection) -> Result<(), Lost> {
 
 /// Takes a peer's streams until its connection ends.
 async fn answer(
-    shared: &Arc<Shared>,
+    shared: &Arc<QuicShared>,
     node: NodeId,
     connection: &Connection,
     service: &Arc<dyn Service>,
@@ -134,8 +139,8 @@ async fn answer(
     }
 }
 
-fn refuse(shared: &Shared, send: SendStream, mut receive: RecvStream, code: Code) {
-    Writer::new(send, Urgency::Usual).reset(code);
+fn refuse(shared: &QuicShared, send: SendStream, mut receive: RecvStream, code: Code) {
+    StreamWriter::new(send, Urgency::Usual).reset(code);
     // An error says that the stream has ended already.
     drop(receive.stop(code.wire()));
     shared.refused_stream(code);
@@ -143,22 +148,22 @@ fn refuse(shared: &Shared, send: SendStream, mut receive: RecvStream, code: Code
 
 /// One stream of a peer. Whatever it holds, the connection and the others go on.
 async fn stream(
-    shared: Arc<Shared>,
+    shared: Arc<QuicShared>,
     node: NodeId,
     (send, receive): (SendStream, RecvStream),
     permit: OwnedSemaphorePermit,
     service: Arc<dyn Service>,
 ) {
-    let mut reader = Reader::new(receive, &shared.budget);
+    let mut reader = StreamReader::new(receive, &shared.budget);
     let opening = timeout(OPENING_TIME, reader.opening()).await;
     let (kind, urgency) = match opening {
         Ok(Ok(opening)) => opening,
         Ok(Err(failure)) => {
-            let writer = Writer::new(send, Urgency::Usual);
+            let writer = StreamWriter::new(send, Urgency::Usual);
             return give_up(&shared, writer, reader, failure);
         }
         Err(_) => {
-            let writer = Writer::new(send, Urgency::Usual);
+            let writer = StreamWriter::new(send, Urgency::Usual);
             return give_up(
                 &shared,
                 writer,
@@ -167,10 +172,10 @@ async fn stream(
             );
         }
     };
-    let writer = Writer::new(send, urgency);
+    let writer = StreamWriter::new(send, urgency);
     match kind {
-        Kind::Call => call(&shared, node, writer, reader, urgency, &service).await,
-        Kind::Channel => match take(&shared, writer, reader, urgency).await {
+        StreamKind::Call => call(&shared, node, writer, reader, urgency, &service).await,
+        StreamKind::Channel => match take(&shared, writer, reader, urgency).await {
             Ok(channel) => service.open(node, channel).await,
             Err(lost) => debug!(node, reason = lost.reason, "a channel ended at once"),
         },
@@ -179,10 +184,10 @@ async fn stream(
 }
 
 async fn call(
-    shared: &Shared,
+    shared: &QuicShared,
     node: NodeId,
-    mut writer: Writer,
-    mut reader: Reader,
+    mut writer: StreamWriter,
+    mut reader: StreamReader,
     urgency: Urgency,
     service: &Arc<dyn Service>,
 ) {
@@ -214,7 +219,12 @@ async fn call(
     }
 }
 
-fn give_up(shared: &Shared, mut writer: Writer, mut reader: Reader, failure: ReadFailure) {
+fn give_up(
+    shared: &QuicShared,
+    mut writer: StreamWriter,
+    mut reader: StreamReader,
+    failure: ReadFailure,
+) {
     match failure {
         ReadFailure::Lost(lost) => debug!(reason = lost.reason, "a peer's stream ended early"),
         ReadFailure::Refused(code) => {

@@ -1,4 +1,4 @@
-//! Peers over QUIC: the [`Transport`] of real clusters.
+//! Peers over QUIC: the [`PeerTransport`] of real clusters.
 //!
 //! Each node dials each peer that it has something for, and keeps the connection; so there are up
 //! to two between two nodes, one a direction. TLS 1.3 proves who is at either end (`certs`), and
@@ -48,12 +48,12 @@ use tollbook_audit::Micros;
 
 use self::limits::{CLOSE_TIME, INCOMING_BYTES_LIMIT, INCOMING_LIMIT};
 use self::links::unreachable;
-use self::shared::{CLOSING, RunningEndpoint, Shared, add, close};
+use self::shared::{CLOSING, QuicShared, RunningEndpoint, add, close};
 use self::streams::CallFailure;
-use self::tls::{Tls, TlsError};
-use crate::certs::{CertError, Identity};
-use crate::options::Clock;
-use crate::transport::{Channel, LinkError, Service, Target, Transport, Urgency};
+use self::tls::{PeerTls, PeerTlsError};
+use crate::certs::{CertError, PeerIdentity};
+use crate::options::WallClock;
+use crate::transport::{Addressee, Channel, LinkError, PeerTransport, Service, Urgency};
 use crate::types::NodeId;
 
 pub use self::frames::{FrameReader, FrameTooLong};
@@ -69,9 +69,9 @@ pub struct QuicSettings {
     /// Where to listen, over UDP.
     pub listen: SocketAddr,
     /// What this node shows.
-    pub identity: Identity,
+    pub identity: PeerIdentity,
     /// Against which certificates are held.
-    pub clock: Clock,
+    pub clock: WallClock,
     /// Takes requests to join. Without it, nobody is asked in.
     pub on_join: Option<JoinHook>,
 }
@@ -116,22 +116,24 @@ pub enum QuicError {
     },
 }
 
-impl From<TlsError> for QuicError {
-    fn from(error: TlsError) -> Self {
+impl From<PeerTlsError> for QuicError {
+    fn from(error: PeerTlsError) -> Self {
         match error {
-            TlsError::Certificate(error) => Self::Certificate(error),
-            TlsError::Rustls(_) | TlsError::Suite(_) | TlsError::Verifier(_) => Self::Tls {
-                reason: error.to_string(),
-            },
+            PeerTlsError::Certificate(error) => Self::Certificate(error),
+            PeerTlsError::Rustls(_) | PeerTlsError::Suite(_) | PeerTlsError::Verifier(_) => {
+                Self::Tls {
+                    reason: error.to_string(),
+                }
+            }
         }
     }
 }
 
 /// Peers over QUIC.
 pub struct Quic {
-    shared: Arc<Shared>,
+    shared: Arc<QuicShared>,
     address: SocketAddr,
-    /// What [`Transport::serve`] takes.
+    /// What [`PeerTransport::serve`] takes.
     socket: Mutex<Option<(UdpSocket, EndpointConfig)>>,
     /// Stops the tasks with the transport.
     _stop: DropGuard,
@@ -146,7 +148,7 @@ impl fmt::Debug for Quic {
 }
 
 impl Quic {
-    /// Takes the port, and nothing from it until [`Transport::serve`]. Needs no runtime.
+    /// Takes the port, and nothing from it until [`PeerTransport::serve`]. Needs no runtime.
     ///
     /// # Errors
     /// When the port is not to be had, or the identity is none that TLS takes.
@@ -164,7 +166,7 @@ impl Quic {
         let socket = UdpSocket::bind(listen).map_err(bind)?;
         let address = socket.local_addr().map_err(bind)?;
         let config = tls::endpoint(identity.key());
-        let tls = Tls::new(Arc::new(identity), &clock, on_join.is_some())?;
+        let tls = PeerTls::new(Arc::new(identity), &clock, on_join.is_some())?;
         let crypto = Arc::<quinn::crypto::rustls::QuicServerConfig>::clone(&tls.listen);
         let mut listens = ServerConfig::with_crypto(crypto);
         listens
@@ -174,7 +176,7 @@ impl Quic {
             .max_incoming(INCOMING_LIMIT)
             .incoming_buffer_size(INCOMING_BYTES_LIMIT)
             .incoming_buffer_size_total(INCOMING_BYTES_LIMIT.saturating_mul(8));
-        let shared = Arc::new(Shared::new(tls, listens, clock, on_join));
+        let shared = Arc::new(QuicShared::new(tls, listens, clock, on_join));
         let stop = shared.stop.clone().drop_guard();
         Ok(Arc::new(Self {
             shared,
@@ -197,7 +199,7 @@ impl Quic {
     ///
     /// # Errors
     /// When it is another node's, or none that TLS takes: the one before stays.
-    pub fn set_identity(&self, identity: Identity) -> Result<(), QuicError> {
+    pub fn set_identity(&self, identity: PeerIdentity) -> Result<(), QuicError> {
         let before = self.shared.current();
         let node = before.identity.node();
         if identity.node() != node || identity.cluster() != before.identity.cluster() {
@@ -205,7 +207,7 @@ impl Quic {
             return Err(QuicError::AnotherNode { node, given });
         }
         let joins = self.shared.on_join.is_some();
-        let tls = Tls::new(Arc::new(identity), &self.shared.clock, joins)?;
+        let tls = PeerTls::new(Arc::new(identity), &self.shared.clock, joins)?;
         info!(
             expires = tls.identity.expires().0,
             "the node's certificate is replaced"
@@ -216,7 +218,7 @@ impl Quic {
 
     /// What this node shows at present.
     #[must_use]
-    pub fn identity(&self) -> Arc<Identity> {
+    pub fn identity(&self) -> Arc<PeerIdentity> {
         Arc::clone(&self.shared.current().identity)
     }
 
@@ -233,7 +235,7 @@ impl Quic {
     }
 }
 
-impl Transport for Quic {
+impl PeerTransport for Quic {
     fn serve(&self, service: Arc<dyn Service>) {
         let socket = self.socket.lock().take();
         let Some((socket, config)) = socket else {
@@ -266,7 +268,7 @@ impl Transport for Quic {
 
     fn call(
         &self,
-        to: Target,
+        to: Addressee,
         message: Bytes,
         urgency: Urgency,
         within: Duration,
@@ -277,7 +279,7 @@ impl Transport for Quic {
 
     fn open(
         &self,
-        to: Target,
+        to: Addressee,
         urgency: Urgency,
         within: Duration,
     ) -> BoxFuture<'static, Result<Channel, LinkError>> {
@@ -304,8 +306,8 @@ impl Transport for Quic {
 }
 
 async fn call(
-    shared: &Arc<Shared>,
-    to: &Target,
+    shared: &Arc<QuicShared>,
+    to: &Addressee,
     message: Bytes,
     urgency: Urgency,
     within: Duration,
@@ -331,8 +333,8 @@ async fn call(
 }
 
 async fn open(
-    shared: &Arc<Shared>,
-    to: &Target,
+    shared: &Arc<QuicShared>,
+    to: &Addressee,
     urgency: Urgency,
     within: Duration,
 ) -> Result<Channel, LinkError> {
@@ -354,8 +356,8 @@ fn heard(connection: &quinn::Connection) -> u64 {
 /// least: then it is slow, and closing would break what else is on its way. If none came, the
 /// connection is dead, and the next message dials anew instead of waiting for it to time out.
 fn late(
-    shared: &Shared,
-    to: &Target,
+    shared: &QuicShared,
+    to: &Addressee,
     connection: &quinn::Connection,
     heard_before: u64,
 ) -> LinkError {

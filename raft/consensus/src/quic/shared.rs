@@ -23,9 +23,9 @@ use super::limits::{
     HANDSHAKES_PER_ADDRESS_LIMIT, INBOUND_BYTES_LIMIT, JOINS_LIMIT, MESSAGE_BYTES_FREE,
 };
 use super::links::Links;
-use super::tls::Tls;
-use crate::certs::Role;
-use crate::options::Clock;
+use super::tls::PeerTls;
+use crate::certs::ConnectionEnd;
+use crate::options::WallClock;
 use crate::types::NodeId;
 
 /// How often what has happened since the transport was made.
@@ -48,7 +48,7 @@ pub struct QuicStats {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct QuicCounts {
     pub(super) dialled: AtomicU64,
     pub(super) dials_failed: AtomicU64,
     pub(super) accepted: AtomicU64,
@@ -69,15 +69,15 @@ pub(super) struct RunningEndpoint {
     pub(super) handle: Handle,
 }
 
-pub(super) struct Shared {
+pub(super) struct QuicShared {
     /// Connections watch it, to see whether they may stay.
-    pub(super) tls: watch::Sender<Arc<Tls>>,
-    pub(super) clock: Clock,
+    pub(super) tls: watch::Sender<Arc<PeerTls>>,
+    pub(super) clock: WallClock,
     pub(super) on_join: Option<JoinHook>,
     pub(super) running: OnceLock<RunningEndpoint>,
     pub(super) tasks: TaskTracker,
     pub(super) stop: CancellationToken,
-    pub(super) counts: Counts,
+    pub(super) counts: QuicCounts,
     pub(super) links: Links,
     pub(super) budget: Arc<Semaphore>,
     pub(super) joins: Arc<Semaphore>,
@@ -87,11 +87,11 @@ pub(super) struct Shared {
     listens: Mutex<ServerConfig>,
 }
 
-impl Shared {
+impl QuicShared {
     pub(super) fn new(
-        tls: Tls,
+        tls: PeerTls,
         listens: ServerConfig,
-        clock: Clock,
+        clock: WallClock,
         on_join: Option<JoinHook>,
     ) -> Self {
         Self {
@@ -101,7 +101,7 @@ impl Shared {
             running: OnceLock::new(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
-            counts: Counts::default(),
+            counts: QuicCounts::default(),
             links: Links::default(),
             budget: Arc::new(Semaphore::new(INBOUND_BYTES_LIMIT / MESSAGE_BYTES_FREE)),
             joins: Arc::new(Semaphore::new(JOINS_LIMIT)),
@@ -111,7 +111,7 @@ impl Shared {
         }
     }
 
-    pub(super) fn current(&self) -> Arc<Tls> {
+    pub(super) fn current(&self) -> Arc<PeerTls> {
         Arc::clone(&self.tls.borrow())
     }
 
@@ -120,7 +120,7 @@ impl Shared {
     }
 
     /// Handshakes use another identity from here on.
-    pub(super) fn replace(&self, tls: Tls) {
+    pub(super) fn replace(&self, tls: PeerTls) {
         let mut listens = self.listens.lock();
         listens.crypto = Arc::<quinn::crypto::rustls::QuicServerConfig>::clone(&tls.listen);
         if let Some(running) = self.running.get() {
@@ -173,11 +173,11 @@ pub(super) fn close(connection: &Connection, code: Code) {
 /// signed it is no longer trusted), and when nobody uses it who once could: that is when the
 /// channel's senders are gone. Without one, the dialer says when it ends.
 pub(super) async fn guard(
-    shared: Arc<Shared>,
+    shared: Arc<QuicShared>,
     connection: Connection,
     node: NodeId,
     certificate: CertificateDer<'static>,
-    role: Role,
+    role: ConnectionEnd,
     mut users: Option<mpsc::Receiver<()>>,
 ) {
     let mut identities = shared.tls.subscribe();
@@ -249,26 +249,26 @@ pub(super) struct Slots(Mutex<HashMap<IpAddr, usize>>);
 
 /// Whether a handshake may begin.
 #[derive(Debug)]
-pub(super) enum Slot {
-    Free(Taken),
+pub(super) enum HandshakeAdmission {
+    Free(HandshakePermit),
     /// Once the dialer has shown that its address is its own.
     Prove,
     Full,
 }
 
 impl Slots {
-    pub(super) fn take(self: &Arc<Self>, address: IpAddr, proved: bool) -> Slot {
+    pub(super) fn take(self: &Arc<Self>, address: IpAddr, proved: bool) -> HandshakeAdmission {
         let mut slots = self.0.lock();
         let all: usize = slots.values().sum();
         let same = slots.get(&address).copied().unwrap_or_default();
         if all >= HANDSHAKES_LIMIT || same >= HANDSHAKES_PER_ADDRESS_LIMIT {
-            return Slot::Full;
+            return HandshakeAdmission::Full;
         }
         if all >= super::limits::HANDSHAKES_UNPROVED_LIMIT && !proved {
-            return Slot::Prove;
+            return HandshakeAdmission::Prove;
         }
         slots.insert(address, same + 1);
-        Slot::Free(Taken {
+        HandshakeAdmission::Free(HandshakePermit {
             slots: Arc::clone(self),
             address,
         })
@@ -277,12 +277,12 @@ impl Slots {
 
 /// A handshake's place, given back on drop.
 #[derive(Debug)]
-pub(super) struct Taken {
+pub(super) struct HandshakePermit {
     slots: Arc<Slots>,
     address: IpAddr,
 }
 
-impl Drop for Taken {
+impl Drop for HandshakePermit {
     fn drop(&mut self) {
         let mut slots = self.slots.0.lock();
         if let Some(count) = slots.get_mut(&self.address) {
@@ -309,11 +309,14 @@ mod tests {
     fn one_address_does_not_take_all_slots() {
         let slots = Arc::new(Slots::default());
         let mut taken = Vec::new();
-        while let Slot::Free(slot) = slots.take(address(1), true) {
+        while let HandshakeAdmission::Free(slot) = slots.take(address(1), true) {
             taken.push(slot);
         }
         assert_eq!(taken.len(), HANDSHAKES_PER_ADDRESS_LIMIT);
-        assert!(matches!(slots.take(address(2), true), Slot::Free(_)));
+        assert!(matches!(
+            slots.take(address(2), true),
+            HandshakeAdmission::Free(_)
+        ));
         taken.clear();
         assert!(slots.0.lock().is_empty());
     }
@@ -323,7 +326,7 @@ mod tests {
         let slots = Arc::new(Slots::default());
         let mut taken = Vec::new();
         for last in 0..=u8::MAX {
-            if let Slot::Free(slot) = slots.take(address(last), true) {
+            if let HandshakeAdmission::Free(slot) = slots.take(address(last), true) {
                 taken.push(slot);
             }
         }
@@ -334,11 +337,17 @@ mod tests {
     fn beyond_a_few_an_address_must_be_proved() {
         let slots = Arc::new(Slots::default());
         let mut taken = Vec::new();
-        while let Slot::Free(slot) = slots.take(address(1), false) {
+        while let HandshakeAdmission::Free(slot) = slots.take(address(1), false) {
             taken.push(slot);
         }
         assert_eq!(taken.len(), super::super::limits::HANDSHAKES_UNPROVED_LIMIT);
-        assert!(matches!(slots.take(address(2), false), Slot::Prove));
-        assert!(matches!(slots.take(address(2), true), Slot::Free(_)));
+        assert!(matches!(
+            slots.take(address(2), false),
+            HandshakeAdmission::Prove
+        ));
+        assert!(matches!(
+            slots.take(address(2), true),
+            HandshakeAdmission::Free(_)
+        ));
     }
 }

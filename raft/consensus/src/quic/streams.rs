@@ -15,7 +15,7 @@ use super::limits::{
     WRITE_MESSAGES,
 };
 use super::links::Live;
-use super::shared::Shared;
+use super::shared::QuicShared;
 use crate::transport::{CHANNEL_MESSAGES, Channel, Urgency};
 
 /// What a listener sends ahead of a channel's messages: that it has taken it.
@@ -23,18 +23,18 @@ const TAKEN: u8 = 1;
 
 /// What a stream is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum StreamKind {
     Call,
     Channel,
 }
 
 /// A stream's first two bytes: what it is for, and how urgent. The listener answers as urgently.
-pub(super) type Opening = (Kind, Urgency);
+pub(super) type StreamPreamble = (StreamKind, Urgency);
 
-fn write_opening((kind, urgency): Opening) -> [u8; 2] {
+fn write_opening((kind, urgency): StreamPreamble) -> [u8; 2] {
     let kind = match kind {
-        Kind::Call => 1,
-        Kind::Channel => 2,
+        StreamKind::Call => 1,
+        StreamKind::Channel => 2,
     };
     let urgency = match urgency {
         Urgency::Bulk => 1,
@@ -44,10 +44,10 @@ fn write_opening((kind, urgency): Opening) -> [u8; 2] {
     [kind, urgency]
 }
 
-fn read_opening([kind, urgency]: [u8; 2]) -> Option<Opening> {
+fn read_opening([kind, urgency]: [u8; 2]) -> Option<StreamPreamble> {
     let kind = match kind {
-        1 => Kind::Call,
-        2 => Kind::Channel,
+        1 => StreamKind::Call,
+        2 => StreamKind::Channel,
         _ => return None,
     };
     let urgency = match urgency {
@@ -102,14 +102,14 @@ impl From<ReadFailure> for Lost {
 }
 
 /// The reading end of a stream. Every read may be given up and begun again.
-pub(super) struct Reader {
+pub(super) struct StreamReader {
     stream: RecvStream,
     frames: FrameReader,
     budget: Arc<Semaphore>,
     counted: Option<OwnedSemaphorePermit>,
 }
 
-impl Reader {
+impl StreamReader {
     pub(super) fn new(stream: RecvStream, budget: &Arc<Semaphore>) -> Self {
         Self {
             stream,
@@ -119,7 +119,7 @@ impl Reader {
         }
     }
 
-    pub(super) async fn opening(&mut self) -> Result<Opening, ReadFailure> {
+    pub(super) async fn opening(&mut self) -> Result<StreamPreamble, ReadFailure> {
         read_opening(self.bytes().await?).ok_or(ReadFailure::Refused(Code::Malformed))
     }
 
@@ -206,7 +206,7 @@ impl Reader {
     fn with_count(&mut self, message: Bytes) -> Bytes {
         match self.counted.take() {
             None => message,
-            Some(counted) => Bytes::from_owner(Counted {
+            Some(counted) => Bytes::from_owner(BudgetedMessage {
                 message,
                 _counted: counted,
             }),
@@ -214,12 +214,12 @@ impl Reader {
     }
 }
 
-struct Counted {
+struct BudgetedMessage {
     message: Bytes,
     _counted: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for BudgetedMessage {
     fn as_ref(&self) -> &[u8] {
         &self.message
     }
@@ -227,15 +227,15 @@ impl AsRef<[u8]> for Counted {
 
 /// The writing end of a stream, which is broken off when it is dropped unfinished: quinn would
 /// end it as if all had been said.
-pub(super) struct Writer(Option<SendStream>);
+pub(super) struct StreamWriter(Option<SendStream>);
 
-impl Drop for Writer {
+impl Drop for StreamWriter {
     fn drop(&mut self) {
         self.reset(Code::Gone);
     }
 }
 
-impl Writer {
+impl StreamWriter {
     pub(super) fn new(stream: SendStream, urgency: Urgency) -> Self {
         // An error says that the stream has ended already, which writing to it finds out.
         drop(stream.set_priority(priority(urgency)));
@@ -265,7 +265,11 @@ impl Writer {
 }
 
 /// Sends a message as the only one.
-pub(super) async fn say(writer: &mut Writer, ahead: &[u8], message: Bytes) -> Result<(), Lost> {
+pub(super) async fn say(
+    writer: &mut StreamWriter,
+    ahead: &[u8],
+    message: Bytes,
+) -> Result<(), Lost> {
     let length = length(&message).ok_or_else(|| Lost::new("the message is too long"))?;
     let ahead = Bytes::from([ahead, &length].concat());
     writer.write(&mut [ahead, message]).await?;
@@ -293,12 +297,12 @@ pub(super) async fn call(
 ) -> Result<Bytes, CallFailure> {
     let opened = connection.open_bi().await;
     let (send, receive) = opened.map_err(|error| CallFailure::Unsent(error.into()))?;
-    let mut writer = Writer::new(send, urgency);
-    let ahead = write_opening((Kind::Call, urgency));
+    let mut writer = StreamWriter::new(send, urgency);
+    let ahead = write_opening((StreamKind::Call, urgency));
     say(&mut writer, &ahead, message)
         .await
         .map_err(CallFailure::Unsent)?;
-    let mut reader = Reader::new(receive, budget);
+    let mut reader = StreamReader::new(receive, budget);
     reader.only(limit(urgency)).await.map_err(|failure| {
         let lost = Lost::from(failure);
         if lost.undelivered {
@@ -311,15 +315,15 @@ pub(super) async fn call(
 
 /// The dialer's end of a channel, once the listener has taken it.
 pub(super) async fn open(
-    shared: &Arc<Shared>,
+    shared: &Arc<QuicShared>,
     live: &Live,
     urgency: Urgency,
 ) -> Result<Channel, Lost> {
     let (send, receive) = live.connection.open_bi().await?;
-    let mut writer = Writer::new(send, urgency);
-    let ahead = write_opening((Kind::Channel, urgency));
+    let mut writer = StreamWriter::new(send, urgency);
+    let ahead = write_opening((StreamKind::Channel, urgency));
     writer.write(&mut [Bytes::copy_from_slice(&ahead)]).await?;
-    let mut reader = Reader::new(receive, &shared.budget);
+    let mut reader = StreamReader::new(receive, &shared.budget);
     if reader.bytes().await? != [TAKEN] {
         return Err(Lost::new("what it sends cannot be read"));
     }
@@ -328,9 +332,9 @@ pub(super) async fn open(
 
 /// The listener's end of a channel.
 pub(super) async fn take(
-    shared: &Arc<Shared>,
-    mut writer: Writer,
-    reader: Reader,
+    shared: &Arc<QuicShared>,
+    mut writer: StreamWriter,
+    reader: StreamReader,
     urgency: Urgency,
 ) -> Result<Channel, Lost> {
     writer.write(&mut [Bytes::from_static(&[TAKEN])]).await?;
@@ -338,9 +342,9 @@ pub(super) async fn take(
 }
 
 fn pump(
-    shared: &Arc<Shared>,
-    writer: Writer,
-    reader: Reader,
+    shared: &Arc<QuicShared>,
+    writer: StreamWriter,
+    reader: StreamReader,
     urgency: Urgency,
     used: Option<&mpsc::Sender<()>>,
 ) -> Channel {
@@ -361,7 +365,11 @@ fn pump(
 
 /// From the channel to the stream, until either ends. What the channel holds then is lost with
 /// the connection; what it held when its sender was dropped is sent.
-async fn write_all(mut writer: Writer, mut outbound: mpsc::Receiver<Bytes>, urgency: Urgency) {
+async fn write_all(
+    mut writer: StreamWriter,
+    mut outbound: mpsc::Receiver<Bytes>,
+    urgency: Urgency,
+) {
     let Some(stream) = &writer.0 else { return };
     let stopped = stream.stopped();
     pin_mut!(stopped);
@@ -405,8 +413,8 @@ async fn write_all(mut writer: Writer, mut outbound: mpsc::Receiver<Bytes>, urge
 
 /// From the stream to the channel, until either ends.
 async fn read_all(
-    shared: Arc<Shared>,
-    mut reader: Reader,
+    shared: Arc<QuicShared>,
+    mut reader: StreamReader,
     inbound: mpsc::Sender<Bytes>,
     urgency: Urgency,
 ) {

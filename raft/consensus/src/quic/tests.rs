@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 use tollbook_audit::Micros;
 
 use super::*;
-use crate::certs::{Authority, CERTIFICATE_LIFE, NodeKey};
+use crate::certs::{Authority, CERTIFICATE_LIFE, PeerKey};
 use crate::types::Peer;
 
 const CLUSTER: [u8; 16] = [1; 16];
@@ -32,10 +32,10 @@ impl Service for Silent {
 }
 
 fn node(authority: &Authority, node: NodeId) -> Arc<Quic> {
-    let key = NodeKey::generate().unwrap();
+    let key = PeerKey::generate().unwrap();
     let certificate = authority.issue(node, &key.proved(), NOW, CERTIFICATE_LIFE);
     let trusted = vec![authority.certificate().clone()];
-    let identity = Identity::new(CLUSTER, node, key, &certificate.unwrap(), trusted);
+    let identity = PeerIdentity::new(CLUSTER, node, key, &certificate.unwrap(), trusted);
     let quic = Quic::bind(QuicSettings {
         listen: ([127, 0, 0, 1], 0).into(),
         identity: identity.unwrap(),
@@ -51,7 +51,7 @@ fn node(authority: &Authority, node: NodeId) -> Arc<Quic> {
 async fn a_connection_that_another_took_the_place_of_ends_with_its_last_stream() {
     let authority = Authority::generate(CLUSTER, NOW).unwrap();
     let (one, two) = (node(&authority, 1), node(&authority, 2));
-    let to = Target {
+    let to = Addressee {
         node: 2,
         peer: Peer {
             peer_address: two.local_address().to_string(),
@@ -66,7 +66,7 @@ async fn a_connection_that_another_took_the_place_of_ends_with_its_last_stream()
         .await
         .unwrap();
     let text = one.identity().to_pem();
-    let same = Identity::from_pem(CLUSTER, 1, &text).unwrap();
+    let same = PeerIdentity::from_pem(CLUSTER, 1, &text).unwrap();
     one.set_identity(same).unwrap();
     let live = links::connection(&one.shared, &to, deadline()).await;
     let young = live.unwrap().connection;

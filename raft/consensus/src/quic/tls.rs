@@ -24,9 +24,9 @@ use super::codes::Code;
 use super::limits::{
     CONNECTION_WINDOW, FIRST_RTT, IDLE_TIME, KEEP_ALIVE, STREAM_WINDOW, STREAMS_LIMIT,
 };
-use crate::certs::{CertError, Identity, NodeKey, Role, check, key_of, node_of};
-use crate::options::Clock;
-use crate::transport::Target;
+use crate::certs::{CertError, ConnectionEnd, PeerIdentity, PeerKey, check, key_of, node_of};
+use crate::options::WallClock;
+use crate::transport::Addressee;
 use crate::types::NodeId;
 
 /// What peers speak.
@@ -36,7 +36,7 @@ pub(super) const JOIN: &[u8] = b"tollbook-join/1";
 
 /// Why TLS cannot be set up from an identity.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum TlsError {
+pub(super) enum PeerTlsError {
     #[error(transparent)]
     Certificate(#[from] CertError),
     #[error(transparent)]
@@ -48,16 +48,16 @@ pub(super) enum TlsError {
 }
 
 /// What handshakes use from when an identity is set until it is replaced.
-pub(super) struct Tls {
-    pub(super) identity: Arc<Identity>,
+pub(super) struct PeerTls {
+    pub(super) identity: Arc<PeerIdentity>,
     pub(super) dial: quinn::ClientConfig,
     pub(super) listen: Arc<QuicServerConfig>,
-    clock: Clock,
+    clock: WallClock,
 }
 
-impl fmt::Debug for Tls {
+impl fmt::Debug for PeerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tls")
+        f.debug_struct("PeerTls")
             .field("identity", &self.identity)
             .finish_non_exhaustive()
     }
@@ -72,12 +72,12 @@ pub(super) enum Who {
     Peer(NodeId, CertificateDer<'static>),
 }
 
-impl Tls {
+impl PeerTls {
     pub(super) fn new(
-        identity: Arc<Identity>,
-        clock: &Clock,
+        identity: Arc<PeerIdentity>,
+        clock: &WallClock,
         joins: bool,
-    ) -> Result<Self, TlsError> {
+    ) -> Result<Self, PeerTlsError> {
         let provider = Arc::new(default_provider());
         let mut roots = RootCertStore::empty();
         for trusted in identity.trusted() {
@@ -144,7 +144,7 @@ impl Tls {
     pub(super) fn listener(
         &self,
         connection: &Connection,
-        to: &Target,
+        to: &Addressee,
     ) -> Result<CertificateDer<'static>, Code> {
         if protocol(connection).as_deref() != Some(PEER) {
             return Err(Code::WrongProtocol);
@@ -162,7 +162,11 @@ impl Tls {
     }
 
     /// Whether a certificate that was good once still is.
-    pub(super) fn still_trusts(&self, certificate: &CertificateDer<'_>, role: Role) -> bool {
+    pub(super) fn still_trusts(
+        &self,
+        certificate: &CertificateDer<'_>,
+        role: ConnectionEnd,
+    ) -> bool {
         let now = Duration::from_micros((self.clock)().0);
         let now = UnixTime::since_unix_epoch(now);
         check(self.identity.trusted(), certificate, role, now).is_ok()
@@ -173,7 +177,7 @@ type WantsVerifier = rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier>;
 
 pub(super) fn client(
     provider: &Arc<CryptoProvider>,
-    clock: &Clock,
+    clock: &WallClock,
 ) -> Result<WantsVerifier, rustls::Error> {
     ClientConfig::builder_with_details(Arc::clone(provider), time(clock))
         .with_protocol_versions(&[&TLS13])
@@ -198,7 +202,7 @@ fn certificate(connection: &Connection) -> Option<CertificateDer<'static>> {
 }
 
 /// The node's clock, for rustls.
-struct NodeTime(Clock);
+struct NodeTime(WallClock);
 
 impl fmt::Debug for NodeTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -213,7 +217,7 @@ impl TimeProvider for NodeTime {
     }
 }
 
-fn time(clock: &Clock) -> Arc<dyn TimeProvider> {
+fn time(clock: &WallClock) -> Arc<dyn TimeProvider> {
     Arc::new(NodeTime(Arc::clone(clock)))
 }
 
@@ -252,7 +256,7 @@ pub(super) fn listener_transport() -> TransportConfig {
 
 /// What makes a node that has restarted tell its peers so: it knows its old connections' ids, and
 /// signs the resets that peers have been told to believe, with keys that it had before.
-pub(super) fn endpoint(key: &NodeKey) -> EndpointConfig {
+pub(super) fn endpoint(key: &PeerKey) -> EndpointConfig {
     let ids = key.derive("tollbook peer connection ids v1");
     let (ids, _) = ids.split_first_chunk::<8>().unwrap_or((&[0; 8], &[]));
     let ids = u64::from_be_bytes(*ids);
@@ -293,7 +297,7 @@ mod tests {
 
     #[test]
     fn resets_are_signed_alike_after_a_restart_and_by_no_other_node() {
-        let key = NodeKey::generate().unwrap();
+        let key = PeerKey::generate().unwrap();
         let context = "tollbook peer stateless reset v1";
         let (before, after) = (ResetKey(key.derive(context)), ResetKey(key.derive(context)));
         let mut signature = [0; blake3::OUT_LEN];
@@ -301,7 +305,7 @@ mod tests {
         after.verify(b"id", &signature).unwrap();
         assert!(after.verify(b"ie", &signature).is_err());
         assert!(after.verify(b"id", b"").is_err());
-        let other = ResetKey(NodeKey::generate().unwrap().derive(context));
+        let other = ResetKey(PeerKey::generate().unwrap().derive(context));
         assert!(other.verify(b"id", &signature).is_err());
     }
 }

@@ -11,17 +11,20 @@ use openraft::raft::{
 };
 use proptest::prelude::*;
 
-use super::{Change, ChangeError, Forwarded, Header, PeerAnswer, PeerRequest, Refused, unreadable};
-use crate::codec::CodecError;
+use super::{
+    ChangeError, ForwardResult, MemberChange, PeerAnswer, PeerHeader, PeerRefusal, PeerRequest,
+    unreadable,
+};
+use crate::codec::StoredBytesError;
 use crate::types::{
-    Entry, EntryPayload, LeaderId, LogId, Membership, Peer, Proposal, SnapshotMeta,
+    EntryPayload, LeaderId, LogEntry, LogId, Peer, Proposal, RaftMembership, SnapshotMeta,
     StoredMembership, Vote,
 };
 
 const WRITE: &str = "TOLLBOOK_WRITE_GOLDEN";
 
-fn header() -> Header {
-    Header {
+fn header() -> PeerHeader {
+    PeerHeader {
         cluster: *b"0123456789abcdef",
         from: 3,
         start: 7,
@@ -55,13 +58,13 @@ fn peer() -> Peer {
     }
 }
 
-fn membership() -> Membership {
+fn membership() -> RaftMembership {
     let nodes = BTreeMap::from([(2, peer()), (3, Peer::default())]);
-    Membership::new(vec![BTreeSet::from([2])], nodes).unwrap()
+    RaftMembership::new(vec![BTreeSet::from([2])], nodes).unwrap()
 }
 
 fn append() -> AppendEntriesRequest<crate::types::TypeConfig> {
-    let entry = |index, payload| Entry {
+    let entry = |index, payload| LogEntry {
         log_id: log_id(index),
         payload,
     };
@@ -93,7 +96,7 @@ fn requests() -> Vec<(&'static str, PeerRequest)> {
         last_membership: StoredMembership::new(Some(log_id(1)), membership()),
     };
     let node = 4;
-    let learner = Change::AddLearner { node, peer: peer() };
+    let learner = MemberChange::AddLearner { node, peer: peer() };
     let wanted = request.clone();
     request.leadership_transfer = true;
     let snapshot = |again| PeerRequest::Snapshot {
@@ -109,9 +112,15 @@ fn requests() -> Vec<(&'static str, PeerRequest)> {
         ("ask", PeerRequest::Ask(bytes.clone())),
         ("add learner", PeerRequest::Change(learner)),
         ("connect", PeerRequest::Connect),
-        ("promote", PeerRequest::Change(Change::Promote { node })),
-        ("remove", PeerRequest::Change(Change::Remove { node })),
-        ("hand over", PeerRequest::Change(Change::Transfer { node })),
+        (
+            "promote",
+            PeerRequest::Change(MemberChange::Promote { node }),
+        ),
+        ("remove", PeerRequest::Change(MemberChange::Remove { node })),
+        (
+            "hand over",
+            PeerRequest::Change(MemberChange::Transfer { node }),
+        ),
         ("forward", PeerRequest::Forward(bytes.clone())),
         ("pre-vote", PeerRequest::PreVote(wanted)),
         ("read index", PeerRequest::ReadIndex),
@@ -151,9 +160,9 @@ fn answers() -> Vec<(String, PeerAnswer)> {
         PeerAnswer::Changed(Err(ChangeError::Busy)),
         PeerAnswer::Changed(Err(ChangeError::NoLeader)),
         PeerAnswer::Changed(Err(ChangeError::NotLeader { leader })),
-        PeerAnswer::Forwarded(Forwarded::Done),
-        PeerAnswer::Forwarded(Forwarded::NotLeader { leader: None }),
-        PeerAnswer::Forwarded(Forwarded::Unknown),
+        PeerAnswer::Forwarded(ForwardResult::Done),
+        PeerAnswer::Forwarded(ForwardResult::NotLeader { leader: None }),
+        PeerAnswer::Forwarded(ForwardResult::Unknown),
         PeerAnswer::ReadIndex(Some(41)),
         PeerAnswer::Segments(bytes),
         PeerAnswer::Snapshot(vote()),
@@ -166,14 +175,14 @@ fn answers() -> Vec<(String, PeerAnswer)> {
         PeerAnswer::Gathered(1 << 20),
     ];
     let refusals = [
-        Refused::Malformed,
-        Refused::Version { version: 9 },
-        Refused::OtherCluster,
-        Refused::OtherNode,
-        Refused::Removed,
-        Refused::RolledBack,
-        Refused::Stopping,
-        Refused::Stranger,
+        PeerRefusal::Malformed,
+        PeerRefusal::Version { version: 9 },
+        PeerRefusal::OtherCluster,
+        PeerRefusal::OtherNode,
+        PeerRefusal::Removed,
+        PeerRefusal::RolledBack,
+        PeerRefusal::Stopping,
+        PeerRefusal::Stranger,
     ];
     answers.extend(refusals.map(PeerAnswer::Refused));
     let named = answers.into_iter().enumerate();
@@ -194,7 +203,7 @@ fn messages() -> Vec<(String, Bytes)> {
 }
 
 /// Writes what was read again: the only equality that counts on a wire.
-fn again(name: &str, message: &Bytes) -> Result<Bytes, CodecError> {
+fn again(name: &str, message: &Bytes) -> Result<Bytes, StoredBytesError> {
     if name.starts_with("answer") {
         PeerAnswer::decode(message).map(|(header, answer)| answer.encode(&header))
     } else {
@@ -269,7 +278,7 @@ fn another_version_is_told_apart() {
     let check = crc32fast::hash(&other);
     other.put_u32(check);
     let error = PeerRequest::decode(&other.freeze()).map(drop).unwrap_err();
-    assert_eq!(unreadable(error), Refused::Version { version: 2 });
+    assert_eq!(unreadable(error), PeerRefusal::Version { version: 2 });
 }
 
 proptest! {

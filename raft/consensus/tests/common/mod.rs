@@ -9,7 +9,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use tollbook_audit::frame::{Frame, next_frame};
 use tollbook_audit::tree::{Tree, leaf_hash};
-use tollbook_raft::{Cluster, CommitError, MaxSigned, Options, Replay, StartError, limits};
+use tollbook_raft::{Cluster, ClusterOptions, CommitError, MaxSigned, Replay, StartError, limits};
 use tollbook_state::command::{Command, Genesis, Micros, ServerId, ServerPut, Upstream};
 use tollbook_state::{CommandResult, Sealed, State};
 use tollbook_storage::{Crash, Disk, Engine, Memory};
@@ -171,12 +171,12 @@ impl Machine {
         })
     }
 
-    fn options(&self, died: &Arc<AtomicBool>) -> Options {
+    fn options(&self, died: &Arc<AtomicBool>) -> ClusterOptions {
         let clock = Arc::clone(&self.clock);
         let clock = Arc::new(move || Micros(clock.fetch_add(TICK_US, Ordering::Relaxed)));
         let frames = Arc::clone(&self.frames);
         let died = Arc::clone(died);
-        let mut options = Options::new(1, self.boot, clock);
+        let mut options = ClusterOptions::new(1, self.boot, clock);
         options.replay = Replay {
             bytes: u64::MAX,
             entries: 5,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::sync::Notify;
 
-use tollbook_raft::{LinkError, Quic, QuicSettings, Transport, Urgency};
+use tollbook_raft::{LinkError, PeerTransport, Quic, QuicSettings, Urgency};
 
 use crate::common::{
     DONE_WITHIN, Node, Serving, Time, authority, identity, loopback, target, unreachable,

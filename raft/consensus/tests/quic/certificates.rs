@@ -9,7 +9,9 @@ use rcgen::{
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::time::timeout;
 
-use tollbook_raft::{Authority, CERTIFICATE_LIFE, Identity, Quic, QuicError, Transport, Urgency};
+use tollbook_raft::{
+    Authority, CERTIFICATE_LIFE, PeerIdentity, PeerTransport, Quic, QuicError, Urgency,
+};
 
 use crate::common::{
     CLUSTER, DONE_WITHIN, Node, Raw, Serving, Time, authority, certificates, closed_with, copy,
@@ -129,7 +131,7 @@ async fn a_certificate_that_names_no_node_or_two_or_another_clusters_is_refused(
 }
 
 /// `identity` with a certificate of `by`, trusting `trusted`.
-fn renewed(identity: &Identity, by: &Authority, trusted: &[&Authority]) -> Identity {
+fn renewed(identity: &PeerIdentity, by: &Authority, trusted: &[&Authority]) -> PeerIdentity {
     let key = identity.key().proved();
     let now = Time::new().now();
     let certificate = by

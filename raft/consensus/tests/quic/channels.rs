@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
-use tollbook_raft::{CHANNEL_MESSAGES, Channel, LinkError, Transport, Urgency};
+use tollbook_raft::{CHANNEL_MESSAGES, Channel, LinkError, PeerTransport, Urgency};
 
 use crate::common::{DONE_WITHIN, Node, Serving, authority, identity};
 

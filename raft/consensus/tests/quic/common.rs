@@ -17,8 +17,8 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 
 use tollbook_audit::Micros;
 use tollbook_raft::{
-    Authority, CERTIFICATE_LIFE, CaCertificate, Channel, Clock, Identity, JoinHook, LinkError,
-    NodeId, NodeKey, Peer, Quic, QuicSettings, Service, Target, Transport, Urgency,
+    Addressee, Authority, CERTIFICATE_LIFE, CaCertificate, Channel, JoinHook, LinkError, NodeId,
+    Peer, PeerIdentity, PeerKey, PeerTransport, Quic, QuicSettings, Service, Urgency, WallClock,
 };
 
 /// Above all that should happen, below what a test run is worth.
@@ -44,7 +44,7 @@ impl Time {
         self.0.fetch_add(by, Ordering::Relaxed);
     }
 
-    pub(crate) fn clock(&self) -> Clock {
+    pub(crate) fn clock(&self) -> WallClock {
         let time = self.clone();
         Arc::new(move || time.now())
     }
@@ -62,21 +62,21 @@ pub(crate) fn authority() -> Authority {
 }
 
 /// A node of `by`, which trusts `trusted`.
-pub(crate) fn identity_of(by: &Authority, node: NodeId, trusted: &[&Authority]) -> Identity {
-    let key = NodeKey::generate().unwrap();
+pub(crate) fn identity_of(by: &Authority, node: NodeId, trusted: &[&Authority]) -> PeerIdentity {
+    let key = PeerKey::generate().unwrap();
     let certificate = by
         .issue(node, &key.proved(), Micros(NOW), CERTIFICATE_LIFE)
         .unwrap();
-    Identity::new(CLUSTER, node, key, &certificate, certificates(trusted)).unwrap()
+    PeerIdentity::new(CLUSTER, node, key, &certificate, certificates(trusted)).unwrap()
 }
 
-pub(crate) fn identity(by: &Authority, node: NodeId) -> Identity {
+pub(crate) fn identity(by: &Authority, node: NodeId) -> PeerIdentity {
     identity_of(by, node, &[by])
 }
 
 /// The same identity once more.
-pub(crate) fn copy(identity: &Identity) -> Identity {
-    Identity::from_pem(identity.cluster(), identity.node(), &identity.to_pem()).unwrap()
+pub(crate) fn copy(identity: &PeerIdentity) -> PeerIdentity {
+    PeerIdentity::from_pem(identity.cluster(), identity.node(), &identity.to_pem()).unwrap()
 }
 
 pub(crate) fn certificates(authorities: &[&Authority]) -> Vec<CaCertificate> {
@@ -175,16 +175,16 @@ pub(crate) fn loopback(port: u16) -> SocketAddr {
 }
 
 impl Node {
-    pub(crate) fn new(identity: Identity) -> Self {
+    pub(crate) fn new(identity: PeerIdentity) -> Self {
         Self::serving(identity, Serving::echo())
     }
 
-    pub(crate) fn serving(identity: Identity, serving: Serving) -> Self {
+    pub(crate) fn serving(identity: PeerIdentity, serving: Serving) -> Self {
         Self::with(identity, serving, &Time::new(), 0, None)
     }
 
     pub(crate) fn with(
-        identity: Identity,
+        identity: PeerIdentity,
         serving: Serving,
         time: &Time,
         port: u16,
@@ -207,7 +207,7 @@ impl Node {
         }
     }
 
-    pub(crate) fn target(&self) -> Target {
+    pub(crate) fn target(&self) -> Addressee {
         target(self.node, self.quic.local_address())
     }
 
@@ -215,7 +215,7 @@ impl Node {
         self.serving.calls.load(Ordering::Relaxed)
     }
 
-    pub(crate) async fn call(&self, to: &Target, message: &str) -> Result<String, LinkError> {
+    pub(crate) async fn call(&self, to: &Addressee, message: &str) -> Result<String, LinkError> {
         let message = Bytes::copy_from_slice(message.as_bytes());
         let answer = self
             .quic
@@ -223,7 +223,7 @@ impl Node {
         Ok(String::from_utf8(answer.await?.to_vec()).unwrap())
     }
 
-    pub(crate) async fn open(&self, to: &Target, urgency: Urgency) -> Channel {
+    pub(crate) async fn open(&self, to: &Addressee, urgency: Urgency) -> Channel {
         self.quic
             .open(to.clone(), urgency, DONE_WITHIN)
             .await
@@ -231,8 +231,8 @@ impl Node {
     }
 }
 
-pub(crate) fn target(node: NodeId, address: SocketAddr) -> Target {
-    Target {
+pub(crate) fn target(node: NodeId, address: SocketAddr) -> Addressee {
+    Addressee {
         node,
         peer: Peer {
             peer_address: address.to_string(),
@@ -281,13 +281,13 @@ impl Raw {
         }
     }
 
-    pub(crate) fn showing(authority: &Authority, identity: &Identity, protocol: &str) -> Self {
+    pub(crate) fn showing(authority: &Authority, identity: &PeerIdentity, protocol: &str) -> Self {
         let certificate = CertificateDer::from(identity.certificate().to_vec());
         let key = PrivateKeyDer::from_pem_slice(identity.to_pem().as_bytes()).unwrap();
         Self::new(authority, Some((vec![certificate], key)), protocol)
     }
 
-    pub(crate) fn connecting(&self, to: &Target) -> quinn::Connecting {
+    pub(crate) fn connecting(&self, to: &Addressee) -> quinn::Connecting {
         let name = format!("node-{}.{}.tollbook.internal", to.node, "c1".repeat(16));
         let address = to.peer.peer_address.parse().unwrap();
         self.endpoint
@@ -295,7 +295,7 @@ impl Raw {
             .unwrap()
     }
 
-    pub(crate) async fn connect(&self, to: &Target) -> Connection {
+    pub(crate) async fn connect(&self, to: &Addressee) -> Connection {
         self.connecting(to).await.unwrap()
     }
 }

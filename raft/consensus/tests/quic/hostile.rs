@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use quinn::{Connection, ReadError, VarInt};
 
-use tollbook_raft::Transport;
+use tollbook_raft::PeerTransport;
 
 use crate::common::{Node, Raw, authority, closed_with, identity, loopback};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use tollbook_raft::{Identity, LinkError, Target};
+use tollbook_raft::{Addressee, LinkError, PeerIdentity};
 
 use crate::common::{Node, Serving, Time, authority, copy, identity};
 
@@ -14,11 +14,11 @@ use crate::common::{Node, Serving, Time, authority, copy, identity};
 struct Process {
     kill: oneshot::Sender<()>,
     thread: thread::JoinHandle<()>,
-    target: Target,
+    target: Addressee,
 }
 
 impl Process {
-    async fn start(identity: Identity, port: u16) -> Self {
+    async fn start(identity: PeerIdentity, port: u16) -> Self {
         let (kill, killed) = oneshot::channel();
         let (tell, told) = oneshot::channel();
         let thread = thread::spawn(move || {
@@ -43,7 +43,7 @@ impl Process {
         }
     }
 
-    fn kill(self) -> Target {
+    fn kill(self) -> Addressee {
         self.kill.send(()).unwrap();
         self.thread.join().unwrap();
         self.target

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use tollbook_raft::{
-    CHANNEL_MESSAGES, Channel, LinkError, NodeId, Service, Target, Transport, Urgency,
+    Addressee, CHANNEL_MESSAGES, Channel, LinkError, NodeId, PeerTransport, Service, Urgency,
 };
 
 /// All wires between a test's nodes.
@@ -33,12 +33,12 @@ struct Wire {
 
 impl Wires {
     /// One node's end.
-    pub(crate) fn at(&self, me: NodeId) -> Arc<dyn Transport> {
+    pub(crate) fn at(&self, me: NodeId) -> Arc<dyn PeerTransport> {
         let wires = self.clone();
         Arc::new(Wire { me, wires })
     }
 
-    fn service(&self, from: NodeId, to: &Target) -> Result<Arc<dyn Service>, LinkError> {
+    fn service(&self, from: NodeId, to: &Addressee) -> Result<Arc<dyn Service>, LinkError> {
         let cut = self.cut.lock().unwrap();
         let services = self.services.lock().unwrap();
         let service = services
@@ -62,7 +62,7 @@ impl Wires {
     fn carry(
         &self,
         from: NodeId,
-        to: &Target,
+        to: &Addressee,
         mut messages: mpsc::Receiver<Bytes>,
     ) -> mpsc::Receiver<Bytes> {
         let (onward, carried) = mpsc::channel(CHANNEL_MESSAGES);
@@ -85,14 +85,14 @@ impl Wires {
     }
 }
 
-impl Transport for Wire {
+impl PeerTransport for Wire {
     fn serve(&self, service: Arc<dyn Service>) {
         self.wires.services.lock().unwrap().insert(self.me, service);
     }
 
     fn call(
         &self,
-        to: Target,
+        to: Addressee,
         message: Bytes,
         _urgency: Urgency,
         within: Duration,
@@ -114,7 +114,7 @@ impl Transport for Wire {
 
     fn open(
         &self,
-        to: Target,
+        to: Addressee,
         _urgency: Urgency,
         _within: Duration,
     ) -> BoxFuture<'static, Result<Channel, LinkError>> {

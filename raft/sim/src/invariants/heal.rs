@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use tollbook_audit::note::VerifierKey;
-use tollbook_audit::report::{Report, Verdict};
+use tollbook_audit::report::{BookVerdict, Report};
 use tollbook_audit::trust::{Trust, single_signer_text};
 use tollbook_audit::verify::{Depth, NoteFile, Stop, Verifier};
 
@@ -52,7 +52,7 @@ pub(crate) fn verify(
         .map_err(|error| format!("the trust file: {error}"))?;
     let report = report(&trust, segments, notes);
     match (report.verdict, report.finding) {
-        (Verdict::Valid | Verdict::Exceptions, _) => Ok(()),
+        (BookVerdict::Valid | BookVerdict::Exceptions, _) => Ok(()),
         (verdict, Some(finding)) => Err(format!("{}: {finding}", verdict.name())),
         (verdict, None) => Err(format!("{} with {} notes", verdict.name(), notes.len())),
     }

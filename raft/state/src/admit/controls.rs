@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Judged, Parties, Ruling, cause_ruling, judge, row};
+use super::{JudgedElement, Parties, Ruling, cause_ruling, judge, row};
 use crate::applying::within;
 use crate::command::{
     Cause, Controls, Decision, Element, ExactCall, GrantId, Micros, OpenRule, ServerId,
@@ -12,7 +12,7 @@ use crate::command::{
 use crate::effects::{CommandResult, Rejection};
 use crate::quota::Tally;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
-use crate::rows::{Policy, Vault};
+use crate::rows::{Policy, VaultRow};
 use crate::vault::sealed_by;
 use crate::{State, limits};
 
@@ -59,7 +59,7 @@ impl State {
         tally: &mut Tally<'_>,
         elements: &[Element],
         controls: &[Controls],
-    ) -> Result<Vec<Judged>, CommandResult> {
+    ) -> Result<Vec<JudgedElement>, CommandResult> {
         if !controls.is_empty() && controls.len() != elements.len() {
             return Err(Rejection::Decision.into());
         }
@@ -85,10 +85,10 @@ impl State {
                 own.exact.as_ref()
             };
             all.push(match self.clear(parties, element, &matching, exact)? {
-                Clearance::Stopped(ruling) => Judged::Deny(*ruling),
+                Clearance::Stopped(ruling) => JudgedElement::Deny(*ruling),
                 Clearance::Cleared(request) => match judge(parties.policy, tally, element)? {
-                    Judged::Allow(held, _) => Judged::Allow(held, request),
-                    Judged::Deny(ruling) => Judged::Deny(Ruling {
+                    JudgedElement::Allow(held, _) => JudgedElement::Allow(held, request),
+                    JudgedElement::Deny(ruling) => JudgedElement::Deny(Ruling {
                         message: own.message.clone().or(ruling.message),
                         ..ruling
                     }),
@@ -217,7 +217,7 @@ impl State {
         within("parts", parts.len(), 2)?;
         for part in parts {
             within("arguments", part.len(), limits::SEALED_BYTES)?;
-            if sealed_by(part) != self.vault().and_then(Vault::newest) {
+            if sealed_by(part) != self.vault().and_then(VaultRow::newest) {
                 return Err(CommandResult::Stale);
             }
         }

@@ -39,7 +39,7 @@ pub struct VaultKeyPut {
     /// Which vault: a new id with the first key, else the one that there is.
     pub vault: VaultId,
     /// The key.
-    pub key: DataKey,
+    pub key: WrappedDataKey,
     /// The key for emergencies, sealed by this data key.
     pub recovery: Vec<u8>,
     /// The recovery key is another one than before, which nobody was shown.
@@ -48,7 +48,7 @@ pub struct VaultKeyPut {
 
 /// A key that seals values, as others wrap it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DataKey {
+pub struct WrappedDataKey {
     /// 1, 2, 3, …
     pub number: u32,
     /// By the key of the nodes.

@@ -11,7 +11,7 @@ use crate::command::{
     ChangeKind, Micros, PolicyPut, ProposedChange, SecondPerson, Staff, StaffRole,
 };
 use crate::effects::{Bound, CommandResult, NotDecided};
-use crate::grants::Change;
+use crate::grants::AdminChange;
 use crate::rows::Row;
 use crate::rows::console::{BrokenGlass, ChangeRequest, ConsoleRow};
 use crate::rows::tools::ApprovalStatus;
@@ -253,7 +253,7 @@ impl State {
         let after = request.change.policy().map(|put| put.digest.0);
         self.change(
             entry,
-            &Change {
+            &AdminChange {
                 actor,
                 action,
                 target: &request.id,

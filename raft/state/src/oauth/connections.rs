@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Applying, DONE, GATE_ACTOR, Tables, applied, within};
+use super::{Applying, DONE, GATE_ACTOR, OAuthTables, applied, within};
 use crate::book::Entry;
 use crate::command::{
     Connector, CredentialId, CredentialPut, CredentialVersion, Micros, ServerId, SignInEnd,
@@ -13,7 +13,7 @@ use crate::rows::oauth::{OAuthRow, PROVIDER_TOKENS, RenewalLease, client_secret,
 use crate::rows::{Credential, Row};
 use crate::{State, limits, text};
 
-impl Tables {
+impl OAuthTables {
     pub(super) fn insert_connector(&mut self, connector: Connector) -> OAuthRow {
         let server = connector.server;
         self.connectors.insert(server, connector);

@@ -5,18 +5,18 @@ use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
-use super::{Applying, DONE, Tables, applied, within};
+use super::{Applying, DONE, OAuthTables, applied, within};
 use crate::book::Entry;
 use crate::command::{GrantId, OAUTH, Person, PersonPut, ServerId, Subject};
 use crate::effects::{Bound, CommandResult, Unauthorised};
-use crate::grants::Change;
+use crate::grants::AdminChange;
 use crate::rows::Row;
 use crate::rows::oauth::{OAuthRow, SignInRules};
 use crate::{State, limits};
 
 const BARRED: CommandResult = CommandResult::Unauthorised(Unauthorised::Revoked);
 
-impl Tables {
+impl OAuthTables {
     pub(super) fn insert_person(&mut self, person: Person) -> OAuthRow {
         let owner = person.owner.clone();
         self.groups_bytes = self.groups_bytes.saturating_add(bytes(&person.groups));
@@ -72,7 +72,7 @@ impl State {
         if changed {
             self.oauth.rules = Some(SignInRules { text, revision });
             entry.touch(Row::OAuth(OAuthRow::Rules));
-            let change = Change {
+            let change = AdminChange {
                 actor,
                 action: "sign_in_rules",
                 target: "rules",

@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Applying, DONE, GATE_ACTOR, Tables, applied, within};
+use super::{Applying, DONE, GATE_ACTOR, OAuthTables, applied, within};
 use crate::book::Entry;
 use crate::command::{
     AuthorizationCode, GrantId, GrantPut, Micros, Person, ServerId, SignInEnd, SignInId, SignedIn,
@@ -26,7 +26,7 @@ impl Grant {
     }
 }
 
-impl Tables {
+impl OAuthTables {
     pub(super) fn insert_code(&mut self, code: AuthorizationCode) -> OAuthRow {
         let id = code.id;
         self.by_end.insert((code.until, id));

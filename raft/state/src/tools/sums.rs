@@ -13,7 +13,7 @@ use crate::book::Entry;
 use crate::codec::CodecError;
 use crate::command::{Account, Controls, GrantId, Micros};
 use crate::effects::{Bound, CommandResult, NotDecided, Rejection};
-use crate::grants::Change;
+use crate::grants::AdminChange;
 use crate::rows::tools::ToolRow;
 use crate::rows::{Grant, OpenCall, Row};
 use crate::{State, limits, text};
@@ -253,7 +253,7 @@ impl State {
         let name = &format!("{label}: {reason}");
         self.change(
             entry,
-            &Change {
+            &AdminChange {
                 actor,
                 action: "owner_review",
                 target,

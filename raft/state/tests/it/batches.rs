@@ -2,10 +2,10 @@
 
 use crate::world::{World, allow, charge, intent};
 use tollbook_state::codec::{CodecError, encode_batch, encode_batch_of, encode_command};
-use tollbook_state::command::{Batch, Command, Place};
+use tollbook_state::command::{Batch, BatchId, Command};
 use tollbook_state::{CommandResult, Rejection, limits};
 
-fn batch(place: Place, call: u8) -> Vec<u8> {
+fn batch(place: BatchId, call: u8) -> Vec<u8> {
     let command = Command::Intent(intent(vec![allow(call, vec![charge(0, 1)])]));
     encode_batch(&Batch {
         place,
@@ -29,7 +29,7 @@ fn a_batch_that_comes_twice_has_no_effects_the_second_time() {
 #[test]
 fn batches_of_one_boot_may_come_out_of_order() {
     let mut world = World::hourly(99);
-    let at = |sequence| Place {
+    let at = |sequence| BatchId {
         node: 3,
         boot: 7,
         sequence,
@@ -49,7 +49,7 @@ fn batches_of_one_boot_may_come_out_of_order() {
     // 6 was never seen, but is 64 behind: nobody can tell any more.
     assert!(world.batch(&batch(at(6), 6)).receipts.is_none());
     assert!(world.batch(&batch(at(7), 7)).receipts.is_some());
-    let other_boot = Place { boot: 8, ..at(5) };
+    let other_boot = BatchId { boot: 8, ..at(5) };
     assert!(world.batch(&batch(other_boot, 50)).receipts.is_some());
 }
 
@@ -59,7 +59,7 @@ fn boots_of_a_node_are_remembered_up_to_a_bound_the_oldest_forgotten_first() {
     let keep = u64::try_from(limits::BOOTS_PER_NODE).unwrap();
     // Boot numbers are random: age is when they were first seen.
     let boot = |n: u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let place = |n| Place {
+    let place = |n| BatchId {
         node: 3,
         boot: boot(n),
         sequence: 1,
@@ -85,7 +85,7 @@ fn boots_of_a_node_are_remembered_up_to_a_bound_the_oldest_forgotten_first() {
 
 #[test]
 fn commands_encoded_one_by_one_make_the_same_batch() {
-    let place = Place {
+    let place = BatchId {
         node: 1,
         boot: u64::MAX,
         sequence: 300,
@@ -151,7 +151,7 @@ fn a_batch_of_too_many_commands_or_of_no_number_is_rejected_whole() {
             limit
         })
     );
-    let zero = Place {
+    let zero = BatchId {
         sequence: 0,
         ..place
     };

@@ -14,9 +14,9 @@ use crate::world::{
 use crate::{oauth, vault};
 use tollbook_state::codec::{decode_batch, encode_batch};
 use tollbook_state::command::{
-    Batch, Cause, Clear, Command, CredentialId, DayKey, EVIDENCE, GrantRotate, HANDLES, Handle,
-    IntentFrom, LASTING, List, Micros, Outcome, Place, Refused, Resealed, Scope, ServerPut, Status,
-    TokenHash, Transport, Upstream, VAULT, VaultCommand, Window,
+    Batch, BatchId, Cause, Clear, Command, CredentialId, DayKey, EVIDENCE, GrantRotate, HANDLES,
+    Handle, IntentFrom, LASTING, List, Micros, Outcome, Refused, Resealed, Scope, ServerPut,
+    Status, TokenHash, Transport, Upstream, VAULT, VaultCommand, Window,
 };
 use tollbook_state::{Payload, Pruned, State, limits};
 
@@ -453,7 +453,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::OutcomeSent { .. }
             | Command::KeyChange { .. } => {}
         }
-        let place = Place {
+        let place = BatchId {
             node: 1,
             boot: 2,
             sequence: 3,

@@ -2,7 +2,7 @@
 
 use crate::world::{HOUR, SECOND, World, charge, limit, members, node_start};
 use tollbook_state::command::{Command, Micros, Scope, Window};
-use tollbook_state::{Bound, CommandResult, Payload, Rejection, Role, limits};
+use tollbook_state::{Bound, CommandResult, MemberRole, Payload, Rejection, limits};
 
 fn at(world: &mut World, node: u32, boot: u64, command: Command) -> CommandResult {
     (world.node, world.boot) = (node, boot);
@@ -134,7 +134,7 @@ fn a_change_of_role_or_key_is_a_change_of_membership() {
     let mut world = World::hourly(9);
     let mut nodes = members(&[1, 2]);
     world.membership(&nodes);
-    nodes.nodes[1].role = Role::Learner;
+    nodes.nodes[1].role = MemberRole::Learner;
     assert!(world.membership(&nodes).changed.members);
     nodes.nodes[1].key = "n2+11111111+AAAA".into();
     assert!(world.membership(&nodes).changed.members);

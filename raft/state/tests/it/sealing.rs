@@ -2,8 +2,8 @@
 
 use crate::world::{World, allow, charge, deny, intent, members, outcome};
 use tollbook_state::codec::encode_batch;
-use tollbook_state::command::{Batch, Cause, Command, Micros, Place, Status};
-use tollbook_state::{CommandResult, EntryMeta, Payload, Role, State};
+use tollbook_state::command::{Batch, BatchId, Cause, Command, Micros, Status};
+use tollbook_state::{CommandResult, EntryMeta, MemberRole, Payload, State};
 
 #[test]
 fn a_seal_is_alone_in_its_frame_and_names_what_to_sign() {
@@ -107,7 +107,7 @@ fn a_state_that_is_another_seals_another_root() {
             ] {
                 let log_index = state.applied().unwrap().log_index + 1;
                 let (node, boot) = (1, 9);
-                let place = Place {
+                let place = BatchId {
                     node,
                     boot,
                     sequence: log_index,
@@ -184,7 +184,7 @@ fn a_change_of_membership_is_recorded_under_its_new_epoch() {
     let mut world = World::empty();
     let one = members(&[1]);
     let mut two = members(&[1, 2]);
-    two.nodes[1].role = Role::Learner;
+    two.nodes[1].role = MemberRole::Learner;
     assert!(world.membership(&one).changed.members);
     assert_eq!(
         world.state.config_epoch(),

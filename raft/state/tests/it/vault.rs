@@ -1,8 +1,8 @@
 //! Credentials and the keys that seal them: which value stands, and by which key it is sealed.
 
 use tollbook_state::command::{
-    Command, CredentialId, CredentialPut, DataKey, GrantId, GrantPut, Resealed, Status, TokenHash,
-    VAULT, VaultCommand, VaultId, VaultKeyPut,
+    Command, CredentialId, CredentialPut, GrantId, GrantPut, Resealed, Status, TokenHash, VAULT,
+    VaultCommand, VaultId, VaultKeyPut, WrappedDataKey,
 };
 use tollbook_state::{Bound, CommandResult, Rejection, limits};
 
@@ -22,7 +22,7 @@ pub(crate) fn key(number: u32) -> Command {
     Command::Vault(VaultCommand::KeyPut(VaultKeyPut {
         actor: ACTOR.into(),
         vault: VaultId([5; 16]),
-        key: DataKey {
+        key: WrappedDataKey {
             number,
             wrapped: vec![1; 110],
             recoverable: vec![2; 110],

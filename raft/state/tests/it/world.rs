@@ -7,14 +7,14 @@ use serde_json::Value;
 use tollbook_audit::{Frame, next_frame};
 use tollbook_state::codec::encode_batch;
 use tollbook_state::command::{
-    Batch, CallId, Cause, Charge, Command, DIGESTS, DayKey, Decision, Element, Genesis, GrantId,
-    GrantPut, Intent, Join, JoinTokenId, JoinTokenPut, LimitRow, Micros, Outcome, Place,
+    Batch, BatchId, CallId, Cause, Charge, Command, DIGESTS, DayKey, Decision, Element, Genesis,
+    GrantId, GrantPut, Intent, Join, JoinTokenId, JoinTokenPut, LimitRow, Micros, Outcome,
     PolicyDigest, PolicyPut, RuleRow, Scope, ServerId, ServerPut, Status, TokenHash, Upstream,
     Window,
 };
 use tollbook_state::{
-    Account, CommandResult, Counter, CounterKey, Effects, EntryMeta, Member, Members, Payload,
-    Role, State, limits,
+    Account, CommandResult, Counter, CounterKey, Effects, EntryMeta, Member, MemberRole,
+    Membership, Payload, State, limits,
 };
 
 /// 2026-11-24T10:00:00Z.
@@ -131,11 +131,11 @@ impl World {
         receipts.results
     }
 
-    pub(crate) fn next_place(&mut self) -> Place {
+    pub(crate) fn next_place(&mut self) -> BatchId {
         let (node, boot) = (self.node, self.boot);
         let sequence = self.sequences.entry((node, boot)).or_default();
         *sequence += 1;
-        Place {
+        BatchId {
             node,
             boot,
             sequence: *sequence,
@@ -147,7 +147,7 @@ impl World {
         self.entry(Some(Micros(self.clock)), Payload::Batch(bytes))
     }
 
-    pub(crate) fn membership(&mut self, members: &Members) -> Effects {
+    pub(crate) fn membership(&mut self, members: &Membership) -> Effects {
         self.entry(None, Payload::Membership(members))
     }
 
@@ -265,14 +265,14 @@ impl World {
 }
 
 /// These nodes vote, with names and keys of their own.
-pub(crate) fn members(nodes: &[u32]) -> Members {
+pub(crate) fn members(nodes: &[u32]) -> Membership {
     let member = |node: &u32| Member {
         node: *node,
-        role: Role::Voter,
+        role: MemberRole::Voter,
         name: format!("n{node}"),
         key: format!("n{node}+00000000+AAAA"),
     };
-    Members {
+    Membership {
         nodes: nodes.iter().map(member).collect(),
     }
 }

@@ -10,8 +10,10 @@ use std::process::ExitCode;
 
 use lexopt::{Arg::Long, Arg::Short, Arg::Value, Parser, ValueExt as _};
 
-use tollbook_audit::dir::{self, CheckError, Options, ProveError, Shown, shown_on_terminal};
-use tollbook_audit::evidence::{self, Format, Wanted};
+use tollbook_audit::dir::{
+    self, CheckError, CheckedProof, ProveError, VerifyOptions, shown_on_terminal,
+};
+use tollbook_audit::evidence::{self, EvidenceQuery, Format};
 use tollbook_audit::report::Strictness;
 use tollbook_audit::verify::Depth;
 
@@ -75,20 +77,20 @@ enum Task {
     Export {
         dir: PathBuf,
         out: PathBuf,
-        wanted: Wanted,
-        options: Options,
+        wanted: EvidenceQuery,
+        options: VerifyOptions,
     },
     Help,
     Proof(ProofTask),
     Report {
         dir: PathBuf,
-        wanted: Wanted,
+        wanted: EvidenceQuery,
         format: Format,
-        options: Options,
+        options: VerifyOptions,
     },
     Verify {
         dir: PathBuf,
-        options: Options,
+        options: VerifyOptions,
         strictness: Strictness,
         json: bool,
     },
@@ -122,7 +124,7 @@ enum ProofTask {
     },
     Prove {
         dir: PathBuf,
-        wanted: dir::Wanted,
+        wanted: dir::RecordToProve,
     },
     Witness {
         request: PathBuf,
@@ -252,13 +254,13 @@ fn proved(proof: Result<impl Display, ProveError>) -> ExitCode {
 }
 
 /// The record on stdout, what is to be said of it on stderr.
-fn shown(shown: Result<Shown, CheckError>) -> ExitCode {
+fn shown(shown: Result<CheckedProof, CheckError>) -> ExitCode {
     match shown {
         Ok(shown) => {
             let code = said(&shown.to_string());
             match shown {
-                Shown::Growth { .. } => code,
-                Shown::Disclosed { record, .. } | Shown::Record { record, .. } => {
+                CheckedProof::Growth { .. } => code,
+                CheckedProof::Disclosed { record, .. } | CheckedProof::Record { record, .. } => {
                     print(&(record + "\n"), 0)
                 }
             }
@@ -325,7 +327,7 @@ fn parse(mut args: Parser) -> Result<Task, lexopt::Error> {
 
 /// The options of the commands about one proof, disclosure or cosignature.
 #[derive(Default)]
-struct Given {
+struct ProofOptions {
     paths: Vec<PathBuf>,
     trust: Option<PathBuf>,
     known: Option<PathBuf>,
@@ -336,7 +338,7 @@ struct Given {
 }
 
 fn parse_proof(command: &str, mut args: Parser) -> Result<Task, lexopt::Error> {
-    let mut given = Given::default();
+    let mut given = ProofOptions::default();
     while let Some(arg) = args.next()? {
         match (command, arg) {
             (_, Short('h') | Long("help")) => return Ok(Task::Help),
@@ -359,7 +361,7 @@ fn parse_proof(command: &str, mut args: Parser) -> Result<Task, lexopt::Error> {
     given.ask(command).map(Task::Proof)
 }
 
-impl Given {
+impl ProofOptions {
     fn ask(self, command: &str) -> Result<ProofTask, lexopt::Error> {
         let mut paths = self.paths.into_iter();
         let (first, second) = (paths.next(), paths.next());
@@ -397,8 +399,8 @@ impl Given {
             _ => ProofTask::Prove {
                 dir: first,
                 wanted: match (self.call, self.index) {
-                    (Some(call), None) => dir::Wanted::Call(call),
-                    (None, Some(index)) => dir::Wanted::Index(index),
+                    (Some(call), None) => dir::RecordToProve::Call(call),
+                    (None, Some(index)) => dir::RecordToProve::Index(index),
                     (_, _) => return Err("`prove` wants `--call ID` or `--index N`".into()),
                 },
             },
@@ -408,9 +410,9 @@ impl Given {
 
 fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
     let mut dir: Option<PathBuf> = None;
-    let mut options = Options {
+    let mut options = VerifyOptions {
         progress: shown_on_terminal(),
-        ..Options::default()
+        ..VerifyOptions::default()
     };
     let mut strictness = Strictness::Lenient;
     let mut json = false;
@@ -436,7 +438,7 @@ fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
     match (dir, proof, options.trust.take()) {
         (Some(dir), None, trust) => Ok(Task::Verify {
             dir,
-            options: Options { trust, ..options },
+            options: VerifyOptions { trust, ..options },
             strictness,
             json,
         }),
@@ -452,7 +454,7 @@ fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
 }
 
 fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Error> {
-    let mut options = Options::default();
+    let mut options = VerifyOptions::default();
     let (mut dir, mut out) = (None::<PathBuf>, None::<PathBuf>);
     let [mut grant, mut from, mut to, mut format] = [const { None::<String> }; 4];
     while let Some(arg) = args.next()? {
@@ -469,7 +471,7 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
             Short(_) | Long(_) | Value(_) => return Err(arg.unexpected()),
         }
     }
-    let wanted = Wanted::new(grant.as_deref(), from.as_deref(), to.as_deref());
+    let wanted = EvidenceQuery::new(grant.as_deref(), from.as_deref(), to.as_deref());
     let wanted = wanted.map_err(|error| error.to_string())?;
     let format = Format::parse(format.as_deref().unwrap_or("text"));
     let format = format.ok_or("`--format` is text, csv, json or html")?;

@@ -18,7 +18,7 @@ const HEAD_BYTES_MAX: usize = 4_096;
 
 /// What a file has shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Shown {
+pub enum CheckedProof {
     /// A call had this value.
     Disclosed {
         /// Where in the call, as `args.amount`.
@@ -48,7 +48,7 @@ pub enum Shown {
     },
 }
 
-impl fmt::Display for Shown {
+impl fmt::Display for CheckedProof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Disclosed {
@@ -133,14 +133,18 @@ impl CheckError {
 }
 
 /// Checks by a trust file that a call had exactly `value` where the disclosure in a file says.
-pub fn check_disclosure(file: &Path, trust: &Path, value: &[u8]) -> Result<Shown, CheckError> {
+pub fn check_disclosure(
+    file: &Path,
+    trust: &Path,
+    value: &[u8],
+) -> Result<CheckedProof, CheckError> {
     let trust = read(trust, TRUST_BYTES_MAX)?;
     let trust = Trust::parse(&trust).map_err(CheckError::Trust)?;
     let text = String::from_utf8(read(file, PROOF_BYTES_MAX + HEAD_BYTES_MAX)?);
     let text = text.map_err(|_| CheckError::Disclosure(DisclosureError::Syntax))?;
     let found = Disclosure::parse(&text).map_err(CheckError::Disclosure)?;
     let checkpoint = found.check(value, &trust).map_err(CheckError::Disclosure)?;
-    Ok(Shown::Disclosed {
+    Ok(CheckedProof::Disclosed {
         path: found.path,
         index: found.proof.index,
         record: found.proof.record,
@@ -150,7 +154,11 @@ pub fn check_disclosure(file: &Path, trust: &Path, value: &[u8]) -> Result<Shown
 
 /// Checks the proof in a file by a trust file: of a record, or, where the auditor's own checkpoint
 /// is given as `known`, that the log goes on from it.
-pub fn check_proof(proof: &Path, trust: &Path, known: Option<&Path>) -> Result<Shown, CheckError> {
+pub fn check_proof(
+    proof: &Path,
+    trust: &Path,
+    known: Option<&Path>,
+) -> Result<CheckedProof, CheckError> {
     let trust = read(trust, TRUST_BYTES_MAX)?;
     let trust = Trust::parse(&trust).map_err(CheckError::Trust)?;
     let text = read_text(proof, PROOF_BYTES_MAX)?;
@@ -160,12 +168,12 @@ pub fn check_proof(proof: &Path, trust: &Path, known: Option<&Path>) -> Result<S
             Growth::parse(&text).and_then(|growth| {
                 let checkpoint = growth.check(&known, &trust)?;
                 let old = growth.old;
-                Ok(Shown::Growth { old, checkpoint })
+                Ok(CheckedProof::Growth { old, checkpoint })
             })
         }
         None => Proof::parse(&text).and_then(|proof| {
             let checkpoint = proof.check(&trust)?;
-            Ok(Shown::Record {
+            Ok(CheckedProof::Record {
                 index: proof.index,
                 record: proof.record,
                 checkpoint,

@@ -6,7 +6,7 @@ use std::string::String;
 
 /// Bytes of the log that were checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Progress {
+pub struct CheckedBytes {
     /// The last time.
     pub before: u64,
     /// Now.
@@ -17,11 +17,11 @@ pub struct Progress {
 
 /// What draws a bar on stderr, if that is a terminal.
 #[must_use]
-pub fn shown_on_terminal() -> Option<fn(Progress)> {
+pub fn shown_on_terminal() -> Option<fn(CheckedBytes)> {
     io::stderr().is_terminal().then_some(draw)
 }
 
-fn draw(progress: Progress) {
+fn draw(progress: CheckedBytes) {
     let percent = |bytes: u64| bytes.saturating_mul(100) / progress.total.max(1);
     let (before, now) = (percent(progress.before), percent(progress.now));
     if before == now {

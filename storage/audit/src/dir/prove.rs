@@ -11,14 +11,14 @@ use super::{Records, RecordsError, log_dir, read_limited, tree_of_records};
 use crate::layout::{CHECKPOINT, CHECKPOINTS, note_name};
 use crate::limits::NOTE_BYTES_MAX;
 use crate::note::{Checkpoint, Note};
-use crate::proof::{Growth, Parts, Proof, is_consistent};
-use crate::read::{Kind, View};
+use crate::proof::{Growth, Proof, SubtreeRoots, is_consistent};
+use crate::read::{RecordKind, RecordView};
 use crate::record::Micros;
 use crate::tree::{Hash, leaf_hash};
 
 /// Which record is to be proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum RecordToProve {
     /// The intent of the call with this id, as records spell it.
     Call(String),
     /// By its index.
@@ -67,7 +67,7 @@ impl core::error::Error for ProveError {
 
 /// Proves a record of the log in `dir` by its newest checkpoint. Leaves signatures to whoever
 /// checks the proof.
-pub fn prove(dir: &Path, wanted: &Wanted) -> Result<Proof, ProveError> {
+pub fn prove(dir: &Path, wanted: &RecordToProve) -> Result<Proof, ProveError> {
     let (note, Checkpoint { size, root, .. }) = newest(dir)?;
     let (index, record) = find(dir, wanted, size)?;
     let record = String::from_utf8(record).map_err(|_| ProveError::Root)?;
@@ -77,7 +77,7 @@ pub fn prove(dir: &Path, wanted: &Wanted) -> Result<Proof, ProveError> {
         hashes: Vec::new(),
         note,
     };
-    let parts = Parts::of_record(index, size);
+    let parts = SubtreeRoots::of_record(index, size);
     proof.hashes = hashes(dir, parts, size, |hashes| {
         proof.hashes = hashes.to_vec();
         proof.root(size) == Some(root)
@@ -130,9 +130,12 @@ fn grown(
     if size == 0 || size > new.size {
         return Err(ProveError::Unknown);
     }
-    let hashes = hashes(dir, Parts::of_trees(size, new.size), new.size, |hashes| {
-        is_consistent(old, (new.size, new.root), hashes)
-    })?;
+    let hashes = hashes(
+        dir,
+        SubtreeRoots::of_trees(size, new.size),
+        new.size,
+        |hashes| is_consistent(old, (new.size, new.root), hashes),
+    )?;
     Ok(Growth {
         old: size,
         hashes,
@@ -164,20 +167,20 @@ fn read_checkpoint(path: &Path) -> Result<(String, Checkpoint), ProveError> {
     Ok((text, checkpoint))
 }
 
-fn find(dir: &Path, wanted: &Wanted, size: u64) -> Result<(u64, Vec<u8>), ProveError> {
+fn find(dir: &Path, wanted: &RecordToProve, size: u64) -> Result<(u64, Vec<u8>), ProveError> {
     let is_it = |index, record: &[u8]| match wanted {
-        Wanted::Call(call) => is_of(record, Kind::Intent, call),
-        Wanted::Index(wanted) => index == *wanted,
+        RecordToProve::Call(call) => is_of(record, RecordKind::Intent, call),
+        RecordToProve::Index(wanted) => index == *wanted,
         // Not the first outcome: a reply may come after a call was given up.
-        Wanted::Reply(call) => View::parse(record).is_ok_and(|view| {
+        RecordToProve::Reply(call) => RecordView::parse(record).is_ok_and(|view| {
             view.reply_commitment.is_some() && view.call.is_some_and(|of| of.decode() == **call)
         }),
     };
     let near = match wanted {
-        Wanted::Call(call) | Wanted::Reply(call) => {
+        RecordToProve::Call(call) | RecordToProve::Reply(call) => {
             Records::since(dir, begun(call).unwrap_or_default())
         }
-        Wanted::Index(index) => Records::open(dir, *index),
+        RecordToProve::Index(index) => Records::open(dir, *index),
     };
     let mut found = find_among(near, size, is_it)?;
     if found.is_none() {
@@ -214,15 +217,15 @@ fn begun(call: &str) -> Option<Micros> {
     ))
 }
 
-fn is_of(record: &[u8], kind: Kind, call: &str) -> bool {
-    View::parse(record).is_ok_and(|view| {
+fn is_of(record: &[u8], kind: RecordKind, call: &str) -> bool {
+    RecordView::parse(record).is_ok_and(|view| {
         view.kind == kind && view.call.is_some_and(|found| found.decode() == call)
     })
 }
 
 /// Whether a tree goes on from an older one, by the tiles alone.
 pub(super) fn goes_on(tiles: &mut Tiles, old: (u64, Hash), new: (u64, Hash)) -> io::Result<bool> {
-    let parts = Parts::of_trees(old.0, new.0);
+    let parts = SubtreeRoots::of_trees(old.0, new.0);
     let roots = parts.ranges().map(|part| Ok(tiles.tree(part)?.root()));
     let hashes: io::Result<Vec<Hash>> = roots.collect();
     Ok(is_consistent(old, new, &hashes?))
@@ -231,7 +234,7 @@ pub(super) fn goes_on(tiles: &mut Tiles, old: (u64, Hash), new: (u64, Hash)) -> 
 /// The parts' roots: from the tiles, or from all records where there are none that hold.
 fn hashes(
     dir: &Path,
-    mut parts: Parts,
+    mut parts: SubtreeRoots,
     size: u64,
     mut hold: impl FnMut(&[Hash]) -> bool,
 ) -> Result<Vec<Hash>, ProveError> {

@@ -9,15 +9,15 @@ use std::path::Path;
 use std::vec::Vec;
 
 use super::prove::{goes_on, newest};
-use super::tiles::{Kept, Tiles, leaves, remove_parts, write, write_part};
+use super::tiles::{TileDurability, Tiles, leaves, remove_parts, write, write_part};
 use super::{ProveError, Records, log_dir, read_note, seams, seek, segments, unreadable};
 use crate::layout::{CHECKPOINTS, SEGMENTS, TILES, note_name, segment_name};
-use crate::read::View;
+use crate::read::RecordView;
 use crate::record::Micros;
 use crate::tile::{TILE_HASHES, TileName};
 use crate::tree::{Hash, Tree};
 use crate::trust::Trust;
-use crate::verify::{NoteFile, Opened, Stop};
+use crate::verify::{NoteFile, Stop, VerifiedCheckpoint};
 
 const TILE: u64 = TILE_HASHES as u64;
 
@@ -27,7 +27,7 @@ pub type Edge = Vec<Vec<Hash>>;
 
 /// What was deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pruned {
+pub struct DeletedFiles {
     /// Files.
     pub segments: u64,
     /// Their length.
@@ -122,8 +122,8 @@ pub fn prune(
     dir: &Path,
     before: u64,
     mut forget: impl FnMut(u64) -> io::Result<()>,
-) -> Result<Pruned, PruneError> {
-    let mut pruned = Pruned::default();
+) -> Result<DeletedFiles, PruneError> {
+    let mut pruned = DeletedFiles::default();
     let log = log_dir(dir);
     let held = segments(dir).map_err(PruneError::Io)?;
     let (old, rest) = held.split_at(held.partition_point(|first_index| *first_index < before));
@@ -156,7 +156,7 @@ fn keep_edges(log: &Path, segment: u64, next: u64) -> io::Result<()> {
     if !segment.is_multiple_of(TILE) && first < last {
         let (level, index) = (0, first);
         let whole = log.join(TileName { level, index }.path());
-        write(&whole, &leaves(log, first)?, Kept::Synced)?;
+        write(&whole, &leaves(log, first)?, TileDurability::Synced)?;
         remove_parts(&whole)?;
     }
     if !next.is_multiple_of(TILE) {
@@ -200,7 +200,7 @@ pub(super) fn compare(
     log: &Path,
     trust: &Trust,
     tree: &Tree,
-    (kept, own): (Vec<Opened>, Vec<u64>),
+    (kept, own): (Vec<VerifiedCheckpoint>, Vec<u64>),
 ) -> Result<(), Stop> {
     let mut tiles = Tiles::of(log);
     let own = own.into_iter().map(|size| {
@@ -225,7 +225,7 @@ pub(super) fn compare(
 }
 
 /// Whether the tree goes on from a checkpoint. An error if the tiles do not even agree with it.
-fn is_part(tiles: &mut Tiles, note: &Opened, tree: &Tree) -> io::Result<bool> {
+fn is_part(tiles: &mut Tiles, note: &VerifiedCheckpoint, tree: &Tree) -> io::Result<bool> {
     let new = (tree.size(), tree.root());
     if goes_on(tiles, (note.size(), note.root()), new)? {
         return Ok(true);
@@ -246,7 +246,7 @@ fn is_missing(error: &io::Error) -> bool {
 }
 
 fn is_declared(log: &Path, first: u64) -> bool {
-    let pruned = |record: &[u8]| View::parse(record).ok()?.pruned;
+    let pruned = |record: &[u8]| RecordView::parse(record).ok()?.pruned;
     let mut records = Records::open(log, 0).into_iter().flatten().flatten();
     records.any(|(_, record)| pruned(&record) >= Some(first))
 }

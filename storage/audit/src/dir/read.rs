@@ -9,17 +9,17 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::vec::{self, Vec};
 use std::{format, thread};
 
-use super::{Progress, READ_BYTES, open_file, unreadable};
+use super::{CheckedBytes, READ_BYTES, open_file, unreadable};
 use crate::check::Check;
-use crate::examine::Examined;
+use crate::examine::ExaminedPiece;
 use crate::frame::whole_frames;
 use crate::layout::{SEGMENTS, segment_name};
-use crate::report::Verdict;
+use crate::report::BookVerdict;
 use crate::verify::{Depth, NoteFile, Stop, Verifier};
 
 /// The segments, read one piece at a time.
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct SegmentSource {
     folder: PathBuf,
     segments: vec::IntoIter<u64>,
     open: Option<File>,
@@ -30,7 +30,7 @@ pub(super) struct Source {
 
 /// What a piece is besides its bytes.
 #[derive(Debug)]
-struct Piece {
+struct PieceHeader {
     turn: u64,
     /// It is the first of the segment that begins with this record.
     begins: Option<u64>,
@@ -43,7 +43,7 @@ struct Piece {
     failed: Option<Stop>,
 }
 
-impl Source {
+impl SegmentSource {
     pub(super) fn new(log: &Path, segments: Vec<u64>) -> Self {
         Self {
             folder: log.join(SEGMENTS),
@@ -54,8 +54,8 @@ impl Source {
         }
     }
 
-    fn next(&mut self, buffer: &mut Vec<u8>) -> Option<Piece> {
-        let mut piece = Piece {
+    fn next(&mut self, buffer: &mut Vec<u8>) -> Option<PieceHeader> {
+        let mut piece = PieceHeader {
             turn: self.turn,
             begins: None,
             ends: false,
@@ -113,27 +113,27 @@ struct Course<'v, 't, N> {
 
 /// How a log is read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reading {
+pub(super) struct ReadSettings {
     pub(super) depth: Depth,
     /// Threads.
     pub(super) jobs: usize,
     /// Who is told how far it is, and how many bytes there are.
-    pub(super) progress: Option<(fn(Progress), u64)>,
+    pub(super) progress: Option<(fn(CheckedBytes), u64)>,
 }
 
 /// What the threads share.
-struct Shared<'v, 't, N> {
-    source: Mutex<Source>,
+struct ReadShared<'v, 't, N> {
+    source: Mutex<SegmentSource>,
     course: Mutex<Course<'v, 't, N>>,
     turned: Condvar,
-    reading: Reading,
+    reading: ReadSettings,
 }
 
-impl Reading {
+impl ReadSettings {
     /// Reads all of it and has it verified.
     pub(super) fn all_of<N>(
         self,
-        source: Source,
+        source: SegmentSource,
         verifier: &mut Verifier<'_, N>,
     ) -> Result<(), Stop>
     where
@@ -144,7 +144,7 @@ impl Reading {
             verifier,
             stopped: None,
         };
-        let shared = Shared {
+        let shared = ReadShared {
             source: Mutex::new(source),
             course: Mutex::new(course),
             turned: Condvar::new(),
@@ -164,7 +164,7 @@ impl Reading {
     }
 }
 
-impl<N: Iterator<Item = Result<NoteFile, Stop>>> Shared<'_, '_, N> {
+impl<N: Iterator<Item = Result<NoteFile, Stop>>> ReadShared<'_, '_, N> {
     fn work(&self) {
         let _ends = Ends(self);
         let mut buffer = Vec::with_capacity(READ_BYTES);
@@ -174,7 +174,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Shared<'_, '_, N> {
             let (frames, rest) = buffer
                 .split_at_checked(piece.whole)
                 .unwrap_or((&buffer, &[]));
-            let examined = Examined::new(frames, self.reading.depth);
+            let examined = ExaminedPiece::new(frames, self.reading.depth);
             if !self.judge(piece, &examined, rest) {
                 return;
             }
@@ -182,7 +182,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Shared<'_, '_, N> {
     }
 
     /// Waits for the piece's turn. Whether to go on.
-    fn judge(&self, piece: Piece, examined: &Examined<'_>, rest: &[u8]) -> bool {
+    fn judge(&self, piece: PieceHeader, examined: &ExaminedPiece<'_>, rest: &[u8]) -> bool {
         let mut course = lock(&self.course);
         while course.turn != piece.turn && course.stopped.is_none() {
             let waited = self.turned.wait(course);
@@ -196,18 +196,18 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Shared<'_, '_, N> {
         course.turn += 1;
         if let Some((progress, total)) = self.reading.progress {
             let now = course.verifier.bytes();
-            progress(Progress { before, now, total });
+            progress(CheckedBytes { before, now, total });
         }
         self.turned.notify_all();
         course.stopped.is_none()
     }
 }
 
-impl Piece {
+impl PieceHeader {
     fn judge<N>(
         self,
         verifier: &mut Verifier<'_, N>,
-        examined: &Examined<'_>,
+        examined: &ExaminedPiece<'_>,
         rest: &[u8],
     ) -> Result<(), Stop>
     where
@@ -229,12 +229,12 @@ impl Piece {
 }
 
 /// A thread that panics never comes to its turn: the others must not wait for it.
-struct Ends<'r, 'v, 't, N>(&'r Shared<'v, 't, N>);
+struct Ends<'r, 'v, 't, N>(&'r ReadShared<'v, 't, N>);
 
 impl<N> Drop for Ends<'_, '_, '_, N> {
     fn drop(&mut self) {
         if thread::panicking() {
-            let stop = Stop::at_file(Verdict::Unreadable, SEGMENTS, Check::Read);
+            let stop = Stop::at_file(BookVerdict::Unreadable, SEGMENTS, Check::Read);
             let stop = stop.because("this program failed".to_owned());
             lock(&self.0.course).stopped.get_or_insert(stop);
             self.0.turned.notify_all();

@@ -10,7 +10,7 @@ use std::vec;
 use std::vec::Vec;
 
 use super::{list, log_dir, open_file, read_some, seek};
-use crate::frame::{FRAME_BYTES_MAX, FrameError, Header, next_frame};
+use crate::frame::{FRAME_BYTES_MAX, FrameError, FrameHeader, next_frame};
 use crate::layout::{SEGMENTS, parse_segment_name, segment_name};
 use crate::record::Micros;
 
@@ -102,7 +102,7 @@ impl Records {
     fn after(
         dir: &Path,
         begins_before: impl Fn(&Path, u64) -> io::Result<bool>,
-        is_before: impl Fn(&Header) -> bool,
+        is_before: impl Fn(&FrameHeader) -> bool,
     ) -> io::Result<Self> {
         let folder = log_dir(dir).join(SEGMENTS);
         let found = seek::last_segment(&folder, |segment| begins_before(&folder, segment))?;
@@ -135,7 +135,11 @@ impl Records {
     }
 
     /// Whether the segment has such a frame.
-    fn go_to(&mut self, segment: u64, is_before: impl Fn(&Header) -> bool) -> io::Result<bool> {
+    fn go_to(
+        &mut self,
+        segment: u64,
+        is_before: impl Fn(&FrameHeader) -> bool,
+    ) -> io::Result<bool> {
         let mut file = match open_file(&self.folder.join(segment_name(segment))) {
             // It was pruned since it was found.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),

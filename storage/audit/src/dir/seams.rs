@@ -15,7 +15,7 @@ use super::seek::partition;
 use super::tiles::{make_folders, sync_folders};
 use super::{Records, open_file};
 use crate::layout::SEAMS;
-use crate::read::Kind;
+use crate::read::RecordKind;
 use crate::tile::{TILE_HASHES, TILE_HEIGHT, in_thousands, perfect_root};
 use crate::tree::{Hash, leaf_hash};
 
@@ -64,7 +64,7 @@ pub(super) fn keep(log: &Path, from: u64, until: u64) -> io::Result<()> {
             break;
         }
         leaves.push(leaf_hash(&record));
-        if Kind::Seal.is_of(&record) {
+        if RecordKind::Seal.is_of(&record) {
             sizes.push(index + 1);
         }
         if leaves.len() == TILE_HASHES {

@@ -7,9 +7,9 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use super::{list, open_file};
-use crate::frame::{FRAME_BYTES_MAX, HEADER_BYTES, Header, PREAMBLE};
+use crate::frame::{FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES, PREAMBLE};
 use crate::layout::{parse_segment_name, segment_name};
-use crate::order::{Follows, ORDER, ROW_BYTES};
+use crate::order::{ORDER, ROW_BYTES, SegmentLink};
 use crate::record::Micros;
 
 /// Bytes that are searched for a frame's beginning at once.
@@ -44,7 +44,7 @@ fn by_order(folder: &Path, is_before: impl Fn(u64) -> io::Result<bool>) -> io::R
     let row = |at: u64| {
         let mut bytes = [0; ROW_BYTES];
         file.read_exact_at(&mut bytes, at * ROW_BYTES as u64)?;
-        Ok::<_, io::Error>(Follows::from_bytes(&bytes))
+        Ok::<_, io::Error>(SegmentLink::from_bytes(&bytes))
     };
     let before = partition(rows, |at| is_before(row(at)?.segment))?;
     let next = (before < rows).then(|| row(before)).transpose()?;
@@ -84,8 +84,8 @@ pub(super) fn begun(folder: &Path, segment: u64) -> io::Result<Option<Micros>> {
 /// does not, and where it begins. None: it does not hold for the first frame, or there is none.
 pub(super) fn last_before(
     file: &File,
-    is_before: impl Fn(&Header) -> bool,
-) -> io::Result<Option<(u64, Header)>> {
+    is_before: impl Fn(&FrameHeader) -> bool,
+) -> io::Result<Option<(u64, FrameHeader)>> {
     let Some(first) = header_at(file, 0)?.filter(&is_before) else {
         return Ok(None);
     };
@@ -100,17 +100,17 @@ pub(super) fn last_before(
     Ok(Some(found))
 }
 
-pub(super) fn header_at(file: &File, at: u64) -> io::Result<Option<Header>> {
+pub(super) fn header_at(file: &File, at: u64) -> io::Result<Option<FrameHeader>> {
     let mut bytes = [0; HEADER_BYTES];
     match file.read_exact_at(&mut bytes, at) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-        read => read.map(|()| Header::parse(&bytes).ok().flatten()),
+        read => read.map(|()| FrameHeader::parse(&bytes).ok().flatten()),
     }
 }
 
 /// The first frame that begins at `from` or later, if one begins within a frame's length. No record
 /// holds the bytes that a frame begins with: they have control characters.
-fn next_beginning(file: &File, from: u64) -> io::Result<Option<(u64, Header)>> {
+fn next_beginning(file: &File, from: u64) -> io::Result<Option<(u64, FrameHeader)>> {
     let mut window = [0; WINDOW_BYTES + PREAMBLE.len()];
     for step in 0..=FRAME_BYTES_MAX.div_ceil(WINDOW_BYTES) {
         let at = from + (step * WINDOW_BYTES) as u64;

@@ -239,7 +239,7 @@ impl TileWriter {
             };
             if level > 0 {
                 let path = self.log.join(name.path());
-                write(&path, hashes, Kept::Synced)?;
+                write(&path, hashes, TileDurability::Synced)?;
                 remove_parts(&path)?;
             }
             let Some(root) = perfect_root(hashes) else {
@@ -277,9 +277,9 @@ pub(super) fn write_part(log: &Path, name: TileName, hashes: &[Hash]) -> io::Res
     }
     // Those of the first level change with each checkpoint, and are made again within a second.
     let kept = if name.level == 1 {
-        Kept::Unsynced
+        TileDurability::Unsynced
     } else {
-        Kept::Synced
+        TileDurability::Synced
     };
     write(&parts.join(&width), hashes, kept)?;
     for old in list(&parts, parse_width)? {
@@ -347,26 +347,26 @@ fn filled(log: &Path, level: u32, tiles: Range<u64>) -> Result<Vec<Hash>, u64> {
 
 /// Whether a file is on the disk for good when it is written, or may be made again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kept {
+pub(super) enum TileDurability {
     Synced,
     Unsynced,
 }
 
 /// As one step, so that nobody reads half a tile.
-pub(super) fn write(path: &Path, hashes: &[Hash], kept: Kept) -> io::Result<()> {
+pub(super) fn write(path: &Path, hashes: &[Hash], kept: TileDurability) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     let new = make_folders(folder)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let unfinished = folder.join(format!(".{name}"));
     let mut file = File::create(&unfinished)?;
     file.write_all(hashes.as_flattened())?;
-    if kept == Kept::Synced {
+    if kept == TileDurability::Synced {
         file.sync_all()?;
     }
     fs::rename(&unfinished, path)?;
     match kept {
-        Kept::Synced => sync_folders(folder, new),
-        Kept::Unsynced => Ok(()),
+        TileDurability::Synced => sync_folders(folder, new),
+        TileDurability::Unsynced => Ok(()),
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     }
     for (grant, ledger) in &evidence.tally.grants {
         let mut cells = said("grant", ledger.sentence()).to_vec();
-        cells.push(("grant", Cell::Text(crate::read::Text(grant).decode())));
+        cells.push(("grant", Cell::Text(crate::read::RecordText(grant).decode())));
         let label = ledger.label.as_deref();
         cells.extend(label.map(|label| ("label", Cell::Text(label.into()))));
         line(out, &cells)?;

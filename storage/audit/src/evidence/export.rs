@@ -13,8 +13,8 @@ use std::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
-use super::{Evidence, Format, Wanted, report};
-use crate::dir::{self, Options, list, log_dir, open_file, trust_path};
+use super::{Evidence, EvidenceQuery, Format, report};
+use crate::dir::{self, VerifyOptions, list, log_dir, open_file, trust_path};
 use crate::hex;
 use crate::layout::{
     CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, parse_note_name, segment_name,
@@ -76,8 +76,8 @@ impl core::error::Error for ExportError {
 pub fn export(
     dir: &Path,
     out: &Path,
-    wanted: &Wanted,
-    options: &Options,
+    wanted: &EvidenceQuery,
+    options: &VerifyOptions,
 ) -> Result<Evidence, ExportError> {
     let mut pack = Pack::begin(dir, out)?;
     let log = log_dir(dir);

@@ -1,11 +1,11 @@
 //! Fields of a record that the verifier has no use for and people do.
 //!
-//! No second reader of the format: only records that `View::parse` has accepted come here, so there
-//! is nothing to check, only something to find.
+//! No second reader of the format: only records that `RecordView::parse` has accepted come here, so
+//! there is nothing to check, only something to find.
 
 use std::vec::Vec;
 
-use crate::read::Text;
+use crate::read::RecordText;
 
 /// The fields of a record or of an object in it: name and value as written.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ impl<'a> Fields<'a> {
         )
     }
 
-    pub(super) fn text(&self, name: &str) -> Option<Text<'a>> {
+    pub(super) fn text(&self, name: &str) -> Option<RecordText<'a>> {
         self.value(name).and_then(text)
     }
 
@@ -34,7 +34,7 @@ impl<'a> Fields<'a> {
     }
 
     /// The texts of a list; none where there is no list.
-    pub(super) fn texts(&self, name: &str) -> impl Iterator<Item = Text<'a>> + use<'a> {
+    pub(super) fn texts(&self, name: &str) -> impl Iterator<Item = RecordText<'a>> + use<'a> {
         items(inside(self.value(name).unwrap_or(""), '[', ']')).filter_map(text)
     }
 
@@ -44,8 +44,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn text(value: &str) -> Option<Text<'_>> {
-    Some(Text(value.strip_prefix('"')?.strip_suffix('"')?))
+fn text(value: &str) -> Option<RecordText<'_>> {
+    Some(RecordText(value.strip_prefix('"')?.strip_suffix('"')?))
 }
 
 fn inside(value: &str, open: char, close: char) -> &str {
@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(fields.text("a").unwrap().decode(), "\",\"b\":\"no");
         assert_eq!(fields.object("o").unwrap().integer("n"), Some(7));
         assert_eq!(fields.integer("big"), Some(9_007_199_254_740_993));
-        let list: Vec<&str> = fields.texts("l").map(Text::raw).collect();
+        let list: Vec<&str> = fields.texts("l").map(RecordText::raw).collect();
         assert_eq!(list, ["x,", "]"]);
         assert!(fields.text("n").is_none());
         assert_eq!(fields.texts("none").count(), 0);

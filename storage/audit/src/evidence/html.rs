@@ -7,11 +7,11 @@ use std::format;
 use std::io::{self, Write};
 use std::string::{String, ToString};
 
-use super::row::{Call, Row, What};
+use super::row::{EvidenceRow, IntentFields, What};
 use super::show::{clean, count, plural, span};
 use super::{Evidence, basis, order, time};
-use crate::read::Text;
-use crate::report::Verdict;
+use crate::read::RecordText;
+use crate::report::BookVerdict;
 
 const STYLE: &str = include_str!("page.css");
 
@@ -58,9 +58,12 @@ fn head(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let report = &evidence.report;
     let verdict = report.verdict.name();
     let class = match report.verdict {
-        Verdict::Valid => "good",
-        Verdict::Exceptions => "look",
-        Verdict::Diverged | Verdict::Incomplete | Verdict::Tampered | Verdict::Unreadable => "bad",
+        BookVerdict::Valid => "good",
+        BookVerdict::Exceptions => "look",
+        BookVerdict::Diverged
+        | BookVerdict::Incomplete
+        | BookVerdict::Tampered
+        | BookVerdict::Unreadable => "bad",
     };
     write!(
         out,
@@ -127,7 +130,7 @@ fn grants(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
             out,
             "<tr><td>{}<small>{}</small></td><td{class}>{}</td>",
             esc(label),
-            esc(&Text(grant).decode()),
+            esc(&RecordText(grant).decode()),
             ledger.run()
         )?;
         for number in [
@@ -173,7 +176,7 @@ fn entries(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     out.write_all(b"</tbody>\n</table></div>\n</section>\n")
 }
 
-fn row(out: &mut dyn Write, row: &Row<'_>) -> io::Result<()> {
+fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
     let class = match &row.what {
         What::Note { .. } => "note",
         What::Call(_) if row.is_open() => "open",
@@ -210,7 +213,7 @@ fn row(out: &mut dyn Write, row: &Row<'_>) -> io::Result<()> {
 }
 
 /// The cells of a call: who, what, the verdict, the outcome.
-fn called(out: &mut dyn Write, row: &Row<'_>, call: &Call<'_>) -> io::Result<()> {
+fn called(out: &mut dyn Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) -> io::Result<()> {
     write!(out, "<td>{}", esc(row.label.as_deref().unwrap_or("")))?;
     small(out, row.grant.as_deref())?;
     let owner = call.owner.as_deref().map(|owner| format!("owner {owner}"));

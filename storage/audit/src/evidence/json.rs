@@ -5,16 +5,16 @@ use std::io::{self, Write};
 use std::string::{String, ToString};
 use std::vec::Vec;
 
-use super::row::{Cell, Row};
-use super::tally::{Calls, Ledger, Names};
+use super::row::{Cell, EvidenceRow};
+use super::tally::{CallsByName, GrantTotals, VerdictCounts};
 use super::{Evidence, order, time};
-use crate::read::Text;
-use crate::report::Json;
+use crate::read::RecordText;
+use crate::report::ReportJson;
 
 pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let wanted = &evidence.wanted;
     let tally = &evidence.tally;
-    let mut head = Json::default();
+    let mut head = ReportJson::default();
     head.integer("format", 1);
     head.raw("verification", &evidence.report.to_json());
     head.optional("warning", evidence.warning());
@@ -40,9 +40,9 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     out.write_all(b"\n]}\n")
 }
 
-fn grant(id: &str, ledger: &Ledger) -> String {
-    let mut json = Json::default();
-    json.text("grant", &Text(id).decode());
+fn grant(id: &str, ledger: &GrantTotals) -> String {
+    let mut json = ReportJson::default();
+    json.text("grant", &RecordText(id).decode());
     json.optional("label", ledger.label.as_deref());
     json.integer("first_gs", ledger.first_gs);
     json.integer("last_gs", ledger.last_gs);
@@ -56,26 +56,26 @@ fn grant(id: &str, ledger: &Ledger) -> String {
     json.finish()
 }
 
-fn calls(json: &mut Json, calls: Calls) {
+fn calls(json: &mut ReportJson, calls: VerdictCounts) {
     json.integer("allowed", calls.allowed);
     json.integer("denied", calls.denied);
 }
 
 /// By count; what is not named comes last, without a name.
-fn names(names: &Names) -> String {
+fn names(names: &CallsByName) -> String {
     let (named, others) = names.top(usize::MAX);
     let others = (others.total() > 0).then_some((None, others));
     let named = named.into_iter().map(|(name, of)| (Some(name), of));
     list(named.chain(others).map(|(name, of)| {
-        let mut json = Json::default();
+        let mut json = ReportJson::default();
         json.optional("name", name);
         calls(&mut json, of);
         json.finish()
     }))
 }
 
-fn row(row: &Row<'_>) -> String {
-    let mut json = Json::default();
+fn row(row: &EvidenceRow<'_>) -> String {
+    let mut json = ReportJson::default();
     for (name, cell) in row.cells() {
         match cell {
             Cell::Flag(flag) => json.raw(name, if flag { "true" } else { "false" }),

@@ -10,12 +10,12 @@ use std::string::String;
 
 use blake3::Hasher;
 
-use super::row::{Ended, Row};
+use super::row::{EvidenceRow, OutcomeFields};
 use super::{CHANGED, Evidence, each, parse};
-use crate::read::{Decided, Kind, View};
+use crate::read::{IntentDecision, RecordKind, RecordView};
 
 /// What takes the lines.
-pub(super) type Sink<'s> = dyn FnMut(&Row<'_>) -> io::Result<()> + 's;
+pub(super) type Sink<'s> = dyn FnMut(&EvidenceRow<'_>) -> io::Result<()> + 's;
 
 /// Gives `sink` all lines of a report.
 pub(super) fn rows(evidence: &Evidence, sink: &mut Sink<'_>) -> io::Result<()> {
@@ -42,7 +42,7 @@ pub(super) fn rows(evidence: &Evidence, sink: &mut Sink<'_>) -> io::Result<()> {
 
 struct Order<'e> {
     evidence: &'e Evidence,
-    queue: VecDeque<Line>,
+    queue: VecDeque<PendingRow>,
     /// Lines that have left the queue.
     gone: u64,
     /// By call: which line waits for the outcome, or that it has it already.
@@ -51,27 +51,27 @@ struct Order<'e> {
     sum: Hasher,
 }
 
-struct Line {
+struct PendingRow {
     index: u64,
     record: String,
-    end: End,
+    end: AwaitedOutcome,
 }
 
-enum End {
+enum AwaitedOutcome {
     Awaited,
-    Known(Option<Ended>),
+    Known(Option<OutcomeFields>),
 }
 
 impl Order<'_> {
-    fn add(&mut self, index: u64, record: &str, view: &View<'_>) {
+    fn add(&mut self, index: u64, record: &str, view: &RecordView<'_>) {
         let call = view.call.filter(|_| !view.late);
-        if view.kind == Kind::Outcome
+        if view.kind == RecordKind::Outcome
             && let Some(line) = call.and_then(|call| self.awaited.remove(call.raw()))
         {
             self.sum.update(record.as_bytes());
             let at = line.and_then(|line| usize::try_from(line - self.gone).ok());
             if let Some(line) = at.and_then(|at| self.queue.get_mut(at)) {
-                line.end = End::Known(Some(Ended::read(index, record)));
+                line.end = AwaitedOutcome::Known(Some(OutcomeFields::read(index, record)));
             }
             return;
         }
@@ -80,19 +80,21 @@ impl Order<'_> {
             return;
         }
         self.sum.update(record.as_bytes());
-        let mut end = End::Known(None);
-        if view.verdict == Some(Decided::Allow) {
+        let mut end = AwaitedOutcome::Known(None);
+        if view.verdict == Some(IntentDecision::Allow) {
             let line = self.gone + u64::try_from(self.queue.len()).unwrap_or(u64::MAX);
             let far = self.evidence.tally.far.get(&index);
-            end = far.map_or(End::Awaited, |ended| End::Known(ended.clone()));
+            end = far.map_or(AwaitedOutcome::Awaited, |ended| {
+                AwaitedOutcome::Known(ended.clone())
+            });
             // A call that never ends has no outcome to be told apart from others.
-            if !matches!(end, End::Known(None)) {
+            if !matches!(end, AwaitedOutcome::Known(None)) {
                 let line = far.is_none().then_some(line);
                 let call = view.call.map_or("", |call| call.raw());
                 self.awaited.insert(call.into(), line);
             }
         }
-        self.queue.push_back(Line {
+        self.queue.push_back(PendingRow {
             index,
             record: record.into(),
             end,
@@ -102,14 +104,14 @@ impl Order<'_> {
     fn emit(&mut self, sink: &mut Sink<'_>) -> io::Result<()> {
         while let Some(line) = self
             .queue
-            .pop_front_if(|line| !matches!(line.end, End::Awaited))
+            .pop_front_if(|line| !matches!(line.end, AwaitedOutcome::Awaited))
         {
             self.gone += 1;
             let ended = match line.end {
-                End::Awaited => None,
-                End::Known(ended) => ended,
+                AwaitedOutcome::Awaited => None,
+                AwaitedOutcome::Known(ended) => ended,
             };
-            let Some(mut row) = Row::read(line.index, &line.record, ended) else {
+            let Some(mut row) = EvidenceRow::read(line.index, &line.record, ended) else {
                 continue;
             };
             row.is_signed = row.last() < self.evidence.signed;

@@ -8,7 +8,7 @@ use std::vec::Vec;
 
 use super::fields::Fields;
 use super::show;
-use crate::read::{Decided, Kind, Text, View};
+use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
 use crate::record::Micros;
 
 /// Columns of a table of rows, in order.
@@ -46,7 +46,7 @@ pub(super) const COLUMNS: [&str; 30] = [
 ];
 
 #[derive(Clone, Debug)]
-pub(super) struct Row<'a> {
+pub(super) struct EvidenceRow<'a> {
     pub(super) index: u64,
     pub(super) t: Micros,
     /// A signed checkpoint covers all its records.
@@ -55,17 +55,17 @@ pub(super) struct Row<'a> {
     pub(super) grant: Option<Cow<'a, str>>,
     pub(super) label: Option<Cow<'a, str>>,
     pub(super) call: Option<Cow<'a, str>>,
-    pub(super) end: Option<Ended>,
+    pub(super) end: Option<OutcomeFields>,
     pub(super) what: What<'a>,
 }
 
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "one line at a time")]
 pub(super) enum What<'a> {
-    Call(Call<'a>),
+    Call(IntentFields<'a>),
     Note {
         /// Of the record.
-        kind: Kind,
+        kind: RecordKind,
         actor: Option<Cow<'a, str>>,
         text: String,
     },
@@ -73,7 +73,7 @@ pub(super) enum What<'a> {
 
 /// What an intent says.
 #[derive(Clone, Debug)]
-pub(super) struct Call<'a> {
+pub(super) struct IntentFields<'a> {
     pub(super) owner: Option<Cow<'a, str>>,
     pub(super) client: Cow<'a, str>,
     /// The address that it came from.
@@ -85,7 +85,7 @@ pub(super) struct Call<'a> {
     pub(super) tool: Option<Cow<'a, str>>,
     pub(super) argument_keys: Vec<Cow<'a, str>>,
     pub(super) argument_keys_more: u64,
-    pub(super) verdict: Decided,
+    pub(super) verdict: IntentDecision,
     pub(super) rule: Option<Cow<'a, str>>,
     pub(super) reason: Option<Cow<'a, str>>,
     pub(super) message: Option<Cow<'a, str>>,
@@ -94,7 +94,7 @@ pub(super) struct Call<'a> {
 
 /// What an outcome says.
 #[derive(Clone, Debug)]
-pub(super) struct Ended {
+pub(super) struct OutcomeFields {
     pub(super) index: u64,
     pub(super) status: String,
     pub(super) cause: Option<String>,
@@ -111,7 +111,7 @@ pub(super) enum Cell<'a> {
     Texts(Vec<Cow<'a, str>>),
 }
 
-impl Ended {
+impl OutcomeFields {
     pub(super) fn read(index: u64, record: &str) -> Self {
         let fields = Fields::of(record);
         let text = |name| fields.text(name).map(|text| text.decode().into_owned());
@@ -137,15 +137,15 @@ impl Ended {
     }
 }
 
-impl<'a> Row<'a> {
+impl<'a> EvidenceRow<'a> {
     /// `end` of a call that has one; an outcome that stands alone is its own.
-    pub(super) fn read(index: u64, record: &'a str, end: Option<Ended>) -> Option<Self> {
-        let view = View::parse(record.as_bytes()).ok()?;
+    pub(super) fn read(index: u64, record: &'a str, end: Option<OutcomeFields>) -> Option<Self> {
+        let view = RecordView::parse(record.as_bytes()).ok()?;
         let fields = Fields::of(record);
         let (end, what) = match view.kind {
-            Kind::Intent => (end, What::Call(Call::read(&fields, &view))),
-            Kind::Outcome => {
-                let ended = Ended::read(index, record);
+            RecordKind::Intent => (end, What::Call(IntentFields::read(&fields, &view))),
+            RecordKind::Outcome => {
+                let ended = OutcomeFields::read(index, record);
                 let text = if view.late {
                     "the outcome came after all"
                 } else {
@@ -154,20 +154,20 @@ impl<'a> Row<'a> {
                 let text = format!("{text}: {}", ended.sentence());
                 (Some(ended), note(&view, None, text))
             }
-            Kind::Admin => {
-                let actor = fields.text("actor").map(Text::decode);
+            RecordKind::Admin => {
+                let actor = fields.text("actor").map(RecordText::decode);
                 (None, note(&view, actor, admin(&fields)))
             }
-            Kind::DenyAuth | Kind::List | Kind::Refused => {
+            RecordKind::DenyAuth | RecordKind::List | RecordKind::Refused => {
                 (None, note(&view, None, counted(view.kind, &fields)))
             }
-            Kind::Newer => {
-                let name = fields.text("k").map(Text::decode).unwrap_or_default();
+            RecordKind::Newer => {
+                let name = fields.text("k").map(RecordText::decode).unwrap_or_default();
                 let text = format!("`{name}`, which only a newer program can read");
                 (None, note(&view, None, text))
             }
-            Kind::Approval => {
-                let text = |name| fields.text(name).map(Text::decode);
+            RecordKind::Approval => {
+                let text = |name| fields.text(name).map(RecordText::decode);
                 let [decision, request] =
                     ["decision", "request"].map(|name| text(name).unwrap_or_default());
                 let reason = text("reason")
@@ -176,32 +176,32 @@ impl<'a> Row<'a> {
                 let said = format!("decided to {decision} request {request}{reason}");
                 (None, note(&view, text("person"), said))
             }
-            Kind::Erase => {
-                let actor = fields.text("actor").map(Text::decode);
+            RecordKind::Erase => {
+                let actor = fields.text("actor").map(RecordText::decode);
                 let day = super::time::shown(Micros(fields.integer("day").unwrap_or(0)));
                 let text = format!("erased what opens the calls of the day of {day}");
                 (None, note(&view, actor, text))
             }
-            Kind::Access
-            | Kind::Census
-            | Kind::Clock
-            | Kind::Config
-            | Kind::Genesis
-            | Kind::Key
-            | Kind::Manifest
-            | Kind::Node
-            | Kind::Prune
-            | Kind::Seal
-            | Kind::State => return None,
+            RecordKind::Access
+            | RecordKind::Census
+            | RecordKind::Clock
+            | RecordKind::Config
+            | RecordKind::Genesis
+            | RecordKind::Key
+            | RecordKind::Manifest
+            | RecordKind::Node
+            | RecordKind::Prune
+            | RecordKind::Seal
+            | RecordKind::State => return None,
         };
         Some(Self {
             index,
             t: view.t,
             is_signed: false,
             gs: view.gs,
-            grant: view.grant.map(Text::decode),
-            label: fields.text("label").map(Text::decode),
-            call: view.call.map(Text::decode),
+            grant: view.grant.map(RecordText::decode),
+            label: fields.text("label").map(RecordText::decode),
+            call: view.call.map(RecordText::decode),
             end,
             what,
         })
@@ -216,7 +216,7 @@ impl<'a> Row<'a> {
     /// Allowed, and no outcome in the log.
     pub(super) fn is_open(&self) -> bool {
         match &self.what {
-            What::Call(call) => call.verdict == Decided::Allow && self.end.is_none(),
+            What::Call(call) => call.verdict == IntentDecision::Allow && self.end.is_none(),
             What::Note { .. } => false,
         }
     }
@@ -264,9 +264,9 @@ impl<'a> Row<'a> {
     }
 }
 
-impl<'a> Call<'a> {
-    fn read(fields: &Fields<'a>, view: &View<'a>) -> Self {
-        let text = |name| fields.text(name).map(Text::decode);
+impl<'a> IntentFields<'a> {
+    fn read(fields: &Fields<'a>, view: &RecordView<'a>) -> Self {
+        let text = |name| fields.text(name).map(RecordText::decode);
         let policy = fields.object("policy");
         Self {
             owner: text("owner"),
@@ -276,9 +276,12 @@ impl<'a> Call<'a> {
             server: text("server_name").unwrap_or_default(),
             method: text("method").unwrap_or_default(),
             tool: text("tool"),
-            argument_keys: fields.texts("argument_keys").map(Text::decode).collect(),
+            argument_keys: fields
+                .texts("argument_keys")
+                .map(RecordText::decode)
+                .collect(),
             argument_keys_more: fields.integer("argument_keys_more").unwrap_or(0),
-            verdict: view.verdict.unwrap_or(Decided::Deny),
+            verdict: view.verdict.unwrap_or(IntentDecision::Deny),
             rule: text("rule"),
             reason: text("reason"),
             message: text("message"),
@@ -304,8 +307,8 @@ impl<'a> Call<'a> {
 
     pub(super) const fn verdict(&self) -> &'static str {
         match self.verdict {
-            Decided::Allow => "allow",
-            Decided::Deny => "deny",
+            IntentDecision::Allow => "allow",
+            IntentDecision::Deny => "deny",
         }
     }
 
@@ -355,7 +358,7 @@ fn text<'c>(text: Option<&'c Cow<'_, str>>) -> Option<Cell<'c>> {
     text.map(|text| Cell::Text(Cow::Borrowed(text.as_ref())))
 }
 
-fn note<'a>(view: &View<'a>, actor: Option<Cow<'a, str>>, text: String) -> What<'a> {
+fn note<'a>(view: &RecordView<'a>, actor: Option<Cow<'a, str>>, text: String) -> What<'a> {
     What::Note {
         kind: view.kind,
         actor,
@@ -365,7 +368,12 @@ fn note<'a>(view: &View<'a>, actor: Option<Cow<'a, str>>, text: String) -> What<
 
 /// `grant_put ci-bot (Gr4nt0000001), revision 2`
 fn admin(fields: &Fields<'_>) -> String {
-    let text = |name| fields.text(name).map(Text::decode).unwrap_or_default();
+    let text = |name| {
+        fields
+            .text(name)
+            .map(RecordText::decode)
+            .unwrap_or_default()
+    };
     let (action, name, target) = (text("action"), text("name"), text("target"));
     let of = if name.is_empty() || name == target {
         target.to_string()
@@ -377,10 +385,15 @@ fn admin(fields: &Fields<'_>) -> String {
 }
 
 /// Records that stand for several requests.
-fn counted(kind: Kind, fields: &Fields<'_>) -> String {
-    let text = |name| fields.text(name).map(Text::decode).unwrap_or_default();
+fn counted(kind: RecordKind, fields: &Fields<'_>) -> String {
+    let text = |name| {
+        fields
+            .text(name)
+            .map(RecordText::decode)
+            .unwrap_or_default()
+    };
     let integer = |name| fields.integer(name).unwrap_or(0);
-    if kind == Kind::List {
+    if kind == RecordKind::List {
         let (shown, offered) = (integer("shown"), integer("offered"));
         return format!(
             "was shown {shown} of {offered} tools of server {}",
@@ -388,7 +401,7 @@ fn counted(kind: Kind, fields: &Fields<'_>) -> String {
         );
     }
     let count = integer("count");
-    if kind == Kind::Refused {
+    if kind == RecordKind::Refused {
         return format!(
             "{} refused: {}",
             show::plural(count, "request"),

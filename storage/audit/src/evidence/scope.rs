@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::string::String;
 
-use super::{Wanted, each, parse};
-use crate::read::{Kind, Text, View};
+use super::{EvidenceQuery, each, parse};
+use crate::read::{RecordKind, RecordText, RecordView};
 use crate::record::Micros;
 use crate::report::shown;
 
@@ -13,7 +13,7 @@ use super::fields::Fields;
 
 /// Texts are as records spell them, so that equal ones are equal bytes.
 #[derive(Clone, Debug)]
-pub(super) struct Scope {
+pub(super) struct EvidenceScope {
     /// Ids of the wanted grants; `None`: of all.
     grants: Option<BTreeSet<String>>,
     /// Policies that decided for them, and servers that they called.
@@ -23,10 +23,10 @@ pub(super) struct Scope {
     until: Micros,
 }
 
-impl Scope {
+impl EvidenceScope {
     /// Looks through the whole log for the grants of this id or label, since a label may change and
     /// most records name the id alone.
-    pub(super) fn find(dir: &Path, wanted: &Wanted, end: u64) -> Self {
+    pub(super) fn find(dir: &Path, wanted: &EvidenceQuery, end: u64) -> Self {
         let mut scope = Self {
             grants: None,
             policies: BTreeSet::new(),
@@ -54,11 +54,11 @@ impl Scope {
         &mut self,
         name: &str,
         grants: &mut BTreeSet<String>,
-        view: &View<'_>,
+        view: &RecordView<'_>,
         fields: &Fields<'_>,
     ) {
-        let is_name = |text: Option<Text<'_>>| text.is_some_and(|text| text.raw() == name);
-        let id = if view.kind == Kind::Admin {
+        let is_name = |text: Option<RecordText<'_>>| text.is_some_and(|text| text.raw() == name);
+        let id = if view.kind == RecordKind::Admin {
             fields.text("target").filter(|_| acts_on(fields, "grant_"))
         } else {
             view.grant
@@ -67,7 +67,7 @@ impl Scope {
         if id.raw() == name || is_name(fields.text("label")) || is_name(fields.text("name")) {
             grants.insert(id.raw().into());
         }
-        if view.kind == Kind::Intent && grants.contains(id.raw()) {
+        if view.kind == RecordKind::Intent && grants.contains(id.raw()) {
             let policy = fields.object("policy").and_then(|of| of.text("name"));
             self.policies.extend(policy.map(|text| text.raw().into()));
             let server = fields.text("server");
@@ -85,24 +85,24 @@ impl Scope {
     }
 
     /// Whether a record belongs to the wanted grants, or changes what they may do.
-    pub(super) fn touches(&self, view: &View<'_>, record: &str) -> bool {
+    pub(super) fn touches(&self, view: &RecordView<'_>, record: &str) -> bool {
         match view.kind {
-            Kind::Approval
-            | Kind::DenyAuth
-            | Kind::Erase
-            | Kind::Intent
-            | Kind::List
-            | Kind::Newer
-            | Kind::Outcome
-            | Kind::Refused => {
+            RecordKind::Approval
+            | RecordKind::DenyAuth
+            | RecordKind::Erase
+            | RecordKind::Intent
+            | RecordKind::List
+            | RecordKind::Newer
+            | RecordKind::Outcome
+            | RecordKind::Refused => {
                 let of = |grants: &BTreeSet<String>| {
                     view.grant.is_some_and(|id| grants.contains(id.raw()))
                 };
                 self.grants.as_ref().is_none_or(of)
             }
-            Kind::Admin => self.grants.as_ref().is_none_or(|grants| {
+            RecordKind::Admin => self.grants.as_ref().is_none_or(|grants| {
                 let fields = Fields::of(record);
-                let target = fields.text("target").map_or("", Text::raw);
+                let target = fields.text("target").map_or("", RecordText::raw);
                 let changed = [
                     ("grant_", grants),
                     ("policy_", &self.policies),
@@ -111,17 +111,17 @@ impl Scope {
                 let mut changed = changed.into_iter();
                 changed.any(|(action, ids)| acts_on(&fields, action) && ids.contains(target))
             }),
-            Kind::Access
-            | Kind::Census
-            | Kind::Clock
-            | Kind::Config
-            | Kind::Genesis
-            | Kind::Key
-            | Kind::Manifest
-            | Kind::Node
-            | Kind::Prune
-            | Kind::Seal
-            | Kind::State => false,
+            RecordKind::Access
+            | RecordKind::Census
+            | RecordKind::Clock
+            | RecordKind::Config
+            | RecordKind::Genesis
+            | RecordKind::Key
+            | RecordKind::Manifest
+            | RecordKind::Node
+            | RecordKind::Prune
+            | RecordKind::Seal
+            | RecordKind::State => false,
         }
     }
 }

@@ -10,10 +10,10 @@ use std::vec::Vec;
 use blake3::Hasher;
 
 use super::fields::Fields;
-use super::row::Ended;
-use super::scope::Scope;
+use super::row::OutcomeFields;
+use super::scope::EvidenceScope;
 use super::show::{count, plural};
-use crate::read::{Decided, Kind, Text, View};
+use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
 use crate::record::Micros;
 
 /// Bytes of records that wait in the second reading for an outcome that belongs before them. What
@@ -26,21 +26,21 @@ pub(super) const BARS_MAX: u64 = 60;
 
 /// Calls that were allowed, and calls that were denied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Calls {
+pub(super) struct VerdictCounts {
     pub(super) allowed: u64,
     pub(super) denied: u64,
 }
 
 /// What one grant's records come to.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct GrantTotals {
     /// The newest.
     pub(super) label: Option<String>,
     /// The grant's own counter: its first and last value, and how often it did not go on by one.
     pub(super) first_gs: u64,
     pub(super) last_gs: u64,
     pub(super) gaps: u64,
-    pub(super) calls: Calls,
+    pub(super) calls: VerdictCounts,
     /// Allowed calls with an outcome, also one that came after the time that is reported.
     pub(super) ended: u64,
     pub(super) outcomes: u64,
@@ -49,12 +49,12 @@ pub(super) struct Ledger {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct EvidenceTotals {
     /// By id, as records spell it.
-    pub(super) grants: BTreeMap<String, Ledger>,
-    pub(super) tools: Names,
-    pub(super) rules: Names,
-    pub(super) ends: Names,
+    pub(super) grants: BTreeMap<String, GrantTotals>,
+    pub(super) tools: CallsByName,
+    pub(super) rules: CallsByName,
+    pub(super) ends: CallsByName,
     pub(super) timeline: Timeline,
     /// Lines of the report.
     pub(super) rows: u64,
@@ -63,22 +63,22 @@ pub(super) struct Tally {
     /// Records that a signed checkpoint vouches for.
     signed: u64,
     /// Calls whose outcome comes too late to be waited for, or never, by the index of the intent.
-    pub(super) far: BTreeMap<u64, Option<Ended>>,
+    pub(super) far: BTreeMap<u64, Option<OutcomeFields>>,
     /// Over all records that make lines, so that the second reading is of the same.
     pub(super) sum: Hasher,
-    open: BTreeMap<String, Open>,
+    open: BTreeMap<String, UnendedIntent>,
     /// Bytes of all records so far that have a line.
     bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Open {
+struct UnendedIntent {
     index: u64,
     /// `bytes` before it.
     bytes: u64,
 }
 
-impl Calls {
+impl VerdictCounts {
     pub(super) const fn total(self) -> u64 {
         self.allowed + self.denied
     }
@@ -92,10 +92,10 @@ impl Calls {
         }
     }
 
-    const fn add(&mut self, verdict: Decided) {
+    const fn add(&mut self, verdict: IntentDecision) {
         match verdict {
-            Decided::Allow => self.allowed += 1,
-            Decided::Deny => self.denied += 1,
+            IntentDecision::Allow => self.allowed += 1,
+            IntentDecision::Deny => self.denied += 1,
         }
     }
 
@@ -105,7 +105,7 @@ impl Calls {
     }
 }
 
-impl Ledger {
+impl GrantTotals {
     pub(super) const fn open(&self) -> u64 {
         self.calls.allowed.saturating_sub(self.ended)
     }
@@ -144,7 +144,7 @@ impl Ledger {
     }
 }
 
-impl Tally {
+impl EvidenceTotals {
     pub(super) fn new(signed: u64) -> Self {
         Self {
             signed,
@@ -153,8 +153,14 @@ impl Tally {
     }
 
     /// The next record of the log.
-    pub(super) fn add(&mut self, scope: &Scope, index: u64, record: &str, view: &View<'_>) {
-        let answers = view.kind == Kind::Outcome && self.end(index, record, view);
+    pub(super) fn add(
+        &mut self,
+        scope: &EvidenceScope,
+        index: u64,
+        record: &str,
+        view: &RecordView<'_>,
+    ) {
+        let answers = view.kind == RecordKind::Outcome && self.end(index, record, view);
         if !scope.is_in_time(view.t) || !scope.touches(view, record) {
             return;
         }
@@ -170,7 +176,7 @@ impl Tally {
         }
         self.sum.update(record.as_bytes());
         self.rows += 1;
-        if view.kind == Kind::Intent {
+        if view.kind == RecordKind::Intent {
             self.intent(index, record, view);
         }
         self.bytes += u64::try_from(record.len()).unwrap_or(u64::MAX);
@@ -183,8 +189,8 @@ impl Tally {
             .extend(open.into_values().map(|open| (open.index, None)));
     }
 
-    pub(super) fn calls(&self) -> Calls {
-        let mut calls = Calls::default();
+    pub(super) fn calls(&self) -> VerdictCounts {
+        let mut calls = VerdictCounts::default();
         self.grants
             .values()
             .for_each(|ledger| calls.join(ledger.calls));
@@ -192,7 +198,7 @@ impl Tally {
     }
 
     pub(super) fn open(&self) -> u64 {
-        self.grants.values().map(Ledger::open).sum()
+        self.grants.values().map(GrantTotals::open).sum()
     }
 
     pub(super) fn label(&self, grant: &str) -> Option<&str> {
@@ -200,14 +206,14 @@ impl Tally {
     }
 
     /// Whether an outcome ends a call of this report.
-    fn end(&mut self, index: u64, record: &str, view: &View<'_>) -> bool {
+    fn end(&mut self, index: u64, record: &str, view: &RecordView<'_>) -> bool {
         let call = view.call.filter(|_| !view.late);
         let Some(open) = call.and_then(|call| self.open.remove(call.raw())) else {
             return false;
         };
         self.sum.update(record.as_bytes());
-        let ended = Ended::read(index, record);
-        self.ends.add(ended.status.clone(), Decided::Allow);
+        let ended = OutcomeFields::read(index, record);
+        self.ends.add(ended.status.clone(), IntentDecision::Allow);
         if let Some(ledger) = view
             .grant
             .and_then(|grant| self.grants.get_mut(grant.raw()))
@@ -221,27 +227,28 @@ impl Tally {
         true
     }
 
-    fn enter(&mut self, grant: Text<'_>, view: &View<'_>) {
+    fn enter(&mut self, grant: RecordText<'_>, view: &RecordView<'_>) {
         // A failed authentication is not counted by the grant; it must not begin a ledger.
         let Some(gs) = view.gs else { return };
         if !self.grants.contains_key(grant.raw()) {
-            self.grants.insert(grant.raw().into(), Ledger::default());
+            self.grants
+                .insert(grant.raw().into(), GrantTotals::default());
         }
         let Some(ledger) = self.grants.get_mut(grant.raw()) else {
             return;
         };
         ledger.sequence(gs);
-        ledger.outcomes += u64::from(view.kind == Kind::Outcome);
-        ledger.lists += u64::from(view.kind == Kind::List);
-        ledger.refused += u64::from(view.kind == Kind::Refused);
+        ledger.outcomes += u64::from(view.kind == RecordKind::Outcome);
+        ledger.lists += u64::from(view.kind == RecordKind::List);
+        ledger.refused += u64::from(view.kind == RecordKind::Refused);
     }
 
-    fn intent(&mut self, index: u64, record: &str, view: &View<'_>) {
+    fn intent(&mut self, index: u64, record: &str, view: &RecordView<'_>) {
         let (Some(call), Some(grant), Some(verdict)) = (view.call, view.grant, view.verdict) else {
             return;
         };
         let fields = Fields::of(record);
-        let text = |name| fields.text(name).map(Text::decode);
+        let text = |name| fields.text(name).map(RecordText::decode);
         if let Some(ledger) = self.grants.get_mut(grant.raw()) {
             ledger.calls.add(verdict);
             // What nobody signed gives no name to what somebody did.
@@ -255,12 +262,14 @@ impl Tally {
         self.tools.add(format!("{server}: {what}"), verdict);
         self.timeline.add(view.t, verdict);
         match verdict {
-            Decided::Deny => self
+            IntentDecision::Deny => self
                 .rules
                 .add(text("rule").unwrap_or_default().into_owned(), verdict),
-            Decided::Allow => {
+            IntentDecision::Allow => {
                 let bytes = self.bytes;
-                let former = self.open.insert(call.raw().into(), Open { index, bytes });
+                let former = self
+                    .open
+                    .insert(call.raw().into(), UnendedIntent { index, bytes });
                 // Only in a log that is not sound: nobody will answer the one before.
                 self.far.extend(former.map(|open| (open.index, None)));
             }
@@ -270,14 +279,14 @@ impl Tally {
 
 /// Calls by name.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Names {
-    named: BTreeMap<String, Calls>,
+pub(super) struct CallsByName {
+    named: BTreeMap<String, VerdictCounts>,
     /// Of all names that came when there were too many.
-    others: Calls,
+    others: VerdictCounts,
 }
 
-impl Names {
-    fn add(&mut self, name: String, verdict: Decided) {
+impl CallsByName {
+    fn add(&mut self, name: String, verdict: IntentDecision) {
         if self.named.len() < NAMES_MAX || self.named.contains_key(&name) {
             self.named.entry(name).or_default().add(verdict);
         } else {
@@ -286,9 +295,10 @@ impl Names {
     }
 
     /// The most frequent first, at most `limit` of them, and the sum of all others.
-    pub(super) fn top(&self, limit: usize) -> (Vec<(&str, Calls)>, Calls) {
+    pub(super) fn top(&self, limit: usize) -> (Vec<(&str, VerdictCounts)>, VerdictCounts) {
         let named = self.named.iter();
-        let mut named: Vec<(&str, Calls)> = named.map(|(name, of)| (name.as_str(), *of)).collect();
+        let mut named: Vec<(&str, VerdictCounts)> =
+            named.map(|(name, of)| (name.as_str(), *of)).collect();
         named.sort_by_key(|(_, calls)| core::cmp::Reverse(calls.total()));
         let mut others = self.others;
         let rest = named.iter().skip(limit);
@@ -302,7 +312,7 @@ impl Names {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Timeline {
     step: usize,
-    bars: BTreeMap<u64, Calls>,
+    bars: BTreeMap<u64, VerdictCounts>,
 }
 
 /// Each divides the next, so that bars can be joined.
@@ -323,7 +333,7 @@ const STEPS: [(u64, &str); 12] = [
 ];
 
 impl Timeline {
-    fn add(&mut self, t: Micros, verdict: Decided) {
+    fn add(&mut self, t: Micros, verdict: IntentDecision) {
         let at = t.0 / self.step_us();
         self.bars.entry(at).or_default().add(verdict);
         while self.length() > BARS_MAX {
@@ -358,7 +368,7 @@ impl Timeline {
     }
 
     /// Place, beginning and calls of each bar that is not empty.
-    pub(super) fn bars(&self) -> impl Iterator<Item = (u64, Micros, Calls)> {
+    pub(super) fn bars(&self) -> impl Iterator<Item = (u64, Micros, VerdictCounts)> {
         let first = self.bars.first_key_value().map_or(0, |(first, _)| *first);
         let step = self.step_us();
         let bars = self.bars.iter();
@@ -374,10 +384,10 @@ mod tests {
     fn a_timeline_has_few_bars_whatever_the_times() {
         let mut timeline = Timeline::default();
         for day in 0..50 {
-            timeline.add(Micros(day * 86_400_000_000), Decided::Allow);
+            timeline.add(Micros(day * 86_400_000_000), IntentDecision::Allow);
         }
         assert_eq!((timeline.step(), timeline.length()), ("1 day", 50));
-        timeline.add(Micros(u64::MAX), Decided::Deny);
+        timeline.add(Micros(u64::MAX), IntentDecision::Deny);
         assert!(timeline.length() <= BARS_MAX);
         let all = timeline.bars().map(|(_, _, calls)| calls.total());
         assert_eq!(all.sum::<u64>(), 51);
@@ -385,11 +395,11 @@ mod tests {
 
     #[test]
     fn names_beyond_the_limit_are_counted_together() {
-        let mut names = Names::default();
+        let mut names = CallsByName::default();
         for name in 0..NAMES_MAX + 5 {
-            names.add(format!("{name}"), Decided::Deny);
+            names.add(format!("{name}"), IntentDecision::Deny);
         }
-        names.add("7".into(), Decided::Allow);
+        names.add("7".into(), IntentDecision::Allow);
         let (top, others) = names.top(2);
         assert_eq!(top[0].0, "7");
         let all: u64 = top.iter().map(|(_, calls)| calls.total()).sum();

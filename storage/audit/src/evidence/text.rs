@@ -3,11 +3,11 @@
 use std::io::{self, Write};
 use std::vec::Vec;
 
-use super::row::{Call, Row, What};
+use super::row::{EvidenceRow, IntentFields, What};
 use super::show::{clean, count, plural};
-use super::tally::Names;
+use super::tally::CallsByName;
 use super::{Evidence, order, time};
-use crate::read::{Decided, Text};
+use crate::read::{IntentDecision, RecordText};
 
 /// Names of a list that are shown.
 const NAMED_MAX: usize = 20;
@@ -32,7 +32,7 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     )?;
     for (grant, ledger) in &tally.grants {
         let label = clean(ledger.label.as_deref().unwrap_or("-"));
-        let grant = Text(grant).decode();
+        let grant = RecordText(grant).decode();
         writeln!(out, "  {label} ({}): {}", clean(&grant), ledger.sentence())?;
     }
     names(out, "calls by tool", &tally.tools)?;
@@ -46,7 +46,7 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     writeln!(out, "\nEnd: {}", plural(tally.rows, "line"))
 }
 
-fn names(out: &mut dyn Write, title: &str, names: &Names) -> io::Result<()> {
+fn names(out: &mut dyn Write, title: &str, names: &CallsByName) -> io::Result<()> {
     let (named, others) = names.top(NAMED_MAX);
     if named.is_empty() {
         return Ok(());
@@ -60,7 +60,7 @@ fn names(out: &mut dyn Write, title: &str, names: &Names) -> io::Result<()> {
 }
 
 /// Two lines: what happened, and by what it can be looked up.
-fn row(out: &mut dyn Write, row: &Row<'_>) -> io::Result<()> {
+fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
     let label = row.label.as_deref().or(row.grant.as_deref());
     let label = clean(label.unwrap_or("-"));
     let unsigned = if row.is_signed { "" } else { "  NOT SIGNED" };
@@ -83,7 +83,7 @@ fn row(out: &mut dyn Write, row: &Row<'_>) -> io::Result<()> {
             facts = facts_of(call);
             match &row.end {
                 Some(end) => facts.push(end.sentence()),
-                None if call.verdict == Decided::Allow => facts.push("no outcome".into()),
+                None if call.verdict == IntentDecision::Allow => facts.push("no outcome".into()),
                 None => {}
             }
         }
@@ -102,7 +102,7 @@ fn row(out: &mut dyn Write, row: &Row<'_>) -> io::Result<()> {
     writeln!(out, "    {}", clean(&facts.join("; ")))
 }
 
-fn facts_of(call: &Call<'_>) -> Vec<std::string::String> {
+fn facts_of(call: &IntentFields<'_>) -> Vec<std::string::String> {
     let mut facts = Vec::new();
     let mut put = |name: &str, text: Option<&str>| {
         let text = text.filter(|text| !text.is_empty());

@@ -62,7 +62,7 @@ fn climb(part: Hash, mut node: u64, mut last: u64, hashes: &[Hash]) -> Option<(H
 
 /// Roots of parts of the tree, made as leaves go by: a proof needs no tree in memory.
 #[derive(Debug)]
-pub struct Parts {
+pub struct SubtreeRoots {
     /// In the order of the proof, each with its root once its last leaf has passed.
     wanted: Vec<(Range<u64>, Option<Hash>)>,
     /// The part that the next leaf is in.
@@ -70,7 +70,7 @@ pub struct Parts {
     next: u64,
 }
 
-impl Parts {
+impl SubtreeRoots {
     /// What proves the record at `index` of a tree of `size`.
     #[must_use]
     pub fn of_record(index: u64, size: u64) -> Self {

@@ -4,10 +4,10 @@ use crate::encode::{is_escaped, plain_prefix};
 use crate::limits::INTEGER_MAX;
 
 use super::newer::Newer;
-use super::{RecordError, Text};
+use super::{RecordError, RecordText};
 
 /// Reads a record from its beginning to its end.
-pub(super) struct Cursor<'a> {
+pub(super) struct RecordCursor<'a> {
     pub(super) rest: &'a str,
     length: usize,
     /// From version 2 on: what is passed over.
@@ -15,7 +15,7 @@ pub(super) struct Cursor<'a> {
 }
 
 /// Inlined where a name is passed, so that names are compared as constants.
-impl<'a> Cursor<'a> {
+impl<'a> RecordCursor<'a> {
     pub(super) const fn new(text: &'a str) -> Self {
         Self {
             rest: text,
@@ -88,12 +88,15 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn text(&mut self, name: &'static str) -> Result<Text<'a>, RecordError> {
+    pub(super) fn text(&mut self, name: &'static str) -> Result<RecordText<'a>, RecordError> {
         self.field(name, Self::value_text)
     }
 
     #[inline(always)]
-    pub(super) fn optional(&mut self, name: &'static str) -> Result<Option<Text<'a>>, RecordError> {
+    pub(super) fn optional(
+        &mut self,
+        name: &'static str,
+    ) -> Result<Option<RecordText<'a>>, RecordError> {
         if self.key(name) {
             self.expect(name, Self::value_text).map(Some)
         } else {
@@ -169,7 +172,7 @@ impl<'a> Cursor<'a> {
         (one_spelling && quoted == (value > INTEGER_MAX)).then_some(value)
     }
 
-    pub(super) fn value_text(&mut self) -> Option<Text<'a>> {
+    pub(super) fn value_text(&mut self) -> Option<RecordText<'a>> {
         let rest = self.rest.strip_prefix('"')?;
         let plain = plain_prefix(rest.as_bytes());
         let end = if rest.as_bytes().get(plain) == Some(&b'"') {
@@ -179,7 +182,7 @@ impl<'a> Cursor<'a> {
         };
         let (raw, after) = rest.split_at_checked(end)?;
         self.rest = after.get(1..)?;
-        Some(Text(raw))
+        Some(RecordText(raw))
     }
 }
 

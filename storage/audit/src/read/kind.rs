@@ -2,7 +2,7 @@
 
 /// The value of `k`. Alphabetical.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Kind {
+pub enum RecordKind {
     /// `access`
     Access,
     /// `admin`
@@ -45,7 +45,7 @@ pub enum Kind {
     State,
 }
 
-impl Kind {
+impl RecordKind {
     /// Every kind that has a name here, in the order of the enum.
     pub const ALL: [Self; 19] = [
         Self::Access,

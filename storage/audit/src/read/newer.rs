@@ -1,8 +1,8 @@
 //! What a newer program has written into a record of version 2: members that this reader does not
 //! know are passed over and counted. The hashes cover them like all others.
 
-use super::Kind;
-use super::cursor::Cursor;
+use super::RecordKind;
+use super::cursor::RecordCursor;
 
 /// Lists and objects in each other, in a member that is not known.
 const DEPTH_MAX: u32 = 32;
@@ -26,7 +26,7 @@ pub(super) struct Newer {
 }
 
 impl Newer {
-    pub(super) fn of(kind: Kind) -> Self {
+    pub(super) fn of(kind: RecordKind) -> Self {
         let names = MEMBERS.get(kind as usize).copied().unwrap_or_default();
         Self {
             known: [names, "", COMMON],
@@ -88,7 +88,7 @@ const MEMBERS: [&str; 20] = [
     "digest",
 ];
 
-impl<'a> Cursor<'a> {
+impl<'a> RecordCursor<'a> {
     /// The record's verdict or event has these members too.
     pub(super) fn know(&mut self, more: &'static str) {
         if let Some(newer) = &mut self.newer {

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::{Stop, Verifier};
 use crate::check::Check;
 use crate::note::{Checkpoint, Note, NoteError, VerifierKey};
-use crate::report::Verdict;
+use crate::report::BookVerdict;
 use crate::tree::Hash;
 use crate::trust::Trust;
 
@@ -23,7 +23,7 @@ pub struct NoteFile {
 
 /// Who holds a checkpoint, and so what a contradiction means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Holder {
+pub enum CheckpointHolder {
     /// The auditor: a contradiction is `diverged`.
     Auditor,
     /// The directory: a contradiction is `tampered`.
@@ -32,11 +32,11 @@ pub enum Holder {
 
 /// A checkpoint whose signature was verified.
 #[derive(Clone, Debug)]
-pub struct Opened {
+pub struct VerifiedCheckpoint {
     file: String,
     pub(super) checkpoint: Checkpoint,
     quorate: bool,
-    pub(super) holder: Holder,
+    pub(super) holder: CheckpointHolder,
     /// No key of the trust file has signed it.
     doubt: Option<Doubt>,
 }
@@ -50,7 +50,7 @@ struct Doubt {
     note: Vec<u8>,
 }
 
-impl Opened {
+impl VerifiedCheckpoint {
     /// Whether it has the cosignatures that the trust file asks for.
     #[must_use]
     pub const fn is_quorate(&self) -> bool {
@@ -72,8 +72,8 @@ impl Opened {
     /// The finding that the log's root is another.
     pub(crate) fn contradicts(&self) -> Stop {
         let verdict = match self.holder {
-            Holder::Auditor => Verdict::Diverged,
-            Holder::Directory => Verdict::Tampered,
+            CheckpointHolder::Auditor => BookVerdict::Diverged,
+            CheckpointHolder::Directory => BookVerdict::Tampered,
         };
         let size = self.checkpoint.size;
         Stop::at_file(verdict, &self.file, Check::Root { size })
@@ -82,17 +82,21 @@ impl Opened {
     /// Its size, if the directory holds it.
     #[must_use]
     pub fn size_in_directory(&self) -> Option<u64> {
-        (self.holder == Holder::Directory).then_some(self.checkpoint.size)
+        (self.holder == CheckpointHolder::Directory).then_some(self.checkpoint.size)
     }
 }
 
 impl NoteFile {
     /// Verifies the signatures.
-    pub fn open(&self, trust: &Trust, holder: Holder) -> Result<Opened, Stop> {
+    pub fn open(
+        &self,
+        trust: &Trust,
+        holder: CheckpointHolder,
+    ) -> Result<VerifiedCheckpoint, Stop> {
         let failed = |check| match holder {
             // What the auditor brings along proves nothing against the log when it is not signed.
-            Holder::Auditor => Stop::at_file(Verdict::Unreadable, &self.file, check),
-            Holder::Directory => Stop::at_file(Verdict::Tampered, &self.file, check),
+            CheckpointHolder::Auditor => Stop::at_file(BookVerdict::Unreadable, &self.file, check),
+            CheckpointHolder::Directory => Stop::at_file(BookVerdict::Tampered, &self.file, check),
         };
         let note = Note::parse(&self.bytes).map_err(|error| failed(Check::Note(error)))?;
         let checkpoint = trust
@@ -106,7 +110,7 @@ impl NoteFile {
                 size: checkpoint.size,
             }));
         }
-        Ok(Opened {
+        Ok(VerifiedCheckpoint {
             file: self.file.clone(),
             checkpoint,
             quorate,
@@ -117,29 +121,30 @@ impl NoteFile {
 
     /// As [`NoteFile::open`], of the directory's own. What is only not signed by a key of the trust
     /// file is looked at when the log has reached its size.
-    pub(crate) fn open_own(&self, trust: &Trust) -> Result<Opened, Stop> {
-        self.open(trust, Holder::Directory).or_else(|stop| {
-            let is_strange = matches!(
-                stop.0.1.check,
-                Check::Note(NoteError::OtherLog | NoteError::Unsigned)
-            );
-            let note = Note::parse(&self.bytes);
-            let said = note.and_then(|note| Checkpoint::parse(note.unverified_text()));
-            let said = said.ok().filter(|said| {
-                is_strange && said.size > 0 && self.size.is_none_or(|size| size == said.size)
-            });
-            let Some(checkpoint) = said else {
-                return Err(stop);
-            };
-            let note = self.bytes.clone();
-            Ok(Opened {
-                file: self.file.clone(),
-                checkpoint,
-                quorate: false,
-                holder: Holder::Directory,
-                doubt: Some(Doubt { stop, note }),
+    pub(crate) fn open_own(&self, trust: &Trust) -> Result<VerifiedCheckpoint, Stop> {
+        self.open(trust, CheckpointHolder::Directory)
+            .or_else(|stop| {
+                let is_strange = matches!(
+                    stop.0.1.check,
+                    Check::Note(NoteError::OtherLog | NoteError::Unsigned)
+                );
+                let note = Note::parse(&self.bytes);
+                let said = note.and_then(|note| Checkpoint::parse(note.unverified_text()));
+                let said = said.ok().filter(|said| {
+                    is_strange && said.size > 0 && self.size.is_none_or(|size| size == said.size)
+                });
+                let Some(checkpoint) = said else {
+                    return Err(stop);
+                };
+                let note = self.bytes.clone();
+                Ok(VerifiedCheckpoint {
+                    file: self.file.clone(),
+                    checkpoint,
+                    quorate: false,
+                    holder: CheckpointHolder::Directory,
+                    doubt: Some(Doubt { stop, note }),
+                })
             })
-        })
     }
 }
 
@@ -155,8 +160,8 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         for held in signed() {
             if self.origin.as_ref() != Some(&held.checkpoint.origin) {
                 let verdict = match held.holder {
-                    Holder::Auditor => Verdict::Unreadable,
-                    Holder::Directory => Verdict::Tampered,
+                    CheckpointHolder::Auditor => BookVerdict::Unreadable,
+                    CheckpointHolder::Directory => BookVerdict::Tampered,
                 };
                 return Err(Stop::at_file(verdict, &held.file, Check::Origin));
             }
@@ -178,7 +183,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
             }
             if !self.last_is_seal {
                 return Err(Stop::at_file(
-                    Verdict::Tampered,
+                    BookVerdict::Tampered,
                     &held.file,
                     Check::CheckpointSeal,
                 ));
@@ -197,10 +202,10 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
     /// were looked at.
     pub(super) fn is_vouched(&self) -> bool {
         let mut held = self.held.iter().chain(&self.next_note);
-        held.any(|held| held.holder == Holder::Directory && held.doubt.is_none())
+        held.any(|held| held.holder == CheckpointHolder::Directory && held.doubt.is_none())
     }
 
-    fn cover(&mut self, held: &Opened) {
+    fn cover(&mut self, held: &VerifiedCheckpoint) {
         self.report.cover(&held.checkpoint, held.quorate);
         if held.quorate {
             self.covered_epoch = self.epoch;
@@ -209,7 +214,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
 
     /// Why no key of the trust file has signed a checkpoint, if the log says so: the file may be
     /// another log's, or of a time when this one had another key.
-    fn explain(&mut self, held: &Opened) -> Result<(), Stop> {
+    fn explain(&mut self, held: &VerifiedCheckpoint) -> Result<(), Stop> {
         let Some(Doubt { stop, note }) = &held.doubt else {
             return Ok(());
         };
@@ -218,7 +223,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         if self.origin.is_none() && !self.trust.names(origin) {
             self.report.origin = Some(origin.clone());
             let check = Check::OtherLog;
-            return Err(Stop::at_file(Verdict::Unreadable, &held.file, check));
+            return Err(Stop::at_file(BookVerdict::Unreadable, &held.file, check));
         }
         let key = self.log_key.as_deref().map(VerifierKey::parse);
         let key = key.and_then(Result::ok).filter(|key| key.name() == origin);
@@ -249,9 +254,9 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
 
     /// The checkpoints of this size. The auditor's first: where both sides are signed, it is the
     /// log that has two faces.
-    fn due(&mut self, size: u64) -> Result<Vec<Opened>, Stop> {
-        let of_size = |held: &&Opened| held.checkpoint.size == size;
-        let mut due: Vec<Opened> = self.held.iter().filter(of_size).cloned().collect();
+    fn due(&mut self, size: u64) -> Result<Vec<VerifiedCheckpoint>, Stop> {
+        let of_size = |held: &&VerifiedCheckpoint| held.checkpoint.size == size;
+        let mut due: Vec<VerifiedCheckpoint> = self.held.iter().filter(of_size).cloned().collect();
         due.sort_by_key(|held| held.holder);
         if self
             .next_note
@@ -272,13 +277,17 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         let size = opened.checkpoint.size;
         if size <= self.note_size {
             let check = Check::CheckpointName { size };
-            return Err(Stop::at_file(Verdict::Tampered, &file.file, check));
+            return Err(Stop::at_file(BookVerdict::Tampered, &file.file, check));
         }
         self.note_size = size;
         let origin = &opened.checkpoint.origin;
         let is_signed = opened.doubt.is_none();
         if is_signed && self.origin.get_or_insert_with(|| origin.clone()) != origin {
-            return Err(Stop::at_file(Verdict::Tampered, &file.file, Check::Origin));
+            return Err(Stop::at_file(
+                BookVerdict::Tampered,
+                &file.file,
+                Check::Origin,
+            ));
         }
         self.report.notes += 1;
         self.next_note = Some(opened);

@@ -7,7 +7,7 @@ use crate::unhex;
 
 /// What a client was told of the record of a call of its own, and kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct ClientReceipt {
     /// Origin of the log.
     pub log: String,
     /// Index of the record.
@@ -16,7 +16,7 @@ pub struct Seen {
     pub frame: [u8; 32],
 }
 
-impl FromStr for Seen {
+impl FromStr for ClientReceipt {
     type Err = &'static str;
 
     /// `LOG:INDEX:FRAME`, as the answer spells them.

@@ -3,16 +3,16 @@
 //! Who forges holds the files and knows the format, but has no key, unless a test says so.
 
 use tollbook_audit::note::{LogKey, NodeKey, join_signatures};
-use tollbook_audit::record::Version;
-use tollbook_audit::report::{Strictness, Verdict};
+use tollbook_audit::record::RecordVersion;
+use tollbook_audit::report::{BookVerdict, Strictness};
 use tollbook_audit::trust::{Trust, cluster_text, single_signer_text};
-use tollbook_audit::verify::{Depth, Holder, NoteFile};
-use tollbook_audit::{EntryMeta, Head, next_frame};
+use tollbook_audit::verify::{CheckpointHolder, Depth, NoteFile};
+use tollbook_audit::{FrameOrigin, Head, next_frame};
 
 use crate::book::{Book, ORIGIN, assert_tampered, key, outcome_of, trust, with_record};
 
 /// The records of one frame and what its header says of them.
-type Entry = (EntryMeta, Vec<Vec<u8>>);
+type Entry = (FrameOrigin, Vec<Vec<u8>>);
 
 /// The same notes over a log that is written anew from edited records: chained, numbered, counted
 /// and sealed as if it had always been so. All that a forger cannot make is the signature.
@@ -29,7 +29,7 @@ fn retold(book: &Book, edit: impl FnOnce(&mut Vec<Entry>)) -> Book {
     for (meta, records) in rest {
         if records[0].starts_with(b"{\"v\":1,\"k\":\"seal\"") {
             let sealed = head
-                .seal(meta, Version::One, None)
+                .seal(meta, RecordVersion::One, None)
                 .expect("a record since the last seal");
             frames.push(sealed.frame.bytes);
         } else {
@@ -43,7 +43,7 @@ fn retold(book: &Book, edit: impl FnOnce(&mut Vec<Entry>)) -> Book {
 fn entry(frame: &[u8]) -> Entry {
     let frame = next_frame(frame).unwrap().unwrap();
     let header = frame.header;
-    let meta = EntryMeta {
+    let meta = FrameOrigin {
         term: header.term,
         log_index: header.log_index,
         config_epoch: header.config_epoch,
@@ -64,7 +64,11 @@ fn of_many(entries: &mut [Entry]) -> &mut Vec<Vec<u8>> {
 fn a_log_that_is_retold_without_an_edit_is_the_same() {
     let book = Book::of_all_kinds(2);
     let report = retold(&book, |_| {}).verify();
-    assert_eq!(outcome_of(&report), (Verdict::Exceptions, ""), "{report}");
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Exceptions, ""),
+        "{report}"
+    );
     assert_eq!(report.unsealed(), 0);
 }
 
@@ -90,7 +94,11 @@ fn a_flipped_bit_is_found_in_its_frame() {
                 let read = read.and_then(|at| flipped.end_segment(&rest[at..], *segment == last));
                 let report = flipped.stopped(read.expect_err("a flipped bit"));
                 rest[bit / 8] ^= 1 << (bit % 8);
-                assert_eq!(report.verdict, Verdict::Tampered, "bit {bit} of {frame:?}");
+                assert_eq!(
+                    report.verdict,
+                    BookVerdict::Tampered,
+                    "bit {bit} of {frame:?}"
+                );
                 let finding = report.finding.unwrap();
                 assert_eq!(finding.file, name);
                 assert_eq!(finding.frame, Some(frame.frame_no));
@@ -99,7 +107,10 @@ fn a_flipped_bit_is_found_in_its_frame() {
             verifier.feed(&frame.bytes).unwrap();
         }
     }
-    assert_eq!(outcome_of(&verifier.finish()), (Verdict::Exceptions, ""));
+    assert_eq!(
+        outcome_of(&verifier.finish()),
+        (BookVerdict::Exceptions, "")
+    );
 }
 
 /// Every bit of every checkpoint of the same log.
@@ -112,10 +123,10 @@ fn a_flipped_bit_of_a_checkpoint_is_found() {
             size: Some(size),
             bytes: good,
         };
-        assert!(note.open(&trust, Holder::Directory).is_ok());
+        assert!(note.open(&trust, CheckpointHolder::Directory).is_ok());
         for bit in 0..note.bytes.len() * 8 {
             note.bytes[bit / 8] ^= 1 << (bit % 8);
-            let opened = note.open(&trust, Holder::Directory);
+            let opened = note.open(&trust, CheckpointHolder::Directory);
             assert!(opened.is_err(), "bit {bit} of the note of {size}");
             note.bytes[bit / 8] ^= 1 << (bit % 8);
         }
@@ -192,7 +203,11 @@ fn a_dropped_frame_in_a_log_that_is_chained_anew_is_found() {
         let mut dropped = frames.clone();
         dropped.remove(at);
         let report = book.rechained(&dropped).verify();
-        assert_eq!(report.verdict, Verdict::Tampered, "frame {at}: {report}");
+        assert_eq!(
+            report.verdict,
+            BookVerdict::Tampered,
+            "frame {at}: {report}"
+        );
     }
 }
 
@@ -205,7 +220,11 @@ fn two_swapped_frames_are_found() {
         swapped.swap(at - 1, at);
         assert_tampered(&book.with_frames(&swapped), "frame_number");
         let report = book.rechained(&swapped).verify();
-        assert_eq!(report.verdict, Verdict::Tampered, "frame {at}: {report}");
+        assert_eq!(
+            report.verdict,
+            BookVerdict::Tampered,
+            "frame {at}: {report}"
+        );
     }
 }
 
@@ -274,16 +293,16 @@ fn an_old_signed_checkpoint_with_its_records_contradicts_a_kept_one() {
     let (last, _) = old.segments.pop_last().unwrap();
     assert!(last < size);
     // On its own the old state is sound: only somebody who kept a newer note can tell.
-    assert_eq!(outcome_of(&old.verify()), (Verdict::Valid, ""));
+    assert_eq!(outcome_of(&old.verify()), (BookVerdict::Valid, ""));
     let report = old.verify_with(&trust(), Some(&newest), Depth::Full);
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Diverged, "short"),
+        (BookVerdict::Diverged, "short"),
         "{report}"
     );
     assert_eq!(report.exit_code(Strictness::Lenient), 3);
     let report = book.verify_with(&trust(), Some(&newest), Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Valid, ""), "{report}");
+    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
 }
 
 #[test]
@@ -294,9 +313,13 @@ fn history_that_who_holds_the_key_writes_anew_contradicts_a_kept_checkpoint() {
     let mut rewritten = Book::new();
     rewritten.call(2);
     rewritten.checkpoint();
-    assert_eq!(outcome_of(&rewritten.verify()), (Verdict::Valid, ""));
+    assert_eq!(outcome_of(&rewritten.verify()), (BookVerdict::Valid, ""));
     let report = rewritten.verify_with(&trust(), Some(kept.as_bytes()), Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Diverged, "root"), "{report}");
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Diverged, "root"),
+        "{report}"
+    );
 }
 
 /// The one attack that no verifier finds, and what closes it: somebody else who signs.
@@ -314,7 +337,7 @@ fn what_is_newer_than_every_kept_checkpoint_is_safe_from_the_key_only_with_a_wit
     let report = rewritten.verify_with(&trust(), Some(kept.as_bytes()), Depth::Full);
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Valid, ""),
+        (BookVerdict::Valid, ""),
         "not found: {report}"
     );
 
@@ -333,16 +356,24 @@ fn what_is_newer_than_every_kept_checkpoint_is_safe_from_the_key_only_with_a_wit
     }
     honest.notes.insert(second.size, cosigned(&second));
     let report = honest.verify_with(&trust, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Valid, ""), "{report}");
+    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
     let report = rewritten.verify_with(&trust, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Exceptions, ""), "{report}");
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Exceptions, ""),
+        "{report}"
+    );
     assert_eq!(
         report.unsealed(),
         3,
         "nothing vouches for what was rewritten"
     );
     let report = rewritten.verify_with(&trust, Some(&cosigned(&second)), Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Diverged, "root"), "{report}");
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Diverged, "root"),
+        "{report}"
+    );
 }
 
 #[test]
@@ -351,7 +382,11 @@ fn another_key_of_the_same_name_is_found() {
     let other = LogKey::from_seed(ORIGIN, &[9; 32]).unwrap();
     let trust = Trust::parse(single_signer_text(&other.verifier()).as_bytes()).unwrap();
     let report = book.verify_with(&trust, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Tampered, "note"), "{report}");
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Tampered, "note"),
+        "{report}"
+    );
 }
 
 #[test]

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use tollbook_audit::frame::{FRAME_CONTEXT, HASH_BYTES, HEADER_BYTES};
 use tollbook_audit::note::{Checkpoint, LogKey};
 use tollbook_audit::record::{
-    Admin, Clock, Config, Genesis, Intent, Key, List, Member, Node, Outcome, Reservation,
-    Verdict as Decision, Version,
+    AdminRecord, ClockRecord, ConfigRecord, GenesisRecord, IntentRecord, KeyRecord, ListRecord,
+    Member, NodeRecord, OutcomeRecord, RecordVersion, Reservation, Verdict as Decision,
 };
-use tollbook_audit::report::{Report, Strictness, Verdict};
+use tollbook_audit::report::{BookVerdict, Report, Strictness};
 use tollbook_audit::trust::{Trust, single_signer_text};
-use tollbook_audit::verify::{Depth, Holder, NoteFile, Stop, Verifier};
-use tollbook_audit::{Common, EntryMeta, Frame, Head, Micros, Record, layout};
+use tollbook_audit::verify::{CheckpointHolder, Depth, NoteFile, Stop, Verifier};
+use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, Record, layout};
 
 use crate::records::SERVER;
 
@@ -34,10 +34,10 @@ pub(crate) struct Book {
     pub(crate) segments: BTreeMap<u64, Vec<u8>>,
     pub(crate) notes: BTreeMap<u64, Vec<u8>>,
     pub(crate) frames: Vec<Frame>,
-    pub(crate) meta: EntryMeta,
+    pub(crate) meta: FrameOrigin,
     pub(crate) gs: u64,
     pub(crate) published: bool,
-    pub(crate) version: Version,
+    pub(crate) version: RecordVersion,
 }
 
 impl Book {
@@ -46,7 +46,7 @@ impl Book {
     }
 
     pub(crate) fn of(origin: &str, key: &LogKey) -> Self {
-        let meta = EntryMeta {
+        let meta = FrameOrigin {
             term: 1,
             log_index: 1,
             config_epoch: 1,
@@ -54,7 +54,7 @@ impl Book {
             wall_us: Micros(START),
         };
         let verifier = key.verifier().to_string();
-        let genesis = Record::Genesis(Genesis {
+        let genesis = Record::Genesis(GenesisRecord {
             origin,
             log_key: &verifier,
             members: &[(1, "n1")],
@@ -72,7 +72,7 @@ impl Book {
             meta,
             gs: 0,
             published: false,
-            version: Version::One,
+            version: RecordVersion::One,
         };
         book.write(frames);
         book
@@ -85,7 +85,7 @@ impl Book {
         }
         self.published = true;
         let change = |action, target, revision| {
-            let admin = Admin {
+            let admin = AdminRecord {
                 actor: "init",
                 action,
                 target,
@@ -165,7 +165,7 @@ impl Book {
 
     pub(crate) fn outcome(&mut self, call: &str, status: &str, late: bool) {
         self.gs += 1;
-        let outcome = Outcome {
+        let outcome = OutcomeRecord {
             inspection: Default::default(),
             gs: self.gs,
             grant: "Gr4nt0000001",
@@ -184,7 +184,7 @@ impl Book {
     pub(crate) fn listed(&mut self) {
         self.publish();
         self.gs += 1;
-        let list = List {
+        let list = ListRecord {
             gs: self.gs,
             grant: "Gr4nt0000001",
             server: "s",
@@ -198,12 +198,12 @@ impl Book {
     }
 
     pub(crate) fn started(&mut self) {
-        let node = Node {
+        let node = NodeRecord {
             event: "start",
             boot: Some(0xfeed_0000_0000_0001),
             software: Some("0.1.0"),
             start: Some(1),
-            ..Node::default()
+            ..NodeRecord::default()
         };
         self.entry(&[(None, Record::Node(node))]);
     }
@@ -217,15 +217,15 @@ impl Book {
             key: "n1+00000000+BA==",
         }];
         let epoch = self.meta.config_epoch;
-        self.entry(&[(None, Record::Config(Config { epoch, members }))]);
+        self.entry(&[(None, Record::Config(ConfigRecord { epoch, members }))]);
     }
 
     /// The node of the entry leads from here on.
     pub(crate) fn led(&mut self, term: u64) {
-        let node = Node {
+        let node = NodeRecord {
             event: "lead",
             term: Some(term),
-            ..Node::default()
+            ..NodeRecord::default()
         };
         self.entry(&[(None, Record::Node(node))]);
     }
@@ -234,7 +234,7 @@ impl Book {
     pub(crate) fn rekeyed(&mut self, former: &str, log_key: &str) {
         self.meta.config_epoch += 1;
         let (epoch, actor) = (self.meta.config_epoch, "0perat0r0001");
-        let key = Key {
+        let key = KeyRecord {
             epoch,
             actor,
             former,
@@ -244,7 +244,7 @@ impl Book {
     }
 
     pub(crate) fn clamped(&mut self) {
-        let clock = Clock {
+        let clock = ClockRecord {
             stamp: Micros(START - 5),
             accepted: false,
         };
@@ -325,7 +325,7 @@ impl Book {
                 size: None,
                 bytes: bytes.to_vec(),
             };
-            match file.open(trust, Holder::Auditor) {
+            match file.open(trust, CheckpointHolder::Auditor) {
                 Ok(opened) => held.push(opened),
                 Err(stop) => return Report::of_stop(depth, stop),
             }
@@ -423,13 +423,13 @@ pub(crate) fn call_id(number: u64) -> String {
     format!("01890a5d-ac96-774b-bcce-{number:012x}")
 }
 
-pub(crate) fn encode(meta: &EntryMeta, call: Option<&str>, record: &Record<'_>) -> Vec<u8> {
-    encode_as(Version::One, meta, call, record)
+pub(crate) fn encode(meta: &FrameOrigin, call: Option<&str>, record: &Record<'_>) -> Vec<u8> {
+    encode_as(RecordVersion::One, meta, call, record)
 }
 
 fn encode_as(
-    version: Version,
-    meta: &EntryMeta,
+    version: RecordVersion,
+    meta: &FrameOrigin,
     call: Option<&str>,
     record: &Record<'_>,
 ) -> Vec<u8> {
@@ -446,8 +446,8 @@ fn encode_as(
     out
 }
 
-pub(crate) fn intent(gs: u64, verdict: Decision<'_>) -> Intent<'_> {
-    Intent {
+pub(crate) fn intent(gs: u64, verdict: Decision<'_>) -> IntentRecord<'_> {
+    IntentRecord {
         request: None,
         gs,
         grant: "Gr4nt0000001",
@@ -478,7 +478,7 @@ pub(crate) fn intent(gs: u64, verdict: Decision<'_>) -> Intent<'_> {
 }
 
 /// The verdict and the failed check's name.
-pub(crate) fn outcome_of(report: &Report) -> (Verdict, &'static str) {
+pub(crate) fn outcome_of(report: &Report) -> (BookVerdict, &'static str) {
     let check = report
         .finding
         .as_ref()
@@ -489,7 +489,11 @@ pub(crate) fn outcome_of(report: &Report) -> (Verdict, &'static str) {
 #[track_caller]
 pub(crate) fn assert_tampered(book: &Book, check: &str) {
     let report = book.verify();
-    assert_eq!(outcome_of(&report), (Verdict::Tampered, check), "{report}");
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Tampered, check),
+        "{report}"
+    );
     assert_eq!(report.exit_code(Strictness::Lenient), 3);
     assert!(report.exceptions().is_empty(), "{report}");
 }

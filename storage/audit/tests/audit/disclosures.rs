@@ -4,11 +4,11 @@ use std::fs;
 
 use tollbook_audit::Record;
 use tollbook_audit::commitment::{ARGUMENTS, Openings, REPLY, commit};
-use tollbook_audit::dir::{self, Wanted, WitnessError};
+use tollbook_audit::dir::{self, RecordToProve, WitnessError};
 use tollbook_audit::disclosure::{Disclosure, DisclosureError};
 use tollbook_audit::hex;
 use tollbook_audit::note::{NodeKey, Note, VerifierKey};
-use tollbook_audit::record::{Intent, Outcome, Verdict};
+use tollbook_audit::record::{IntentRecord, OutcomeRecord, Verdict};
 use tollbook_audit::trust::Trust;
 
 use crate::book::{Book, call_id, intent, key, trust};
@@ -28,13 +28,13 @@ fn committed() -> (Book, String) {
     };
     let (all, amount) = (to(ARGUMENTS, r#"{"amount":250}"#), to("args.amount", "250"));
     let commitments: &[(&str, &str)] = &[("args", &all), ("args.amount", &amount)];
-    let asked = Intent {
+    let asked = IntentRecord {
         commitments,
         ..intent(1, Verdict::Allow)
     };
     book.entry(&[(Some(&call), Record::Intent(asked))]);
     let reply = to(REPLY, r#"{"ok":true}"#);
-    let ended = Outcome {
+    let ended = OutcomeRecord {
         inspection: Default::default(),
         gs: 2,
         grant: "Gr4nt0000001",
@@ -70,12 +70,12 @@ fn commitments_are_as_the_format_has_them() {
 fn one_value_of_a_call_is_shown_and_no_other_passes_for_it() {
     let (book, call) = committed();
     let folder = Folder::of("disclosed", &book);
-    let disclosed = |path: &str, wanted: Wanted| Disclosure {
+    let disclosed = |path: &str, wanted: RecordToProve| Disclosure {
         path: path.to_owned(),
         opening: Openings::new(&DAY_KEY, &call).of(path),
         proof: dir::prove(&folder.root, &wanted).unwrap(),
     };
-    let intent = || Wanted::Call(call.clone());
+    let intent = || RecordToProve::Call(call.clone());
     let amount = disclosed("args.amount", intent());
     let text = amount.to_string();
     assert_eq!(Disclosure::parse(&text).as_ref(), Ok(&amount));
@@ -85,7 +85,7 @@ fn one_value_of_a_call_is_shown_and_no_other_passes_for_it() {
     }
     let all = disclosed("args", intent());
     assert!(all.check(br#"{"amount":250}"#, &trust()).is_ok());
-    let reply = disclosed("reply", Wanted::Reply(call.clone()));
+    let reply = disclosed("reply", RecordToProve::Reply(call.clone()));
     assert!(reply.check(br#"{"ok":true}"#, &trust()).is_ok());
     let absent = disclosed("args.order", intent());
     assert_eq!(absent.check(b"1", &trust()), Err(DisclosureError::None));
@@ -157,7 +157,7 @@ fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
     let newest = dir::prove_growth(&folder.root, None).unwrap().note;
     assert!(counts(&newest), "it stands beside the log's own signature");
     assert_eq!(
-        dir::verify(&folder.root, &dir::Options::default())
+        dir::verify(&folder.root, &dir::VerifyOptions::default())
             .exit_code(tollbook_audit::report::Strictness::Strict),
         0
     );

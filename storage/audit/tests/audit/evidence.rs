@@ -6,10 +6,12 @@ use std::process::{Command, Output};
 
 use sha2::{Digest as _, Sha256};
 
-use tollbook_audit::dir::{self, Options};
-use tollbook_audit::evidence::{self, Evidence, ExportError, Format, Wanted, WantedError};
-use tollbook_audit::record::{Admin, DenyAuth, Intent, PolicyRef, Refused, Verdict as Decision};
-use tollbook_audit::report::{Strictness, Verdict};
+use tollbook_audit::dir::{self, VerifyOptions};
+use tollbook_audit::evidence::{self, Evidence, EvidenceQuery, ExportError, Format, WantedError};
+use tollbook_audit::record::{
+    AdminRecord, DenyAuth, IntentRecord, PolicyRef, RefusedRecord, Verdict as Decision,
+};
+use tollbook_audit::report::{BookVerdict, Strictness};
 use tollbook_audit::{Record, hex};
 
 use crate::book::{Book, START, call_id, intent, outcome_of};
@@ -17,8 +19,8 @@ use crate::files::Folder;
 
 const WRITE: &str = "TOLLBOOK_WRITE_GOLDEN";
 
-fn report(folder: &Folder, wanted: &Wanted) -> Evidence {
-    evidence::report(&folder.root, wanted, &Options::default())
+fn report(folder: &Folder, wanted: &EvidenceQuery) -> Evidence {
+    evidence::report(&folder.root, wanted, &VerifyOptions::default())
 }
 
 fn written(evidence: &Evidence, format: Format) -> String {
@@ -27,8 +29,8 @@ fn written(evidence: &Evidence, format: Format) -> String {
     String::from_utf8(out).unwrap()
 }
 
-fn of_grant(grant: &str) -> Wanted {
-    Wanted::new(Some(grant), None, None).unwrap()
+fn of_grant(grant: &str) -> EvidenceQuery {
+    EvidenceQuery::new(Some(grant), None, None).unwrap()
 }
 
 /// The cells of each line, by RFC 4180.
@@ -61,7 +63,7 @@ fn column(csv: &str, name: &str) -> Vec<String> {
 }
 
 fn admin(action: &'static str, target: &'static str) -> Record<'static> {
-    Record::Admin(Admin {
+    Record::Admin(AdminRecord {
         actor: "alice",
         action,
         target,
@@ -85,7 +87,7 @@ fn everything() -> Book {
         book.meta.wall_us.0 += 3_600_000_000;
         let id = call_id(call);
         book.gs += 1;
-        let of_call = Intent {
+        let of_call = IntentRecord {
             owner: Some("alice"),
             client: "some-agent 1.0",
             argument_keys: &["charge_id", "amount"],
@@ -105,7 +107,7 @@ fn everything() -> Book {
     book.checkpoint();
     book.outcome(&call_id(1), "ok", true);
     book.gs += 1;
-    let refused = Refused {
+    let refused = RefusedRecord {
         gs: book.gs,
         grant: "Gr4nt0000001",
         reason: "record_budget",
@@ -127,10 +129,13 @@ fn everything() -> Book {
 #[test]
 fn reports_are_as_they_were() {
     let folder = Folder::of("golden", &everything());
-    let evidence = report(&folder, &Wanted::default());
+    let evidence = report(&folder, &EvidenceQuery::default());
     for format in Format::ALL {
         let text = written(&evidence, format);
-        assert_eq!(text, written(&report(&folder, &Wanted::default()), format));
+        assert_eq!(
+            text,
+            written(&report(&folder, &EvidenceQuery::default()), format)
+        );
         let style = text.find("<style>").zip(text.find("</style>"));
         let style = style
             .and_then(|(from, to)| text.get(from..to))
@@ -185,21 +190,21 @@ fn a_time_has_the_calls_that_began_in_it() {
     let folder = Folder::of("range", &everything());
     let at = |hour: u64| format!("2026-05-28T{:02}:26:40Z", 20 + hour);
     assert_eq!(START, 1_780_000_000_000_000, "2026-05-28T20:26:40Z");
-    let wanted = Wanted::new(None, Some(&at(1)), Some(&at(3))).unwrap();
+    let wanted = EvidenceQuery::new(None, Some(&at(1)), Some(&at(3))).unwrap();
     let csv = written(&report(&folder, &wanted), Format::Csv);
     assert_eq!(column(&csv, "record"), ["6", "7"]);
     // The outcomes came later, and are there.
     assert_eq!(column(&csv, "outcome"), ["unknown", "ok"]);
     assert!(csv.contains("records 2 to 3 without a gap: 2 intents, 0 outcomes"));
-    let wanted = Wanted::new(None, Some("2026-05-28T23:26:40.009Z"), None).unwrap();
+    let wanted = EvidenceQuery::new(None, Some("2026-05-28T23:26:40.009Z"), None).unwrap();
     let csv = written(&report(&folder, &wanted), Format::Csv);
     assert!(csv.contains("the outcome of a call that is not in this report"));
-    let day = Wanted::new(None, Some("2026-05-28"), Some("2026-05-28")).unwrap();
+    let day = EvidenceQuery::new(None, Some("2026-05-28"), Some("2026-05-28")).unwrap();
     let csv = written(&report(&folder, &day), Format::Csv);
     assert_eq!(column(&csv, "record").len(), 12);
-    let backwards = Wanted::new(None, Some("2026-05-29"), Some("2026-05-28"));
+    let backwards = EvidenceQuery::new(None, Some("2026-05-29"), Some("2026-05-28"));
     assert_eq!(backwards, Err(WantedError::Order));
-    let vague = Wanted::new(None, Some("may"), None);
+    let vague = EvidenceQuery::new(None, Some("may"), None);
     assert!(matches!(vague, Err(WantedError::Time { .. })));
 }
 
@@ -235,7 +240,7 @@ fn hostile() -> Book {
             revision: 1,
             digest: text,
         };
-        let of_call = Intent {
+        let of_call = IntentRecord {
             label: text,
             owner: Some(text),
             client: text,
@@ -247,7 +252,7 @@ fn hostile() -> Book {
             argument_keys: &[text, text],
             ..intent(book.gs, deny)
         };
-        let of_admin = Admin {
+        let of_admin = AdminRecord {
             actor: text,
             action: text,
             target: text,
@@ -269,8 +274,11 @@ fn hostile() -> Book {
 #[test]
 fn hostile_names_steer_no_reader() {
     let folder = Folder::of("hostile", &hostile());
-    let evidence = report(&folder, &Wanted::default());
-    assert_eq!(outcome_of(evidence.verification()), (Verdict::Valid, ""));
+    let evidence = report(&folder, &EvidenceQuery::default());
+    assert_eq!(
+        outcome_of(evidence.verification()),
+        (BookVerdict::Valid, "")
+    );
     for format in Format::ALL {
         let text = written(&evidence, format);
         let steers = |c: char| {
@@ -307,7 +315,7 @@ fn hostile_names_steer_no_reader() {
 #[test]
 fn a_log_of_nothing_has_a_report() {
     let folder = Folder::new("nothing");
-    let evidence = report(&folder, &Wanted::default());
+    let evidence = report(&folder, &EvidenceQuery::default());
     assert_eq!(evidence.verification().exit_code(Strictness::Lenient), 4);
     for format in Format::ALL {
         assert!(
@@ -316,7 +324,11 @@ fn a_log_of_nothing_has_a_report() {
         );
     }
     let nowhere = folder.root.join("nowhere");
-    let evidence = evidence::report(&nowhere, &Wanted::default(), &Options::default());
+    let evidence = evidence::report(
+        &nowhere,
+        &EvidenceQuery::default(),
+        &VerifyOptions::default(),
+    );
     assert!(written(&evidence, Format::Text).starts_with("unreadable\n"));
 }
 
@@ -332,8 +344,8 @@ fn a_tampered_log_is_marked_and_what_was_signed_before_is_told_apart() {
     let mut frames = book.raw_frames();
     frames[at] = crate::book::with_record(&frames[at], "refund", "lookup");
     let folder = Folder::of("tampered-report", &book.rechained(&frames));
-    let evidence = report(&folder, &Wanted::default());
-    assert_eq!(evidence.verification().verdict, Verdict::Tampered);
+    let evidence = report(&folder, &EvidenceQuery::default());
+    assert_eq!(evidence.verification().verdict, BookVerdict::Tampered);
     assert_eq!(evidence.verification().exit_code(Strictness::Lenient), 3);
     let csv = written(&evidence, Format::Csv);
     assert_eq!(
@@ -350,7 +362,7 @@ fn a_tampered_log_is_marked_and_what_was_signed_before_is_told_apart() {
     assert!(written(&evidence, Format::Html).contains("NOT SOUND"));
     // Changed between verification and writing.
     let sound = Folder::of("changed-report", &book);
-    let evidence = report(&sound, &Wanted::default());
+    let evidence = report(&sound, &EvidenceQuery::default());
     assert!(written(&evidence, Format::Text).starts_with("valid\n"));
     sound.write(&book.rechained(&frames));
     assert!(evidence.write(Format::Text, &mut Vec::new()).is_err());
@@ -374,7 +386,7 @@ fn an_outcome_far_away_still_stands_beside_its_call() {
             reason: None,
             message: Some(&text),
         };
-        let of_call = Intent {
+        let of_call = IntentRecord {
             argument_keys: &keys,
             ..intent(book.gs, deny)
         };
@@ -385,7 +397,7 @@ fn an_outcome_far_away_still_stands_beside_its_call() {
     let bytes: usize = book.segments.values().map(Vec::len).sum();
     assert!(bytes > 17 * 1024 * 1024, "{bytes}");
     let folder = Folder::of("far", &book);
-    let csv = written(&report(&folder, &Wanted::default()), Format::Csv);
+    let csv = written(&report(&folder, &EvidenceQuery::default()), Format::Csv);
     assert_eq!(column(&csv, "outcome"), ["open", "ok"]);
     assert_eq!(column(&csv, "record").len(), 1_996);
 }
@@ -403,12 +415,12 @@ fn a_pack_verifies_where_the_log_is_not() {
     folder.put("log/tile/0/000", b"hashes");
     let away = Folder::new("unpacked");
     let out = away.root.join("pack");
-    let all = Wanted::default();
+    let all = EvidenceQuery::default();
     let exported = run(&["export".as_ref(), &folder.root, &out]);
     assert_eq!(exported.status.code(), Some(0), "{exported:?}");
-    let trust = Options {
+    let trust = VerifyOptions {
         trust: Some(folder.root.join("trust.policy")),
-        ..Options::default()
+        ..VerifyOptions::default()
     };
     let again = evidence::export(&folder.root, &out, &all, &trust);
     assert!(matches!(again, Err(ExportError::NotEmpty)), "{again:?}");

@@ -5,11 +5,11 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use tollbook_audit::dir::{self, Options, ProveError, Records, RecordsError, Wanted};
+use tollbook_audit::dir::{self, ProveError, RecordToProve, Records, RecordsError, VerifyOptions};
 use tollbook_audit::layout::{note_name, parse_note_name, parse_segment_name, segment_name};
 use tollbook_audit::note::{Checkpoint, LogKey};
 use tollbook_audit::proof::Proof;
-use tollbook_audit::report::{Report, Strictness, Verdict};
+use tollbook_audit::report::{BookVerdict, Report, Strictness};
 use tollbook_audit::tree::Tree;
 use tollbook_audit::trust::single_signer_text;
 
@@ -55,7 +55,7 @@ impl Folder {
     }
 
     fn verify(&self) -> Report {
-        dir::verify(&self.root, &Options::default())
+        dir::verify(&self.root, &VerifyOptions::default())
     }
 
     fn run(&self, args: &[&str]) -> Output {
@@ -75,8 +75,8 @@ impl Drop for Folder {
 fn a_node_directory_and_its_log_directory_verify_alike() {
     let folder = Folder::of("alike", &Book::sample());
     let outer = folder.verify();
-    assert_eq!(outcome_of(&outer), (Verdict::Valid, ""), "{outer}");
-    let inner = dir::verify(&folder.root.join("log"), &Options::default());
+    assert_eq!(outcome_of(&outer), (BookVerdict::Valid, ""), "{outer}");
+    let inner = dir::verify(&folder.root.join("log"), &VerifyOptions::default());
     assert_eq!(outer.to_json(), inner.to_json());
     assert!(outer.to_string().contains("single signer"), "{outer}");
     assert!(
@@ -96,7 +96,7 @@ fn a_segment_longer_than_one_read_verifies() {
     book.checkpoint();
     assert!(book.segments[&0].len() > 2 * 1024 * 1024);
     let report = Folder::of("long", &book).verify();
-    assert_eq!(outcome_of(&report), (Verdict::Valid, ""), "{report}");
+    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
     assert_eq!(report.records, book.head.size());
 }
 
@@ -118,7 +118,7 @@ fn the_newest_checkpoint_file_counts_on_its_own() {
     let report = folder.verify();
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Tampered, "short"),
+        (BookVerdict::Tampered, "short"),
         "{report}"
     );
 }
@@ -133,45 +133,45 @@ fn a_newest_checkpoint_of_no_records_is_found() {
     };
     folder.put("log/checkpoint", key().sign(&nothing).as_bytes());
     let outcome = outcome_of(&folder.verify());
-    assert_eq!(outcome, (Verdict::Tampered, "checkpoint_name"));
+    assert_eq!(outcome, (BookVerdict::Tampered, "checkpoint_name"));
 }
 
 #[test]
 fn what_is_missing_or_not_to_be_read_is_unreadable_and_named() {
     let folder = Folder::of("missing", &Book::sample());
     let gone = folder.root.join("nowhere");
-    let report = dir::verify(&gone, &Options::default());
+    let report = dir::verify(&gone, &VerifyOptions::default());
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Unreadable, "read"),
+        (BookVerdict::Unreadable, "read"),
         "{report}"
     );
     assert!(report.finding.unwrap().file.contains("nowhere"));
-    let options = Options {
+    let options = VerifyOptions {
         trust: Some(gone.clone()),
-        ..Options::default()
+        ..VerifyOptions::default()
     };
     let report = dir::verify(&folder.root, &options);
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Unreadable, "read"),
+        (BookVerdict::Unreadable, "read"),
         "{report}"
     );
-    let options = Options {
+    let options = VerifyOptions {
         known: Some(gone),
-        ..Options::default()
+        ..VerifyOptions::default()
     };
     let report = dir::verify(&folder.root, &options);
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Unreadable, "read"),
+        (BookVerdict::Unreadable, "read"),
         "{report}"
     );
     folder.put("trust.policy", b"log nonsense\nquorum none\n");
     let report = folder.verify();
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Unreadable, "trust"),
+        (BookVerdict::Unreadable, "trust"),
         "{report}"
     );
     assert!(report.to_string().contains("line 1"), "{report}");
@@ -179,7 +179,7 @@ fn what_is_missing_or_not_to_be_read_is_unreadable_and_named() {
     let report = empty.verify();
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Incomplete, "no_checkpoint"),
+        (BookVerdict::Incomplete, "no_checkpoint"),
         "{report}"
     );
 }
@@ -191,7 +191,7 @@ fn other_files_beside_the_log_are_not_its_business() {
     folder.put("log/seg/5.tbs", b"x");
     folder.put("log/checkpoints/105.note.tmp", b"x");
     folder.put("log/checkpoints/0105.note", b"x");
-    assert_eq!(outcome_of(&folder.verify()), (Verdict::Valid, ""));
+    assert_eq!(outcome_of(&folder.verify()), (BookVerdict::Valid, ""));
 }
 
 #[test]
@@ -306,11 +306,14 @@ fn one_record_is_proved_to_someone_who_has_only_the_proof_and_a_trust_file() {
     let away = Folder::new("away");
     away.put("kept.note", &kept);
     let kept = away.root.join("kept.note");
-    let proof = dir::prove(&folder.root, &Wanted::Call(call_id(4))).unwrap();
+    let proof = dir::prove(&folder.root, &RecordToProve::Call(call_id(4))).unwrap();
     away.put("call.proof", proof.to_string().as_bytes());
     let growth = dir::prove_growth(&folder.root, Some(&kept)).unwrap();
     away.put("growth.proof", growth.to_string().as_bytes());
-    for wanted in [Wanted::Call(call_id(99)), Wanted::Index(book.head.size())] {
+    for wanted in [
+        RecordToProve::Call(call_id(99)),
+        RecordToProve::Index(book.head.size()),
+    ] {
         let none = dir::prove(&folder.root, &wanted);
         assert!(matches!(none, Err(ProveError::Unknown)), "{none:?}");
     }

@@ -5,9 +5,9 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 
-use tollbook_audit::dir::{self, Options};
+use tollbook_audit::dir::{self, VerifyOptions};
 use tollbook_audit::note::Note;
-use tollbook_audit::report::Verdict;
+use tollbook_audit::report::BookVerdict;
 use tollbook_audit::trust::{cluster_text, single_signer_text};
 
 use crate::book::{Book, call_id, key, outcome_of, trust};
@@ -33,8 +33,12 @@ fn assert_golden(name: &str, book: &Book, trust: &str) {
             .unwrap_or_else(|error| panic!("{}: {error}; set {WRITE}=1", path.display()));
         assert!(stored == bytes, "{} changed", path.display());
     }
-    let report = dir::verify(&folder, &Options::default());
-    assert_eq!(outcome_of(&report), (Verdict::Exceptions, ""), "{report}");
+    let report = dir::verify(&folder, &VerifyOptions::default());
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Exceptions, ""),
+        "{report}"
+    );
     assert_eq!(report.records, book.head.size());
 }
 

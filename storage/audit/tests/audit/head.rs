@@ -3,7 +3,7 @@
 use tollbook_audit::frame::{FRAME_CONTEXT, FrameError, HEADER_BYTES, next_frame};
 use tollbook_audit::head::{HeadError, log_id};
 use tollbook_audit::limits::{RECORD_BYTES_MAX, SEGMENT_SPAN_US_MAX};
-use tollbook_audit::record::Version;
+use tollbook_audit::record::RecordVersion;
 use tollbook_audit::{Head, hex};
 
 use crate::book::{Book, ORIGIN};
@@ -123,7 +123,7 @@ fn a_seal_is_due_only_after_another_record() {
     for _ in 0..3_600 {
         book.meta.wall_us.0 += 1_000_000;
         book.meta.log_index += 1;
-        assert_eq!(book.head.seal(&book.meta, Version::One, None), None);
+        assert_eq!(book.head.seal(&book.meta, RecordVersion::One, None), None);
     }
     assert_eq!(book.head.size(), 2);
     book.started();

@@ -2,8 +2,8 @@
 
 use tollbook_audit::Record;
 use tollbook_audit::record::{
-    Approval, Census, Intent, List, Manifest, ManifestTool, Node, Outcome, Refused,
-    ReplyInspection, Verdict, Version,
+    Approval, CensusRecord, IntentRecord, ListRecord, Manifest, ManifestTool, NodeRecord,
+    OutcomeRecord, RecordVersion, RefusedRecord, ReplyInspection, Verdict,
 };
 
 use crate::book::{Book, call_id, key};
@@ -61,13 +61,13 @@ impl Book {
 
     /// A held tool, an approved call, and its redacted result.
     pub(crate) fn controlled(&mut self) {
-        self.version = Version::Two;
+        self.version = RecordVersion::Two;
         let tool = Some(ManifestTool {
             name: "refund",
             state: "changed",
             findings: &["hidden: it has one"],
         });
-        let intent = Intent {
+        let intent = IntentRecord {
             gs: self.next_gs(),
             verdict: Verdict::Allow,
             grant_revision: 1,
@@ -80,7 +80,7 @@ impl Book {
             delivered_commitment: Some("0d"),
             seen: &[("public", 17)],
         };
-        let outcome = Outcome {
+        let outcome = OutcomeRecord {
             gs: self.next_gs(),
             late: false,
             inspection,
@@ -101,7 +101,7 @@ impl Book {
     }
 
     fn allowed_in_full(&mut self, call: &str) {
-        let intent = Intent {
+        let intent = IntentRecord {
             gs: self.next_gs(),
             verdict: Verdict::Allow,
             grant_revision: 1,
@@ -113,7 +113,7 @@ impl Book {
 
     /// A late outcome with all its fields.
     fn refunded(&mut self, call: &str) {
-        let outcome = Outcome {
+        let outcome = OutcomeRecord {
             gs: self.next_gs(),
             refunds: &[RESERVATION, RESERVATION],
             ..OUTCOME
@@ -123,22 +123,22 @@ impl Book {
 
     /// One frame of six records, as a batch of commands makes it.
     fn entry_of_many(&mut self, call: &str) {
-        let denied = Intent {
+        let denied = IntentRecord {
             gs: self.next_gs(),
             grant_revision: 1,
             ..full_intent()
         };
-        let allowed = Intent {
+        let allowed = IntentRecord {
             gs: self.next_gs(),
             verdict: Verdict::Allow,
             grant_revision: 1,
             ..full_intent()
         };
-        let list = List {
+        let list = ListRecord {
             gs: self.next_gs(),
             ..LIST
         };
-        let refused = Refused {
+        let refused = RefusedRecord {
             gs: self.next_gs(),
             ..REFUSED
         };
@@ -158,14 +158,14 @@ impl Book {
             (None, Record::Access(ACCESS)),
             (None, Record::Erase(ERASE)),
             (None, Record::Manifest(MANIFEST)),
-            (None, Record::Census(Census { grants })),
+            (None, Record::Census(CensusRecord { grants })),
             (None, Record::Prune(PRUNE)),
         ]);
     }
 
     fn befell(&mut self, event: &str) {
         let start = NODE.start.filter(|_| event != "stop");
-        let node = Node {
+        let node = NodeRecord {
             event,
             start,
             ..NODE
@@ -175,11 +175,11 @@ impl Book {
 
     fn recovered(&mut self) {
         self.meta.config_epoch += 1;
-        let node = Node {
+        let node = NodeRecord {
             event: "recovered",
             boot: NODE.boot,
             epoch: Some(self.meta.config_epoch),
-            ..Node::default()
+            ..NodeRecord::default()
         };
         self.entry(&[(None, Record::Node(node))]);
     }

@@ -4,12 +4,12 @@
 use std::fs;
 
 use tollbook_audit::Record;
-use tollbook_audit::dir::{self, Options, TileWriter};
+use tollbook_audit::dir::{self, TileWriter, VerifyOptions};
 use tollbook_audit::note::{Checkpoint, LogKey, NodeKey, join_signatures};
-use tollbook_audit::record::Prune;
-use tollbook_audit::report::{Report, Strictness, Verdict};
+use tollbook_audit::record::PruneRecord;
+use tollbook_audit::report::{BookVerdict, Report, Strictness};
 use tollbook_audit::trust::{Trust, cluster_text, single_signer_text};
-use tollbook_audit::verify::{Depth, Seen};
+use tollbook_audit::verify::{ClientReceipt, Depth};
 
 use crate::book::{Book, ORIGIN, key, outcome_of, trust};
 use crate::files::Folder;
@@ -23,7 +23,7 @@ fn trust_of(log: &LogKey) -> Trust {
 }
 
 #[track_caller]
-fn no_alarm(report: &Report, verdict: Verdict, check: &str) {
+fn no_alarm(report: &Report, verdict: BookVerdict, check: &str) {
     assert_eq!(outcome_of(report), (verdict, check), "{report}");
     assert_eq!(report.exit_code(Strictness::Lenient), 4);
 }
@@ -34,18 +34,18 @@ fn the_trust_file_of_another_log_is_named_as_that() {
     let mut book = Book::sample();
     for depth in [Depth::Full, Depth::Chain] {
         let report = book.verify_with(&other, None, depth);
-        no_alarm(&report, Verdict::Unreadable, "other_log");
+        no_alarm(&report, BookVerdict::Unreadable, "other_log");
         let said = report.to_string();
         assert!(said.contains("trust file is of another log"), "{said}");
         assert!(said.contains(ORIGIN) && said.contains(OTHER), "{said}");
     }
     let newest = book.notes.last_key_value().unwrap().1.clone();
     let known = book.verify_with(&other, Some(&newest), Depth::Full);
-    no_alarm(&known, Verdict::Unreadable, "note");
+    no_alarm(&known, BookVerdict::Unreadable, "note");
     book.notes.clear();
     no_alarm(
         &book.verify_with(&other, None, Depth::Full),
-        Verdict::Unreadable,
+        BookVerdict::Unreadable,
         "other_log",
     );
     // The right file and a wrong folder.
@@ -55,7 +55,7 @@ fn the_trust_file_of_another_log_is_named_as_that() {
     let note = foreign_key.sign(&checkpoint).into_bytes();
     foreign.notes.insert(checkpoint.size, note);
     let report = foreign.verify_with(&trust(), Some(&newest), Depth::Full);
-    no_alarm(&report, Verdict::Unreadable, "other_log");
+    no_alarm(&report, BookVerdict::Unreadable, "other_log");
 }
 
 /// A log of three segments whose first is gone, on record, with its tiles.
@@ -67,7 +67,7 @@ fn pruned(name: &str) -> Folder {
         book.membership();
     }
     let before = *book.segments.keys().nth(1).unwrap();
-    book.entry(&[(None, Record::Prune(Prune { before, ..PRUNE }))]);
+    book.entry(&[(None, Record::Prune(PruneRecord { before, ..PRUNE }))]);
     book.call(9);
     book.checkpoint();
     book.call(10);
@@ -82,33 +82,33 @@ fn pruned(name: &str) -> Folder {
 #[test]
 fn a_pruned_log_accuses_nobody_whatever_is_missing() {
     let folder = pruned("pruned-and-mixed");
-    let verify = |options: &Options| dir::verify(&folder.root, options);
-    let whole = verify(&Options::default());
-    assert_eq!(outcome_of(&whole), (Verdict::Exceptions, ""), "{whole}");
+    let verify = |options: &VerifyOptions| dir::verify(&folder.root, options);
+    let whole = verify(&VerifyOptions::default());
+    assert_eq!(outcome_of(&whole), (BookVerdict::Exceptions, ""), "{whole}");
     let other = LogKey::from_seed(OTHER, &[9; 32]).unwrap();
     folder.put(
         "other.policy",
         single_signer_text(&other.verifier()).as_bytes(),
     );
-    let mixed = verify(&Options {
+    let mixed = verify(&VerifyOptions {
         trust: Some(folder.root.join("other.policy")),
-        ..Options::default()
+        ..VerifyOptions::default()
     });
-    no_alarm(&mixed, Verdict::Unreadable, "other_log");
+    no_alarm(&mixed, BookVerdict::Unreadable, "other_log");
 
     fs::remove_dir_all(folder.root.join("log/checkpoints")).unwrap();
     fs::remove_file(folder.root.join("log/checkpoint")).unwrap();
     no_alarm(
-        &verify(&Options::default()),
-        Verdict::Incomplete,
+        &verify(&VerifyOptions::default()),
+        BookVerdict::Incomplete,
         "no_checkpoint",
     );
     let segments = dir::segments(&folder.root).unwrap();
-    let part = verify(&Options {
+    let part = verify(&VerifyOptions {
         from: segments.get(1).copied(),
-        ..Options::default()
+        ..VerifyOptions::default()
     });
-    no_alarm(&part, Verdict::Incomplete, "no_checkpoint");
+    no_alarm(&part, BookVerdict::Incomplete, "no_checkpoint");
 }
 
 fn node(number: u8) -> NodeKey {
@@ -145,7 +145,7 @@ fn a_trust_file_of_former_members_is_told_from_a_delay() {
     // One of them has not signed yet.
     cosign(&mut book, &second, &[1]);
     let late = book.verify_with(&former, None, Depth::Full);
-    assert_eq!(outcome_of(&late), (Verdict::Exceptions, ""), "{late}");
+    assert_eq!(outcome_of(&late), (BookVerdict::Exceptions, ""), "{late}");
     assert!(
         late.to_string().contains("1 newer checkpoints lack"),
         "{late}"
@@ -158,7 +158,7 @@ fn a_trust_file_of_former_members_is_told_from_a_delay() {
     let third = book.checkpoint();
     cosign(&mut book, &third, &[2, 3]);
     let old = book.verify_with(&former, None, Depth::Full);
-    no_alarm(&old, Verdict::Incomplete, "outdated_trust");
+    no_alarm(&old, BookVerdict::Incomplete, "outdated_trust");
     let said = old.to_string();
     assert!(said.contains("get its newest trust file"), "{said}");
     assert!(
@@ -166,7 +166,7 @@ fn a_trust_file_of_former_members_is_told_from_a_delay() {
         "{said}"
     );
     let new = book.verify_with(&today, None, Depth::Full);
-    assert_eq!(outcome_of(&new), (Verdict::Valid, ""), "{new}");
+    assert_eq!(outcome_of(&new), (BookVerdict::Valid, ""), "{new}");
 }
 
 #[test]
@@ -183,17 +183,21 @@ fn a_trust_file_from_before_or_after_a_change_of_the_logs_key_is_no_forgery() {
     book.notes.insert(checkpoint.size, note.clone());
 
     let old = book.verify_with(&trust(), None, Depth::Full);
-    no_alarm(&old, Verdict::Incomplete, "outdated_trust");
+    no_alarm(&old, BookVerdict::Incomplete, "outdated_trust");
     let new = book.verify_with(&trust_of(&next), None, Depth::Full);
-    assert_eq!(outcome_of(&new), (Verdict::Valid, ""), "{new}");
+    assert_eq!(outcome_of(&new), (BookVerdict::Valid, ""), "{new}");
     // A key that the log does not name is a forger's, and so is one that it names out of nowhere.
     let stranger = LogKey::from_seed(ORIGIN, &[7, 8].repeat(16).try_into().unwrap()).unwrap();
     let forged = stranger.sign(&checkpoint).into_bytes();
     book.notes.insert(checkpoint.size, forged);
-    assert_eq!(outcome_of(&book.verify()), (Verdict::Tampered, "note"));
+    assert_eq!(outcome_of(&book.verify()), (BookVerdict::Tampered, "note"));
     book.notes.insert(checkpoint.size, note);
     let report = book.verify_with(&trust_of(&stranger), None, Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Tampered, "note"), "{report}");
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Tampered, "note"),
+        "{report}"
+    );
 }
 
 #[test]
@@ -202,24 +206,24 @@ fn what_a_client_was_told_of_another_log_says_nothing_of_this_one() {
     let book = Book::sample();
     let frame = book.frames.first().unwrap().hash;
     let verify = |log: &str, frame| {
-        let seen = Seen {
+        let seen = ClientReceipt {
             log: log.to_owned(),
             index: 0,
             frame,
         };
-        let options = Options {
+        let options = VerifyOptions {
             seen: Some(seen),
-            ..Options::default()
+            ..VerifyOptions::default()
         };
         dir::verify(&folder.root, &options)
     };
-    assert_eq!(outcome_of(&verify(ORIGIN, frame)), (Verdict::Valid, ""));
+    assert_eq!(outcome_of(&verify(ORIGIN, frame)), (BookVerdict::Valid, ""));
     assert_eq!(
         outcome_of(&verify(ORIGIN, [0; 32])),
-        (Verdict::Diverged, "seen")
+        (BookVerdict::Diverged, "seen")
     );
     for frame in [frame, [0; 32]] {
-        no_alarm(&verify(OTHER, frame), Verdict::Unreadable, "origin");
+        no_alarm(&verify(OTHER, frame), BookVerdict::Unreadable, "origin");
     }
 }
 
@@ -239,7 +243,7 @@ fn a_record_that_only_a_newer_program_reads_is_named_where_it_stands() {
     book.call(2);
     book.checkpoint();
     let report = book.verify();
-    no_alarm(&report, Verdict::Unreadable, "unsupported");
+    no_alarm(&report, BookVerdict::Unreadable, "unsupported");
     let finding = report.finding.unwrap();
     assert_eq!((finding.frame, finding.record), (Some(1), Some(1)));
     assert_eq!(finding.file, "seg/00000000000000000000.tbs");
@@ -259,11 +263,11 @@ fn a_frame_that_was_cut_is_torn_and_one_that_was_edited_is_not() {
         folder.write(&book);
         for report in [
             book.verify(),
-            dir::verify(&folder.root, &Options::default()),
+            dir::verify(&folder.root, &VerifyOptions::default()),
         ] {
             assert_eq!(
                 outcome_of(&report),
-                (Verdict::Tampered, expected),
+                (BookVerdict::Tampered, expected),
                 "{report}"
             );
         }
@@ -288,7 +292,7 @@ fn a_frame_that_was_cut_is_torn_and_one_that_was_edited_is_not() {
 fn a_missing_trust_file_names_the_flag() {
     let folder = Folder::of("trustless", &Book::sample());
     fs::remove_file(folder.root.join("trust.policy")).unwrap();
-    let report = dir::verify(&folder.root, &Options::default());
-    no_alarm(&report, Verdict::Unreadable, "read");
+    let report = dir::verify(&folder.root, &VerifyOptions::default());
+    no_alarm(&report, BookVerdict::Unreadable, "read");
     assert!(report.to_string().contains("--trust FILE"), "{report}");
 }

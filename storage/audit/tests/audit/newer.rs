@@ -2,11 +2,11 @@
 //! edit.
 
 use tollbook_audit::Record;
-use tollbook_audit::dir::{self, Options};
-use tollbook_audit::evidence::{self, Format, Wanted};
-use tollbook_audit::read::{Kind, RecordError, View};
+use tollbook_audit::dir::{self, VerifyOptions};
+use tollbook_audit::evidence::{self, EvidenceQuery, Format};
+use tollbook_audit::read::{RecordError, RecordKind, RecordView};
 use tollbook_audit::record::Verdict as Decision;
-use tollbook_audit::report::{Report, Verdict};
+use tollbook_audit::report::{BookVerdict, Report};
 
 use crate::book::{Book, assert_tampered, call_id, encode, intent, outcome_of};
 use crate::files::Folder;
@@ -56,14 +56,18 @@ fn places(record: &str) -> Vec<usize> {
 fn version_2_reads_what_version_1_does_and_passes_over_the_rest() {
     for line in golden() {
         let newer = second(line);
-        let first = View::parse(line.as_bytes()).unwrap();
-        assert_eq!(View::parse(newer.as_bytes()).unwrap(), first, "{newer}");
+        let first = RecordView::parse(line.as_bytes()).unwrap();
+        assert_eq!(
+            RecordView::parse(newer.as_bytes()).unwrap(),
+            first,
+            "{newer}"
+        );
         for at in places(&newer) {
             for value in VALUES {
                 let member = format!(",\"a_new_one\":{value}");
                 let (before, after) = newer.split_at(at);
                 let more = [before, &member, after].concat();
-                let view = View::parse(more.as_bytes()).expect(&more);
+                let view = RecordView::parse(more.as_bytes()).expect(&more);
                 assert_eq!(view.newer, 1, "{more}");
                 assert_eq!(
                     (view.kind, view.gs, view.call),
@@ -75,7 +79,7 @@ fn version_2_reads_what_version_1_does_and_passes_over_the_rest() {
                 assert_eq!(policy, first.under.and_then(|under| under.policy));
                 // Not in version 1.
                 let old = more.replacen("{\"v\":2,", "{\"v\":1,", 1);
-                assert!(View::parse(old.as_bytes()).is_err(), "{old}");
+                assert!(RecordView::parse(old.as_bytes()).is_err(), "{old}");
             }
         }
     }
@@ -93,7 +97,7 @@ fn objects_within_a_record_may_have_more_as_well() {
         let at = at_end_of(object);
         let (before, after) = newer.split_at(at);
         let more = [before, ",\"owner\":\"x\"", after].concat();
-        assert_eq!(View::parse(more.as_bytes()).expect(&more).newer, 1);
+        assert_eq!(RecordView::parse(more.as_bytes()).expect(&more).newer, 1);
     }
 }
 
@@ -117,19 +121,22 @@ fn version_2_is_as_strict_with_what_it_knows() {
         (",\"node\":", ",\"new\":1,\"no\":"),
     ] {
         let edited = record.replacen(from, to, 1);
-        let error = View::parse(edited.as_bytes()).expect_err(&edited);
+        let error = RecordView::parse(edited.as_bytes()).expect_err(&edited);
         assert!(!error.is_unsupported(), "{edited}");
     }
     let deep = format!("{}1{}", "[".repeat(40), "]".repeat(40));
     let edited = record.replacen(",\"gs\":", &format!(",\"new\":{deep},\"gs\":"), 1);
-    assert!(View::parse(edited.as_bytes()).is_err());
+    assert!(RecordView::parse(edited.as_bytes()).is_err());
 }
 
 #[test]
 fn a_kind_that_is_not_known_is_one_of_version_2_only() {
     let held = r#"{"v":2,"k":"hold","t":5,"node":1,"gs":4,"grant":"g","until":9}"#;
-    let view = View::parse(held.as_bytes()).unwrap();
-    assert_eq!((view.kind, view.gs, view.newer), (Kind::Newer, Some(4), 1));
+    let view = RecordView::parse(held.as_bytes()).unwrap();
+    assert_eq!(
+        (view.kind, view.gs, view.newer),
+        (RecordKind::Newer, Some(4), 1)
+    );
     assert_eq!(view.grant.unwrap().raw(), "g");
     for (record, error) in [
         (r#"{"v":1,"k":"hold","t":5,"node":1}"#, RecordError::Kind),
@@ -137,7 +144,7 @@ fn a_kind_that_is_not_known_is_one_of_version_2_only() {
         (r#"{"v":2,"k":7,"t":5,"node":1}"#, RecordError::Kind),
         (r#"{"v":3,"k":"list","t":5,"node":1}"#, RecordError::Version),
     ] {
-        assert_eq!(View::parse(record.as_bytes()), Err(error), "{record}");
+        assert_eq!(RecordView::parse(record.as_bytes()), Err(error), "{record}");
         assert!(error.is_unsupported());
     }
 }
@@ -183,7 +190,7 @@ fn of_today() -> Book {
 }
 
 fn says(report: &Report) {
-    assert_eq!(outcome_of(report), (Verdict::Valid, ""), "{report}");
+    assert_eq!(outcome_of(report), (BookVerdict::Valid, ""), "{report}");
     assert_eq!((report.newer_members, report.newer_records), (2, 1));
     let said = "not checked: what a newer program added: 2 members and 1 records";
     assert!(report.to_string().contains(said), "{report}");
@@ -199,8 +206,12 @@ fn a_log_of_a_newer_program_is_valid_and_the_report_says_what_was_passed_over() 
     let book = of_today();
     says(&book.verify());
     let folder = Folder::of("newer", &book);
-    says(&dir::verify(&folder.root, &Options::default()));
-    let told = evidence::report(&folder.root, &Wanted::default(), &Options::default());
+    says(&dir::verify(&folder.root, &VerifyOptions::default()));
+    let told = evidence::report(
+        &folder.root,
+        &EvidenceQuery::default(),
+        &VerifyOptions::default(),
+    );
     let mut text = Vec::new();
     told.write(Format::Text, &mut text).unwrap();
     let text = String::from_utf8(text).unwrap();

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use tollbook_audit::next_frame;
 use tollbook_audit::note::{Checkpoint, Note};
-use tollbook_audit::proof::{Growth, Parts, Proof, ProofError, is_consistent, root_of};
+use tollbook_audit::proof::{Growth, Proof, ProofError, SubtreeRoots, is_consistent, root_of};
 use tollbook_audit::tree::{Hash, Tree, leaf_hash};
 
 use crate::book::{Book, key, trust};
@@ -65,7 +65,7 @@ fn subproof(old: usize, leaves: &[Hash], is_old: bool) -> Vec<Hash> {
     proof
 }
 
-fn made(mut parts: Parts, leaves: &[Hash]) -> Vec<Hash> {
+fn made(mut parts: SubtreeRoots, leaves: &[Hash]) -> Vec<Hash> {
     leaves.iter().for_each(|leaf| parts.push(*leaf));
     parts.finish().expect("all leaves were there")
 }
@@ -85,7 +85,7 @@ fn every_record_of_every_small_tree_is_proved_as_the_definition_says() {
         let leaves = leaves(size);
         let whole = root(&leaves);
         for at in 0..size {
-            let hashes = made(Parts::of_record(at, size), &leaves);
+            let hashes = made(SubtreeRoots::of_record(at, size), &leaves);
             assert_eq!(hashes, path(usize::try_from(at).unwrap(), &leaves));
             let good = proof(at, hashes.clone());
             assert_eq!(good.root(size), Some(whole), "{at} of {size}");
@@ -115,7 +115,7 @@ fn every_small_tree_goes_on_from_those_before_it_and_from_no_other() {
         let after = (new, root(&leaves));
         for old in 1..=new {
             let before = usize::try_from(old).unwrap();
-            let hashes = made(Parts::of_trees(old, new), &leaves);
+            let hashes = made(SubtreeRoots::of_trees(old, new), &leaves);
             assert_eq!(hashes, subproof(before, &leaves, true), "{old} to {new}");
             let begun = (old, root(&leaves[..before]));
             assert!(is_consistent(begun, after, &hashes), "{old} to {new}");
@@ -174,7 +174,7 @@ fn a_proof_is_read_as_it_was_written_and_every_changed_byte_is_found() {
     let proof = Proof {
         record: String::from_utf8(records[3].clone()).unwrap(),
         index: 3,
-        hashes: made(Parts::of_record(3, *size), &leaves),
+        hashes: made(SubtreeRoots::of_record(3, *size), &leaves),
         note: note.clone(),
     };
     let text = proof.to_string();
@@ -200,7 +200,7 @@ fn a_log_that_goes_on_is_told_from_one_that_was_changed() {
     let leaves: Vec<Hash> = records.iter().map(|record| leaf_hash(record)).collect();
     let growth = Growth {
         old: *old,
-        hashes: made(Parts::of_trees(*old, *new), &leaves),
+        hashes: made(SubtreeRoots::of_trees(*old, *new), &leaves),
         note: after.clone(),
     };
     let text = growth.to_string();

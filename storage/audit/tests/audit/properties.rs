@@ -2,11 +2,11 @@
 
 use proptest::prelude::*;
 
-use tollbook_audit::frame::{FRAME_CONTEXT, HEADER_BYTES, Header, next_frame};
+use tollbook_audit::frame::{FRAME_CONTEXT, FrameHeader, HEADER_BYTES, next_frame};
 use tollbook_audit::note::{Checkpoint, LogKey, Note, VerifierKey};
-use tollbook_audit::read::{Kind, View};
-use tollbook_audit::record::{Node, Outcome, Reservation, Version};
-use tollbook_audit::report::Verdict;
+use tollbook_audit::read::{RecordKind, RecordView};
+use tollbook_audit::record::{NodeRecord, OutcomeRecord, RecordVersion, Reservation};
+use tollbook_audit::report::BookVerdict;
 use tollbook_audit::trust::Trust;
 use tollbook_audit::{Common, Head, Micros, Record};
 
@@ -20,18 +20,18 @@ proptest! {
         event in ".{0,20}", software in "\\PC{0,20}", boot in any::<u64>(),
         t in any::<u64>(), node in any::<u32>(), call in prop::option::of(".{0,20}"),
     ) {
-        let record = Record::Node(Node {
+        let record = Record::Node(NodeRecord {
             event: &event,
             boot: Some(boot),
             software: Some(&software),
-            ..Node::default()
+            ..NodeRecord::default()
         });
         let mut out = Vec::new();
-        let version = Version::One;
+        let version = RecordVersion::One;
         let common = Common { version, call: call.as_deref(), t: Micros(t), node };
         record.encode(&common, &mut out);
-        let view = View::parse(&out).expect("our own record");
-        prop_assert_eq!(view.kind, Kind::Node);
+        let view = RecordView::parse(&out).expect("our own record");
+        prop_assert_eq!(view.kind, RecordKind::Node);
         prop_assert_eq!((view.t, view.node), (Micros(t), node));
         let read = view.call.map(|text| text.decode().into_owned());
         prop_assert_eq!(read, call);
@@ -47,14 +47,14 @@ proptest! {
             window_start: Micros(bytes), amount: gs,
         };
         let refunds = vec![refund; count];
-        let record = Record::Outcome(Outcome { inspection: Default::default(),
+        let record = Record::Outcome(OutcomeRecord { inspection: Default::default(),
             gs, grant: &grant, status: &status, cause: cause.as_deref(), bytes,
             duration_us: gs, refunds: &refunds, late, result_commitment: None, credentials: &[],
         });
         let mut out = Vec::new();
-        let common = Common { version: Version::One, call: None, t: Micros(0), node: 0 };
+        let common = Common { version: RecordVersion::One, call: None, t: Micros(0), node: 0 };
         record.encode(&common, &mut out);
-        let view = View::parse(&out).expect("our own record");
+        let view = RecordView::parse(&out).expect("our own record");
         prop_assert_eq!(view.gs, Some(gs));
         prop_assert_eq!(view.late, late);
         prop_assert!(view.status.expect("an outcome has one") == *status);
@@ -62,9 +62,9 @@ proptest! {
 
     #[test]
     fn no_bytes_make_a_parser_panic(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
-        prop_assert!(View::parse(&bytes).is_err());
+        prop_assert!(RecordView::parse(&bytes).is_err());
         prop_assert!(Head::from_bytes(&bytes).is_err());
-        prop_assert!(!matches!(Header::parse(&bytes), Ok(Some(_))));
+        prop_assert!(!matches!(FrameHeader::parse(&bytes), Ok(Some(_))));
         prop_assert!(!matches!(next_frame(&bytes), Ok(Some(_))));
         prop_assert!(Trust::parse(&bytes).is_err());
         prop_assert!(Note::parse(&bytes).is_err());
@@ -89,7 +89,7 @@ proptest! {
         let hash = blake3::derive_key(FRAME_CONTEXT, &frame);
         frame.extend_from_slice(&hash);
         book.segments.insert(0, frame);
-        prop_assert_ne!(book.verify().verdict, Verdict::Valid);
+        prop_assert_ne!(book.verify().verdict, BookVerdict::Valid);
     }
 
     #[test]
@@ -112,7 +112,7 @@ proptest! {
         }
         prop_assume!(bytes != good);
         book.segments.insert(0, bytes);
-        prop_assert_eq!(book.verify().verdict, Verdict::Tampered);
+        prop_assert_eq!(book.verify().verdict, BookVerdict::Tampered);
     }
 
     #[test]
@@ -125,12 +125,21 @@ proptest! {
             let at = at.index(bytes.len());
             bytes[at] = byte;
         }
-        if let Ok(view) = View::parse(&bytes) {
+        if let Ok(view) = RecordView::parse(&bytes) {
             for text in [view.call, view.grant, view.status].into_iter().flatten() {
                 // Written again it is the same text: nothing was spelt another way.
-                let node = Node { event: &text.decode(), boot: Some(0), ..Node::default() };
+                let node = NodeRecord {
+                    event: &text.decode(),
+                    boot: Some(0),
+                    ..NodeRecord::default()
+                };
                 let mut out = Vec::new();
-                let common = Common { version: Version::One, call: None, t: Micros(0), node: 0 };
+                let common = Common {
+                    version: RecordVersion::One,
+                    call: None,
+                    t: Micros(0),
+                    node: 0,
+                };
                 Record::Node(node).encode(&common, &mut out);
                 let again = String::from_utf8(out).expect("JSON is UTF-8");
                 let field = format!("\"event\":\"{}\"", text.raw());

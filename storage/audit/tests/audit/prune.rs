@@ -4,12 +4,12 @@
 use std::fs;
 
 use tollbook_audit::Record;
-use tollbook_audit::dir::{self, Options, TileWriter, Wanted};
+use tollbook_audit::dir::{self, RecordToProve, TileWriter, VerifyOptions};
 use tollbook_audit::evidence;
 use tollbook_audit::layout::segment_name;
-use tollbook_audit::record::Prune;
-use tollbook_audit::report::{Report, Verdict};
-use tollbook_audit::verify::{Depth, Seen};
+use tollbook_audit::record::PruneRecord;
+use tollbook_audit::report::{BookVerdict, Report};
+use tollbook_audit::verify::{ClientReceipt, Depth};
 
 use crate::book::{Book, ORIGIN, outcome_of};
 use crate::files::Folder;
@@ -17,7 +17,7 @@ use crate::records::PRUNE;
 use crate::tiles::long;
 
 /// As a node does it: the oldest first.
-pub(crate) fn prune(folder: &Folder, before: u64) -> Result<dir::Pruned, dir::PruneError> {
+pub(crate) fn prune(folder: &Folder, before: u64) -> Result<dir::DeletedFiles, dir::PruneError> {
     dir::prune(&folder.root, before, |next| {
         let old = dir::segments(&folder.root)?.into_iter();
         for old in old.take_while(|segment| *segment < next) {
@@ -27,13 +27,13 @@ pub(crate) fn prune(folder: &Folder, before: u64) -> Result<dir::Pruned, dir::Pr
     })
 }
 
-const PRUNED: (Verdict, &str) = (Verdict::Exceptions, "");
+const PRUNED: (BookVerdict, &str) = (BookVerdict::Exceptions, "");
 
 /// A long log with its tiles that says from where on it stays, and where that is.
 fn declared(name: &str) -> (Book, Folder, u64) {
     let mut book = long();
     let before = *book.segments.keys().nth(2).expect("some segments");
-    let prune = Prune { before, ..PRUNE };
+    let prune = PruneRecord { before, ..PRUNE };
     book.entry(&[(None, Record::Prune(prune))]);
     book.checkpoint();
     let folder = Folder::of(name, &book);
@@ -43,9 +43,9 @@ fn declared(name: &str) -> (Book, Folder, u64) {
 }
 
 fn verify(folder: &Folder, known: Option<&str>) -> Report {
-    let options = Options {
+    let options = VerifyOptions {
         known: known.map(|name| folder.root.join(name)),
-        ..Options::default()
+        ..VerifyOptions::default()
     };
     crate::kept::copy(&folder.root, crate::kept::next_place());
     dir::verify(&folder.root, &options)
@@ -75,7 +75,7 @@ fn what_is_left_of_a_pruned_log_verifies_and_so_does_what_was_kept_of_the_rest()
     let mut spoilt = note.clone();
     spoilt[3] ^= 1;
     folder.put(&name, &spoilt);
-    assert_eq!(verify(&folder, None).verdict, Verdict::Tampered);
+    assert_eq!(verify(&folder, None).verdict, BookVerdict::Tampered);
     folder.put(&name, note);
     // Tiles are no evidence: a damaged one accuses nobody.
     let leaves = fs::read(folder.root.join("log/tile/0/000")).unwrap();
@@ -85,7 +85,7 @@ fn what_is_left_of_a_pruned_log_verifies_and_so_does_what_was_kept_of_the_rest()
     let damaged = verify(&folder, Some("kept"));
     assert_eq!(
         outcome_of(&damaged),
-        (Verdict::Unreadable, "read"),
+        (BookVerdict::Unreadable, "read"),
         "{damaged}"
     );
     folder.put("log/tile/0/000", &leaves);
@@ -94,7 +94,11 @@ fn what_is_left_of_a_pruned_log_verifies_and_so_does_what_was_kept_of_the_rest()
     other.checkpoint();
     folder.put("other", other.notes.first_key_value().unwrap().1);
     let forged = verify(&folder, Some("other"));
-    assert_eq!(outcome_of(&forged), (Verdict::Diverged, "root"), "{forged}");
+    assert_eq!(
+        outcome_of(&forged),
+        (BookVerdict::Diverged, "root"),
+        "{forged}"
+    );
 }
 
 #[test]
@@ -103,31 +107,35 @@ fn what_is_gone_is_neither_shown_nor_denied_and_the_log_goes_on() {
     folder.put("kept", book.notes.first_key_value().unwrap().1);
     prune(&folder, before).unwrap();
     // What a client was told of a record.
-    let seen = Seen {
+    let seen = ClientReceipt {
         log: ORIGIN.into(),
         index: 5,
         frame: [7; 32],
     };
-    let options = Options {
+    let options = VerifyOptions {
         seen: Some(seen),
-        ..Options::default()
+        ..VerifyOptions::default()
     };
     let report = dir::verify(&folder.root, &options);
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Incomplete, "part"),
+        (BookVerdict::Incomplete, "part"),
         "{report}"
     );
-    let chain = Options {
+    let chain = VerifyOptions {
         depth: Depth::Chain,
-        ..Options::default()
+        ..VerifyOptions::default()
     };
     let chain = dir::verify(&folder.root, &chain);
-    assert_eq!(outcome_of(&chain), (Verdict::Incomplete, "part"), "{chain}");
+    assert_eq!(
+        outcome_of(&chain),
+        (BookVerdict::Incomplete, "part"),
+        "{chain}"
+    );
     let told = evidence::report(
         &folder.root,
-        &evidence::Wanted::default(),
-        &Options::default(),
+        &evidence::EvidenceQuery::default(),
+        &VerifyOptions::default(),
     );
     assert_eq!(
         outcome_of(told.verification()),
@@ -140,8 +148,8 @@ fn what_is_gone_is_neither_shown_nor_denied_and_the_log_goes_on() {
     let mut tiles = TileWriter::open(&folder.root).unwrap();
     tiles.extend(book.head.size(), u64::MAX).unwrap();
     assert_eq!(outcome_of(&verify(&folder, Some("kept"))), PRUNED);
-    dir::prove(&folder.root, &Wanted::Index(before)).unwrap();
-    assert!(dir::prove(&folder.root, &Wanted::Index(before - 1)).is_err());
+    dir::prove(&folder.root, &RecordToProve::Index(before)).unwrap();
+    assert!(dir::prove(&folder.root, &RecordToProve::Index(before - 1)).is_err());
     let growth = dir::prove_growth(&folder.root, Some(&folder.root.join("kept")));
     assert!(growth.is_ok(), "{growth:?}");
 }
@@ -154,7 +162,7 @@ fn a_log_without_its_beginning_is_tampered_with_unless_its_records_say_that_it_m
         let first = folder.root.join("log/seg").join(segment_name(0));
         fs::remove_file(first).unwrap();
     };
-    let missing = (Verdict::Tampered, "segment_name");
+    let missing = (BookVerdict::Tampered, "segment_name");
     let mut tiles = TileWriter::open(&folder.root).unwrap();
     tiles.extend(book.head.size(), u64::MAX).unwrap();
     cut(&folder);
@@ -168,7 +176,7 @@ fn a_log_without_its_beginning_is_tampered_with_unless_its_records_say_that_it_m
     let unreadable = verify(&folder, None);
     assert_eq!(
         outcome_of(&unreadable),
-        (Verdict::Unreadable, "read"),
+        (BookVerdict::Unreadable, "read"),
         "{unreadable}"
     );
 
@@ -179,7 +187,7 @@ fn a_log_without_its_beginning_is_tampered_with_unless_its_records_say_that_it_m
     let mut tiles = TileWriter::open(&folder.root).unwrap();
     tiles.extend(book.head.size(), u64::MAX).unwrap();
     prune(&folder, before).unwrap();
-    book.entry(&[(None, Record::Prune(Prune { before, ..PRUNE }))]);
+    book.entry(&[(None, Record::Prune(PruneRecord { before, ..PRUNE }))]);
     let (newest, bytes) = book.segments.last_key_value().unwrap();
     folder.put(&format!("log/seg/{}", segment_name(*newest)), bytes);
     assert_eq!(outcome_of(&verify(&folder, None)), missing);
@@ -208,14 +216,18 @@ fn a_node_that_joins_later_needs_the_edge_alone() {
     tiles.extend(book.head.size(), u64::MAX).unwrap();
     assert_eq!(outcome_of(&verify(&folder, None)), PRUNED);
     assert_eq!(dir::edge(&folder.root, before).unwrap(), edge);
-    dir::prove(&folder.root, &Wanted::Index(before + 5)).unwrap();
+    dir::prove(&folder.root, &RecordToProve::Index(before + 5)).unwrap();
     // After a restart, from its own tiles.
     let mut tiles = TileWriter::open(&folder.root).unwrap();
     tiles.extend(book.head.size(), u64::MAX).unwrap();
     assert_eq!(outcome_of(&verify(&folder, None)), PRUNED);
     // What it never had it cannot speak for.
     let known = verify(&folder, Some("kept"));
-    assert_eq!(outcome_of(&known), (Verdict::Unreadable, "read"), "{known}");
+    assert_eq!(
+        outcome_of(&known),
+        (BookVerdict::Unreadable, "read"),
+        "{known}"
+    );
 }
 
 #[test]
@@ -255,7 +267,7 @@ fn wide() -> Book {
 fn each_checkpoint_of_the_time_that_is_gone_can_be_held_against_the_log() {
     let mut book = wide();
     let before = *book.segments.keys().nth(3).unwrap();
-    book.entry(&[(None, Record::Prune(Prune { before, ..PRUNE }))]);
+    book.entry(&[(None, Record::Prune(PruneRecord { before, ..PRUNE }))]);
     book.checkpoint();
     let folder = Folder::of("all kept", &book);
     let mut tiles = TileWriter::open(&folder.root).unwrap();
@@ -291,6 +303,6 @@ fn each_checkpoint_of_the_time_that_is_gone_can_be_held_against_the_log() {
     let inside = book.notes.range(256..before).next().unwrap();
     folder.put("kept", inside.1);
     let damaged = verify(&folder, Some("kept"));
-    let unreadable = (Verdict::Unreadable, "read");
+    let unreadable = (BookVerdict::Unreadable, "read");
     assert_eq!(outcome_of(&damaged), unreadable, "{damaged}");
 }

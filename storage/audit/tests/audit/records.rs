@@ -2,10 +2,12 @@
 //! reader over all of it.
 
 use tollbook_audit::limits::{ID_BYTES_MAX, INTEGER_MAX, RECORD_BYTES_MAX};
-use tollbook_audit::read::{Decided, Kind, RecordError, View};
+use tollbook_audit::read::{IntentDecision, RecordError, RecordKind, RecordView};
 use tollbook_audit::record::{
-    Access, Admin, Census, Clock, Config, DenyAuth, Erase, Genesis, Intent, Key, List, Manifest,
-    Member, Node, Outcome, PolicyRef, Prune, Refused, Reservation, Seal, State, Verdict, Version,
+    Access, AdminRecord, CensusRecord, ClockRecord, ConfigRecord, DenyAuth, EraseRecord,
+    GenesisRecord, IntentRecord, KeyRecord, ListRecord, Manifest, Member, NodeRecord,
+    OutcomeRecord, PolicyRef, PruneRecord, RecordVersion, RefusedRecord, Reservation, SealRecord,
+    StateRecord, Verdict,
 };
 use tollbook_audit::{Common, Micros, Record};
 
@@ -14,7 +16,7 @@ const CALL: &str = "01890a5d-ac96-774b-bcce-b302099a8057";
 
 fn common(call: Option<&str>) -> Common<'_> {
     Common {
-        version: Version::One,
+        version: RecordVersion::One,
         call,
         t: Micros(1_780_000_000_123_456),
         node: 3,
@@ -41,8 +43,8 @@ pub(crate) const RESERVATION: Reservation<'_> = Reservation {
     amount: 250,
 };
 
-pub(crate) fn full_intent() -> Intent<'static> {
-    Intent {
+pub(crate) fn full_intent() -> IntentRecord<'static> {
+    IntentRecord {
         request: None,
         gs: 7,
         grant: "Gr4nt0000001",
@@ -77,7 +79,7 @@ pub(crate) fn full_intent() -> Intent<'static> {
     }
 }
 
-pub(crate) const OUTCOME: Outcome<'_> = Outcome {
+pub(crate) const OUTCOME: OutcomeRecord<'_> = OutcomeRecord {
     inspection: tollbook_audit::record::ReplyInspection {
         inspected: None,
         finds: &[],
@@ -96,7 +98,7 @@ pub(crate) const OUTCOME: Outcome<'_> = Outcome {
     credentials: &[],
 };
 
-pub(crate) const ADMIN: Admin<'_> = Admin {
+pub(crate) const ADMIN: AdminRecord<'_> = AdminRecord {
     actor: "init",
     action: "grant_put",
     target: "Gr4nt0000001",
@@ -113,7 +115,7 @@ pub(crate) const DENY_AUTH: DenyAuth<'_> = DenyAuth {
     count: 3,
 };
 
-const GENESIS: Genesis<'_> = Genesis {
+const GENESIS: GenesisRecord<'_> = GenesisRecord {
     origin: "acme.example/tollbook/1",
     log_key: "acme.example/tollbook/1+c74f20a3+AQ==",
     members: &[(1, "n1+00000000+BA=="), (2, "n2+00000000+BA==")],
@@ -121,7 +123,7 @@ const GENESIS: Genesis<'_> = Genesis {
     prior: Some("old\n12\nroot\n"),
 };
 
-pub(crate) const LIST: List<'_> = List {
+pub(crate) const LIST: ListRecord<'_> = ListRecord {
     gs: 9,
     grant: "Gr4nt0000001",
     server: SERVER,
@@ -132,7 +134,7 @@ pub(crate) const LIST: List<'_> = List {
     policy: Some(POLICY),
 };
 
-pub(crate) const NODE: Node<'_> = Node {
+pub(crate) const NODE: NodeRecord<'_> = NodeRecord {
     event: "start",
     boot: Some(0xfedc_ba98_7654_3210),
     software: Some("0.1.0"),
@@ -141,21 +143,21 @@ pub(crate) const NODE: Node<'_> = Node {
     epoch: None,
 };
 
-const KEY: Key<'_> = Key {
+const KEY: KeyRecord<'_> = KeyRecord {
     epoch: 3,
     actor: "0perat0r0001",
     former: "acme.example/tollbook/1+c74f20a3+AQ==",
     log_key: "acme.example/tollbook/1+11111111+AQ==",
 };
 
-pub(crate) const REFUSED: Refused<'_> = Refused {
+pub(crate) const REFUSED: RefusedRecord<'_> = RefusedRecord {
     gs: 10,
     grant: "Gr4nt0000001",
     reason: "malformed",
     count: 51,
 };
 
-const SEAL: Seal<'_> = Seal {
+const SEAL: SealRecord<'_> = SealRecord {
     chain: "ab",
     index: 10,
     frame: 9,
@@ -166,7 +168,7 @@ const SEAL: Seal<'_> = Seal {
     beacon: Some("ef"),
 };
 
-pub(crate) const STATE: State<'_> = State { digest: "a9" };
+pub(crate) const STATE: StateRecord<'_> = StateRecord { digest: "a9" };
 
 pub(crate) const ACCESS: Access<'_> = Access {
     actor: "0perat0r0001",
@@ -174,7 +176,7 @@ pub(crate) const ACCESS: Access<'_> = Access {
     query: Some("grant=ci-bot"),
 };
 
-pub(crate) const ERASE: Erase<'_> = Erase {
+pub(crate) const ERASE: EraseRecord<'_> = EraseRecord {
     actor: "0perat0r0001",
     grant: "Gr4nt0000001",
     day: Micros(1_779_926_400_000_000),
@@ -189,14 +191,14 @@ pub(crate) const MANIFEST: Manifest<'_> = Manifest {
     after: "0f",
 };
 
-pub(crate) const PRUNE: Prune<'_> = Prune {
+pub(crate) const PRUNE: PruneRecord<'_> = PruneRecord {
     actor: "0perat0r0001",
     before: 0,
     objects: "0b",
 };
 
-fn short_intent() -> Intent<'static> {
-    Intent {
+fn short_intent() -> IntentRecord<'static> {
+    IntentRecord {
         owner: None,
         session: None,
         tool: None,
@@ -216,7 +218,7 @@ fn short_intent() -> Intent<'static> {
 
 /// One of each kind, each with all of its fields, and the shortest of those that can be shorter.
 fn samples() -> Vec<String> {
-    let short_outcome = Outcome {
+    let short_outcome = OutcomeRecord {
         status: "ok",
         cause: None,
         refunds: &[],
@@ -225,7 +227,7 @@ fn samples() -> Vec<String> {
         credentials: &[],
         ..OUTCOME
     };
-    let clock = Clock {
+    let clock = ClockRecord {
         stamp: Micros(5),
         accepted: true,
     };
@@ -235,27 +237,27 @@ fn samples() -> Vec<String> {
         key: "n+00000000+BA==",
     };
     let members = &[member(1, "voter"), member(7, "learner")];
-    let stop = Node {
+    let stop = NodeRecord {
         event: "stop",
         start: None,
         ..NODE
     };
-    let lead = Node {
+    let lead = NodeRecord {
         event: "lead",
         term: Some(5),
-        ..Node::default()
+        ..NodeRecord::default()
     };
-    let recovered = Node {
+    let recovered = NodeRecord {
         event: "recovered",
         boot: NODE.boot,
         epoch: Some(8),
-        ..Node::default()
+        ..NodeRecord::default()
     };
-    let config = Config { epoch: 2, members };
-    let census = Census {
+    let config = ConfigRecord { epoch: 2, members };
+    let census = CensusRecord {
         grants: &[("Gr4nt0000001", 10), ("Gr4nt0000002", INTEGER_MAX + 1)],
     };
-    let shown = Intent {
+    let shown = IntentRecord {
         clear: &[("args.repo", "\"acme/site\"")],
         ..short_intent()
     };
@@ -299,7 +301,7 @@ fn every_kind_has_its_golden_bytes() {
 
 #[test]
 fn records_of_version_2_say_so_and_where_a_call_came_from() {
-    let intent = Intent {
+    let intent = IntentRecord {
         from: Some("192.0.2.7"),
         resumes: Some(CALL),
         sign_in: Some("S1gn1n000001"),
@@ -307,7 +309,7 @@ fn records_of_version_2_say_so_and_where_a_call_came_from() {
     };
     let mut out = Vec::new();
     let common = Common {
-        version: Version::Two,
+        version: RecordVersion::Two,
         ..common(Some(CALL))
     };
     Record::Intent(intent).encode(&common, &mut out);
@@ -328,28 +330,30 @@ fn records_of_version_2_say_so_and_where_a_call_came_from() {
 fn every_kind_is_among_the_golden_and_is_read_back() {
     let mut seen = Vec::new();
     for line in GOLDEN.lines() {
-        let view = View::parse(line.as_bytes()).expect(line);
+        let view = RecordView::parse(line.as_bytes()).expect(line);
         assert_eq!(view.t, Micros(1_780_000_000_123_456));
         assert_eq!(view.node, 3);
         seen.push(view.kind);
     }
     seen.dedup();
     // The golden log of tool control has that one.
-    let of_version_1 = Kind::ALL.into_iter().filter(|kind| *kind != Kind::Approval);
+    let of_version_1 = RecordKind::ALL
+        .into_iter()
+        .filter(|kind| *kind != RecordKind::Approval);
     assert_eq!(seen, Vec::from_iter(of_version_1));
 }
 
 #[test]
 fn the_fields_that_matter_are_read_as_they_were_written() {
     let lines: Vec<&str> = GOLDEN.lines().collect();
-    let intent = View::parse(lines[8].as_bytes()).expect("an intent");
+    let intent = RecordView::parse(lines[8].as_bytes()).expect("an intent");
     assert_eq!(intent.call.map(|text| text.raw()), Some(CALL));
     assert_eq!(intent.gs, Some(7));
-    assert_eq!(intent.verdict, Some(Decided::Deny));
-    let outcome = View::parse(lines[18].as_bytes()).expect("an outcome");
+    assert_eq!(intent.verdict, Some(IntentDecision::Deny));
+    let outcome = RecordView::parse(lines[18].as_bytes()).expect("an outcome");
     assert!(outcome.late);
     assert_eq!(outcome.status.map(|text| text.raw()), Some("not_sent"));
-    let genesis = View::parse(lines[7].as_bytes())
+    let genesis = RecordView::parse(lines[7].as_bytes())
         .expect("genesis")
         .genesis
         .expect("its fields");
@@ -357,7 +361,7 @@ fn the_fields_that_matter_are_read_as_they_were_written() {
         genesis.prior.map(|text| text.decode().into_owned()),
         Some("old\n12\nroot\n".into())
     );
-    let seal = View::parse(lines[22].as_bytes())
+    let seal = RecordView::parse(lines[22].as_bytes())
         .expect("a seal")
         .seal
         .expect("its fields");
@@ -367,12 +371,12 @@ fn the_fields_that_matter_are_read_as_they_were_written() {
     );
     let begun: Vec<_> = lines
         .iter()
-        .filter_map(|line| View::parse(line.as_bytes()).unwrap().epoch)
+        .filter_map(|line| RecordView::parse(line.as_bytes()).unwrap().epoch)
         .collect();
     assert_eq!(begun, [2, 3, 8], "config, key, recovered");
-    let lead = View::parse(lines[16].as_bytes()).expect("who leads");
+    let lead = RecordView::parse(lines[16].as_bytes()).expect("who leads");
     assert_eq!(lead.term, Some(5));
-    let key = View::parse(lines[11].as_bytes()).expect("a key").key;
+    let key = RecordView::parse(lines[11].as_bytes()).expect("a key").key;
     let key = key.expect("its fields");
     assert_eq!(
         (key.former.raw(), key.log_key.raw()),
@@ -382,14 +386,15 @@ fn the_fields_that_matter_are_read_as_they_were_written() {
 
 #[test]
 fn what_befell_a_node_has_the_fields_of_its_event() {
-    let node = |event, node: Node<'_>| encode(None, &Record::Node(Node { event, ..node }));
-    let bare = Node::default();
+    let node =
+        |event, node: NodeRecord<'_>| encode(None, &Record::Node(NodeRecord { event, ..node }));
+    let bare = NodeRecord::default();
     let (lead, recovered) = ("lead", "recovered");
     for (text, name) in [
         (
             node(
                 "start",
-                Node {
+                NodeRecord {
                     start: None,
                     ..NODE
                 },
@@ -399,7 +404,7 @@ fn what_befell_a_node_has_the_fields_of_its_event() {
         (
             node(
                 "refused",
-                Node {
+                NodeRecord {
                     start: None,
                     ..NODE
                 },
@@ -411,7 +416,7 @@ fn what_befell_a_node_has_the_fields_of_its_event() {
         (
             node(
                 lead,
-                Node {
+                NodeRecord {
                     boot: Some(1),
                     term: Some(1),
                     ..bare
@@ -423,7 +428,7 @@ fn what_befell_a_node_has_the_fields_of_its_event() {
         (
             node(
                 recovered,
-                Node {
+                NodeRecord {
                     boot: Some(1),
                     ..bare
                 },
@@ -431,14 +436,14 @@ fn what_befell_a_node_has_the_fields_of_its_event() {
             "epoch",
         ),
     ] {
-        let error = View::parse(text.as_bytes()).expect_err("a field is missing");
+        let error = RecordView::parse(text.as_bytes()).expect_err("a field is missing");
         assert!(
             matches!(error, RecordError::Field { name: found, .. } if found == name),
             "{text}"
         );
     }
     let text = node("stop", NODE);
-    let error = View::parse(text.as_bytes()).expect_err("one more field");
+    let error = RecordView::parse(text.as_bytes()).expect_err("one more field");
     assert!(matches!(error, RecordError::Trailing { .. }), "{error}");
 }
 
@@ -447,7 +452,7 @@ fn a_cut_record_is_never_read() {
     for line in GOLDEN.lines() {
         for length in 0..line.len() {
             assert!(
-                View::parse(&line.as_bytes()[..length]).is_err(),
+                RecordView::parse(&line.as_bytes()[..length]).is_err(),
                 "{length} of {line}"
             );
         }
@@ -467,12 +472,18 @@ fn no_byte_outside_the_texts_of_a_record_can_be_dropped_or_doubled() {
             }
             let mut dropped = good.to_vec();
             dropped.remove(at);
-            assert!(View::parse(&dropped).is_err(), "dropped {at} of {line}");
+            assert!(
+                RecordView::parse(&dropped).is_err(),
+                "dropped {at} of {line}"
+            );
             let mut doubled = good.to_vec();
             doubled.insert(at, good[at]);
-            assert!(View::parse(&doubled).is_err(), "doubled {at} of {line}");
+            assert!(
+                RecordView::parse(&doubled).is_err(),
+                "doubled {at} of {line}"
+            );
         }
-        assert!(View::parse(&[good, b" "].concat()).is_err());
+        assert!(RecordView::parse(&[good, b" "].concat()).is_err());
     }
 }
 
@@ -501,7 +512,7 @@ fn quoted_parts(line: &str) -> Vec<(usize, usize)> {
 fn what_the_encoder_cannot_have_written_is_refused() {
     let seal = encode(None, &Record::Seal(SEAL));
     let field = |name| Err(name);
-    let refused = |text: &str| match View::parse(text.as_bytes()) {
+    let refused = |text: &str| match RecordView::parse(text.as_bytes()) {
         Err(RecordError::Field { name, .. }) => field(name),
         other => other.map(|_| ()).map_err(|_| "another error"),
     };
@@ -538,24 +549,27 @@ fn what_the_encoder_cannot_have_written_is_refused() {
         ("\"k\":\"seal\"", "\"k\":\"sael\"", RecordError::Kind),
         ("{\"v\"", "[\"v\"", RecordError::Syntax),
     ] {
-        assert_eq!(View::parse(seal.replace(from, to).as_bytes()), Err(error));
+        assert_eq!(
+            RecordView::parse(seal.replace(from, to).as_bytes()),
+            Err(error)
+        );
     }
     assert_eq!(
-        View::parse(b"{\"v\":1,\"k\":\"\xff\""),
+        RecordView::parse(b"{\"v\":1,\"k\":\"\xff\""),
         Err(RecordError::Syntax)
     );
     let long = vec![b' '; RECORD_BYTES_MAX + 1];
-    assert_eq!(View::parse(&long), Err(RecordError::Syntax));
+    assert_eq!(RecordView::parse(&long), Err(RecordError::Syntax));
 }
 
 #[test]
 fn controls_and_line_tricks_are_escaped_and_all_else_is_raw() {
     let hostile = "a\0\u{1b}[31m\u{7f}\u{85}\u{2028}\u{202e}\u{2066}\u{feff}\"\\/é日\u{1f600}";
-    let node = Record::Node(Node {
+    let node = Record::Node(NodeRecord {
         event: hostile,
         boot: Some(0),
         software: Some(""),
-        ..Node::default()
+        ..NodeRecord::default()
     });
     let text = encode(None, &node);
     let expected =
@@ -564,7 +578,7 @@ fn controls_and_line_tricks_are_escaped_and_all_else_is_raw() {
         text.contains(&format!("\"event\":\"{expected}\",")),
         "{text}"
     );
-    assert!(View::parse(text.as_bytes()).is_ok());
+    assert!(RecordView::parse(text.as_bytes()).is_ok());
 }
 
 #[test]
@@ -572,11 +586,11 @@ fn a_text_at_its_limit_is_whole_and_one_byte_more_is_cut_at_a_character() {
     let event = |text: &str| {
         let encoded = encode(
             None,
-            &Record::Node(Node {
+            &Record::Node(NodeRecord {
                 event: text,
                 boot: Some(0),
                 software: Some(""),
-                ..Node::default()
+                ..NodeRecord::default()
             }),
         );
         let (_, rest) = encoded.split_once("\"event\":\"").expect("the field");
@@ -614,7 +628,7 @@ fn the_longest_records_stay_under_the_limit_and_are_read_back() {
                 "{} bytes of {text}",
                 text.len()
             );
-            assert!(View::parse(text.as_bytes()).is_ok(), "{text}");
+            assert!(RecordView::parse(text.as_bytes()).is_ok(), "{text}");
         }
     }
 }
@@ -630,7 +644,7 @@ fn longest_lists(long: &str) -> [String; 4] {
     };
     let reservations = vec![reservation; 1_000];
     let some = Some(long);
-    let intent = Record::Intent(Intent {
+    let intent = Record::Intent(IntentRecord {
         request: None,
         gs: u64::MAX,
         grant: long,
@@ -667,7 +681,7 @@ fn longest_lists(long: &str) -> [String; 4] {
         resumes: None,
         sign_in: None,
     });
-    let outcome = Record::Outcome(Outcome {
+    let outcome = Record::Outcome(OutcomeRecord {
         inspection: Default::default(),
         gs: u64::MAX,
         grant: long,
@@ -680,14 +694,14 @@ fn longest_lists(long: &str) -> [String; 4] {
         result_commitment: some,
         credentials: &[],
     });
-    let genesis = Record::Genesis(Genesis {
+    let genesis = Record::Genesis(GenesisRecord {
         origin: long,
         log_key: long,
         members: &vec![(u32::MAX, long); 1_000],
         software: long,
         prior: some,
     });
-    let census = Record::Census(Census {
+    let census = Record::Census(CensusRecord {
         grants: &vec![(long, u64::MAX); 1_000],
     });
     [intent, outcome, genesis, census].map(|record| encode(some, &record))
@@ -696,7 +710,7 @@ fn longest_lists(long: &str) -> [String; 4] {
 /// The others, all too long.
 fn longest_plain(long: &str) -> [String; 8] {
     let (some, count) = (Some(long), u64::MAX);
-    let admin = Record::Admin(Admin {
+    let admin = Record::Admin(AdminRecord {
         actor: long,
         action: long,
         target: long,
@@ -711,7 +725,7 @@ fn longest_plain(long: &str) -> [String; 8] {
         grant: some,
         count,
     };
-    let list = Record::List(List {
+    let list = Record::List(ListRecord {
         gs: u64::MAX,
         grant: long,
         server: long,
@@ -731,17 +745,17 @@ fn longest_plain(long: &str) -> [String; 8] {
         key: long,
     };
     let members = vec![member; 1_000];
-    let config = Record::Config(Config {
+    let config = Record::Config(ConfigRecord {
         epoch: u32::MAX,
         members: &members,
     });
-    let node = Record::Node(Node {
+    let node = Record::Node(NodeRecord {
         event: long,
         boot: Some(u64::MAX),
         software: Some(long),
-        ..Node::default()
+        ..NodeRecord::default()
     });
-    let key = Record::Key(Key {
+    let key = Record::Key(KeyRecord {
         epoch: u32::MAX,
         actor: long,
         former: long,

@@ -2,12 +2,13 @@
 
 use tollbook_audit::note::LogKey;
 use tollbook_audit::record::{
-    Admin, Census, Genesis, Intent, Node, PolicyRef, Seal, Verdict as Decision,
+    AdminRecord, CensusRecord, GenesisRecord, IntentRecord, NodeRecord, PolicyRef, SealRecord,
+    Verdict as Decision,
 };
-use tollbook_audit::report::{Strictness, Verdict};
+use tollbook_audit::report::{BookVerdict, Strictness};
 use tollbook_audit::trust::{Trust, single_signer_text};
 use tollbook_audit::verify::Depth;
-use tollbook_audit::{EntryMeta, Micros, Record, hex};
+use tollbook_audit::{FrameOrigin, Micros, Record, hex};
 
 use crate::book::{
     Book, ORIGIN, START, assert_tampered, call_id, encode, intent, key, outcome_of, trust,
@@ -21,7 +22,7 @@ fn a_log_closed_by_an_orderly_stop_is_valid() {
     assert!(book.head.size() >= 100);
     assert_eq!(book.segments.len(), 4);
     let report = book.verify();
-    assert_eq!(outcome_of(&report), (Verdict::Valid, ""), "{report}");
+    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
     assert_eq!(report.exit_code(Strictness::Strict), 0);
     assert_eq!(
         (report.records, report.notes, report.segments),
@@ -38,7 +39,7 @@ fn a_flipped_bit_in_each_byte_is_found_when_the_whole_log_is_read() {
     book.checkpoint();
     for at in 0..book.segments[&0].len() {
         flip(&mut book, 0, at, u8::try_from(at % 8).unwrap());
-        assert_eq!(book.verify().verdict, Verdict::Tampered, "byte {at}");
+        assert_eq!(book.verify().verdict, BookVerdict::Tampered, "byte {at}");
         flip(&mut book, 0, at, u8::try_from(at % 8).unwrap());
     }
 }
@@ -72,7 +73,11 @@ fn a_frame_appended_with_a_valid_chain_is_an_unsealed_tail() {
     let mut book = Book::sample();
     book.denied(&call_id(999));
     let report = book.verify();
-    assert_eq!(outcome_of(&report), (Verdict::Exceptions, ""), "{report}");
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Exceptions, ""),
+        "{report}"
+    );
     assert_eq!(report.unsealed(), 1);
     assert_eq!(report.exit_code(Strictness::Lenient), 0);
     assert_eq!(report.exit_code(Strictness::Strict), 4);
@@ -95,7 +100,11 @@ fn a_tail_that_a_crash_left_is_an_exception_only_above_every_checkpoint() {
         let mut torn = book.clone();
         torn.segments.insert(last, whole[..length].to_vec());
         let report = torn.verify();
-        assert_eq!(outcome_of(&report), (Verdict::Exceptions, ""), "{report}");
+        assert_eq!(
+            outcome_of(&report),
+            (BookVerdict::Exceptions, ""),
+            "{report}"
+        );
         assert_eq!(report.torn_bytes, (length - sealed) as u64);
     }
     // A file that grew before its bytes were there.
@@ -109,7 +118,11 @@ fn a_tail_that_a_crash_left_is_an_exception_only_above_every_checkpoint() {
             [&whole[..kept], &vec![0; whole.len() - kept]].concat(),
         );
         let report = torn.verify();
-        assert_eq!(outcome_of(&report), (Verdict::Exceptions, ""), "{report}");
+        assert_eq!(
+            outcome_of(&report),
+            (BookVerdict::Exceptions, ""),
+            "{report}"
+        );
         assert_eq!(report.torn_bytes, (whole.len() - sealed) as u64);
     }
     // A segment that was only begun.
@@ -136,7 +149,7 @@ fn a_known_note_that_is_not_signed_proves_nothing() {
     let report = book.verify_with(&trust(), Some(note.as_bytes()), Depth::Full);
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Unreadable, "note"),
+        (BookVerdict::Unreadable, "note"),
         "{report}"
     );
     assert_eq!(report.exit_code(Strictness::Lenient), 4);
@@ -153,11 +166,11 @@ fn a_known_note_of_another_trusted_log_is_no_contradiction() {
     let report = book.verify_with(&trust, Some(known.as_bytes()), Depth::Full);
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Unreadable, "origin"),
+        (BookVerdict::Unreadable, "origin"),
         "{report}"
     );
     let report = book.verify_with(&trust, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Valid, ""), "{report}");
+    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
     assert_eq!(report.keys, [key().verifier().to_string()]);
 }
 
@@ -174,7 +187,7 @@ fn every_flipped_bit_of_a_checkpoint_is_found_and_names_its_file() {
         let report = book.verify();
         assert_eq!(
             outcome_of(&report),
-            (Verdict::Tampered, "note"),
+            (BookVerdict::Tampered, "note"),
             "bit {bit}: {report}"
         );
         assert_eq!(report.finding.unwrap().file, "checkpoints/8.note");
@@ -215,7 +228,7 @@ fn a_log_that_nothing_vouches_for_is_incomplete() {
     let report = book.verify();
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Incomplete, "no_checkpoint"),
+        (BookVerdict::Incomplete, "no_checkpoint"),
         "{report}"
     );
     assert_eq!(report.exit_code(Strictness::Lenient), 4);
@@ -223,7 +236,7 @@ fn a_log_that_nothing_vouches_for_is_incomplete() {
     // Older ones may be thinned out: the newest vouches for all.
     let mut thinned = Book::sample();
     thinned.notes = thinned.notes.into_iter().next_back().into_iter().collect();
-    assert_eq!(outcome_of(&thinned.verify()), (Verdict::Valid, ""));
+    assert_eq!(outcome_of(&thinned.verify()), (BookVerdict::Valid, ""));
 }
 
 #[test]
@@ -235,17 +248,21 @@ fn open_calls_held_clocks_and_restores_are_exceptions() {
     book.clamped();
     book.checkpoint();
     let report = book.verify();
-    assert_eq!(outcome_of(&report), (Verdict::Exceptions, ""), "{report}");
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Exceptions, ""),
+        "{report}"
+    );
     assert_eq!((report.open_count, report.clock_records), (1, 1));
     assert_eq!(report.open, [(call_id(2), 6)]);
-    let meta = EntryMeta {
+    let meta = FrameOrigin {
         term: 1,
         log_index: 1,
         config_epoch: 1,
         node: 1,
         wall_us: Micros(START),
     };
-    let genesis = Record::Genesis(Genesis {
+    let genesis = Record::Genesis(GenesisRecord {
         origin: ORIGIN,
         log_key: "k",
         members: &[],
@@ -260,7 +277,11 @@ fn open_calls_held_clocks_and_restores_are_exceptions() {
     restored.frames = frames;
     restored.checkpoint();
     let report = restored.verify();
-    assert_eq!(outcome_of(&report), (Verdict::Exceptions, ""), "{report}");
+    assert_eq!(
+        outcome_of(&report),
+        (BookVerdict::Exceptions, ""),
+        "{report}"
+    );
     assert_eq!(report.continues.as_deref(), Some("old.example\n9\nAA==\n"));
 }
 
@@ -317,11 +338,11 @@ const COURSE: [(&str, Story); 8] = [
     }),
     ("record_epoch", |book| {
         book.meta.config_epoch += 1;
-        let node = Node {
+        let node = NodeRecord {
             event: "recovered",
             boot: Some(1),
             epoch: Some(9),
-            ..Node::default()
+            ..NodeRecord::default()
         };
         book.entry(&[(None, Record::Node(node))]);
     }),
@@ -354,7 +375,7 @@ fn a_log_that_changes_hands_and_keys_in_order_is_valid() {
     book.led(4);
     book.checkpoint();
     let report = book.verify();
-    assert_eq!(outcome_of(&report), (Verdict::Valid, ""), "{report}");
+    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
 }
 
 /// What calls were decided under.
@@ -387,7 +408,7 @@ const REVISIONS: [(&str, Story); 7] = [
 ];
 
 fn changed(book: &mut Book, action: &str, target: &str, revision: u64) {
-    let admin = Admin {
+    let admin = AdminRecord {
         action,
         target,
         revision,
@@ -410,7 +431,7 @@ fn under_policy(book: &mut Book, name: &str, revision: u64, digest: &str) {
         reason: None,
         message: None,
     };
-    let intent = Intent {
+    let intent = IntentRecord {
         policy,
         ..intent(book.gs, denied)
     };
@@ -421,7 +442,7 @@ const OTHERS: [(&str, Story); 6] = [
     ("census", |book| {
         book.call(1);
         let grants = &[("Gr4nt0000001", 1)];
-        book.entry(&[(None, Record::Census(Census { grants }))]);
+        book.entry(&[(None, Record::Census(CensusRecord { grants }))]);
     }),
     ("call_twice", |book| {
         book.intent(&call_id(1));
@@ -442,7 +463,7 @@ const OTHERS: [(&str, Story); 6] = [
         book.listed();
     }),
     ("genesis", |book| {
-        let record = Genesis {
+        let record = GenesisRecord {
             origin: ORIGIN,
             log_key: "",
             members: &[],
@@ -474,7 +495,7 @@ fn what_records_say_together_must_make_sense() {
         late.outcome(&call_id(1), "ok", true);
         late.listed();
         late.checkpoint();
-        assert_eq!(outcome_of(&late.verify()), (Verdict::Valid, ""));
+        assert_eq!(outcome_of(&late.verify()), (BookVerdict::Valid, ""));
     }
 }
 
@@ -484,7 +505,7 @@ fn a_false_seal_is_found() {
         let mut meta = book.meta;
         meta.log_index += 1;
         let chain = hex(&book.head.chain());
-        let seal = Record::Seal(Seal {
+        let seal = Record::Seal(SealRecord {
             chain: &chain,
             index: book.head.size(),
             frame: book.head.frames(),
@@ -534,7 +555,7 @@ fn a_record_of_a_newer_program_is_unreadable_and_not_tampered_with() {
     let report = book.verify();
     assert_eq!(
         outcome_of(&report),
-        (Verdict::Unreadable, "unsupported"),
+        (BookVerdict::Unreadable, "unsupported"),
         "{report}"
     );
     assert_eq!(report.finding.unwrap().record, Some(1));
@@ -545,7 +566,11 @@ fn a_record_of_a_newer_program_is_unreadable_and_not_tampered_with() {
         book.raw_entry(&[foreign.as_bytes().to_vec()]);
         book.checkpoint();
         let outcome = outcome_of(&book.verify());
-        assert_eq!(outcome, (Verdict::Unreadable, "unsupported"), "{foreign}");
+        assert_eq!(
+            outcome,
+            (BookVerdict::Unreadable, "unsupported"),
+            "{foreign}"
+        );
     }
     // In a log whose root is another one it is a forgery all the same.
     let mut forged = Book::new();
@@ -555,7 +580,7 @@ fn a_record_of_a_newer_program_is_unreadable_and_not_tampered_with() {
     frames[1] = with_record(&frames[1], "\"k\":\"node\"", "\"k\":\"late\"");
     assert_eq!(
         forged.rechained(&frames).verify().verdict,
-        Verdict::Tampered
+        BookVerdict::Tampered
     );
 }
 
@@ -564,7 +589,7 @@ fn the_chain_alone_finds_what_is_not_chained_and_says_what_it_did_not_look_at() 
     let book = Book::sample();
     let chain = |book: &Book| book.verify_with(&trust(), None, Depth::Chain);
     let report = chain(&book);
-    assert_eq!(outcome_of(&report), (Verdict::Valid, ""), "{report}");
+    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
     assert!(
         report.to_string().contains("only the chain was asked for"),
         "{report}"
@@ -572,18 +597,21 @@ fn the_chain_alone_finds_what_is_not_chained_and_says_what_it_did_not_look_at() 
     assert_eq!(report.records, book.head.size());
     let mut flipped = book.clone();
     flip(&mut flipped, 0, 300, 0);
-    assert_eq!(outcome_of(&chain(&flipped)), (Verdict::Tampered, "frame"));
+    assert_eq!(
+        outcome_of(&chain(&flipped)),
+        (BookVerdict::Tampered, "frame")
+    );
     let mut frames = book.raw_frames();
     frames.pop();
     assert_eq!(
         outcome_of(&chain(&book.with_frames(&frames))),
-        (Verdict::Tampered, "short")
+        (BookVerdict::Tampered, "short")
     );
     // Chained anew it passes: that is what the tree is for.
     let mut frames = book.raw_frames();
     frames[6] = with_record(&frames[6], "refund", "repaid");
     assert_eq!(
         outcome_of(&chain(&book.rechained(&frames))),
-        (Verdict::Valid, "")
+        (BookVerdict::Valid, "")
     );
 }

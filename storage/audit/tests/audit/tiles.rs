@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use tollbook_audit::Micros;
-use tollbook_audit::dir::{self, Options, Records, TileWriter, Wanted};
+use tollbook_audit::dir::{self, RecordToProve, Records, TileWriter, VerifyOptions};
 use tollbook_audit::layout::{parse_note_name, segment_name};
-use tollbook_audit::report::{Report, Verdict};
+use tollbook_audit::report::{BookVerdict, Report};
 use tollbook_audit::tile::TileName;
 use tollbook_audit::tree::leaf_hash;
-use tollbook_audit::verify::Seen;
+use tollbook_audit::verify::ClientReceipt;
 
 use crate::book::{Book, ORIGIN, call_id, outcome_of};
 use crate::files::Folder;
@@ -82,7 +82,7 @@ fn damaged_tiles_are_passed_over_and_lost_ones_made_again() {
     let book = long();
     let folder = Folder::of("again", &book);
     let size = book.head.size();
-    let prove = || dir::prove(&folder.root, &Wanted::Index(700)).unwrap();
+    let prove = || dir::prove(&folder.root, &RecordToProve::Index(700)).unwrap();
     let scanned = prove();
     for size in [size / 2, size] {
         let mut tiles = TileWriter::open(&folder.root).unwrap();
@@ -191,17 +191,17 @@ fn records_are_found_by_index_and_by_their_calls_time_in_a_long_segment() {
     }
     assert!(Records::open(&folder.root, size).unwrap().next().is_none());
     for call in [0, 700, 1499] {
-        let proof = dir::prove(&folder.root, &Wanted::Call(call_id(call))).unwrap();
+        let proof = dir::prove(&folder.root, &RecordToProve::Call(call_id(call))).unwrap();
         assert!(proof.record.contains(&call_id(call)));
     }
 }
 
 fn by(folder: &Folder, jobs: usize, from: Option<u64>) -> Report {
     let jobs = NonZero::new(jobs);
-    let options = Options {
+    let options = VerifyOptions {
         jobs,
         from,
-        ..Options::default()
+        ..VerifyOptions::default()
     };
     dir::verify(&folder.root, &options)
 }
@@ -214,7 +214,7 @@ fn as_many_threads_as_help_find_the_same() {
     book.checkpoint();
     let whole = book.segments.clone();
     let folder = Folder::of("threads", &book);
-    assert_eq!(outcome_of(&by(&folder, 4, None)), (Verdict::Valid, ""));
+    assert_eq!(outcome_of(&by(&folder, 4, None)), (BookVerdict::Valid, ""));
     let length = whole[&0].len();
     assert!(
         length > 4 * 1024 * 1024,
@@ -225,7 +225,7 @@ fn as_many_threads_as_help_find_the_same() {
         book.segments.get_mut(&0).unwrap()[at] ^= 4;
         folder.write(&book);
         let alone = by(&folder, 1, None);
-        assert_eq!(alone.verdict, Verdict::Tampered, "byte {at}");
+        assert_eq!(alone.verdict, BookVerdict::Tampered, "byte {at}");
         assert_eq!(alone.to_json(), by(&folder, 4, None).to_json(), "byte {at}");
     }
 }
@@ -236,7 +236,7 @@ fn the_newer_part_of_a_log_is_verified_from_its_tiles() {
     let folder = Folder::of("newer", &book);
     let from = book.head.size() - 100;
     let without = by(&folder, 1, Some(from));
-    let sound = (Verdict::Incomplete, "part");
+    let sound = (BookVerdict::Incomplete, "part");
     assert_eq!(outcome_of(&without), sound, "{without}");
     TileWriter::open(&folder.root)
         .unwrap()
@@ -247,7 +247,10 @@ fn the_newer_part_of_a_log_is_verified_from_its_tiles() {
     let (first, _) = book.segments.range(..=from).next_back().unwrap();
     assert_eq!(part.first_record, *first);
     assert_eq!(part.records, book.head.size());
-    assert_eq!(outcome_of(&by(&folder, 1, Some(0))), (Verdict::Valid, ""));
+    assert_eq!(
+        outcome_of(&by(&folder, 1, Some(0))),
+        (BookVerdict::Valid, "")
+    );
 
     // Tiles are no evidence: where they are false, the records before are read instead.
     let tile = format!("log/tile/1/000.p/{}", book.head.size() / 256);
@@ -260,7 +263,7 @@ fn the_newer_part_of_a_log_is_verified_from_its_tiles() {
     changed.segments.get_mut(&0).unwrap()[200] ^= 1;
     folder.write(&changed);
     let changed = by(&folder, 1, Some(from));
-    assert_eq!(changed.verdict, Verdict::Unreadable, "{changed}");
+    assert_eq!(changed.verdict, BookVerdict::Unreadable, "{changed}");
 }
 
 #[test]
@@ -268,16 +271,16 @@ fn the_older_part_of_a_log_is_verified_without_what_comes_after() {
     let book = long();
     let folder = Folder::of("older", &book);
     let verify = |to, seen| {
-        let options = Options {
+        let options = VerifyOptions {
             to: Some(to),
             seen,
-            ..Options::default()
+            ..VerifyOptions::default()
         };
         dir::verify(&folder.root, &options)
     };
     let last = book.head.size() - 1;
-    let sound = (Verdict::Incomplete, "part");
-    assert_eq!(outcome_of(&verify(last, None)), (Verdict::Valid, ""));
+    let sound = (BookVerdict::Incomplete, "part");
+    assert_eq!(outcome_of(&verify(last, None)), (BookVerdict::Valid, ""));
     let part = verify(0, None);
     assert_eq!(outcome_of(&part), sound, "{part}");
     assert!(part.records <= last, "{part}");
@@ -286,28 +289,28 @@ fn the_older_part_of_a_log_is_verified_without_what_comes_after() {
     newest[200] ^= 1;
     folder.write(&changed);
     assert_eq!(outcome_of(&verify(0, None)), sound);
-    assert_eq!(verify(last, None).verdict, Verdict::Tampered);
+    assert_eq!(verify(last, None).verdict, BookVerdict::Tampered);
 
     // What a client was told of is reached, wherever the part ends.
     folder.write(&book);
     let frame = book.head.chain();
     let cases = [
-        ((ORIGIN, last, frame), (Verdict::Valid, "")),
-        ((ORIGIN, last, [0; 32]), (Verdict::Diverged, "seen")),
+        ((ORIGIN, last, frame), (BookVerdict::Valid, "")),
+        ((ORIGIN, last, [0; 32]), (BookVerdict::Diverged, "seen")),
         (
             (ORIGIN, last + 1, frame),
-            (Verdict::Incomplete, "seen_later"),
+            (BookVerdict::Incomplete, "seen_later"),
         ),
-        ((ORIGIN, 0, frame), (Verdict::Diverged, "seen")),
-        (("another", 0, frame), (Verdict::Unreadable, "origin")),
+        ((ORIGIN, 0, frame), (BookVerdict::Diverged, "seen")),
+        (("another", 0, frame), (BookVerdict::Unreadable, "origin")),
         (
             ("another", last + 1, frame),
-            (Verdict::Unreadable, "origin"),
+            (BookVerdict::Unreadable, "origin"),
         ),
     ];
     for ((log, index, frame), expected) in cases {
         let log = log.into();
-        let report = verify(0, Some(Seen { log, index, frame }));
+        let report = verify(0, Some(ClientReceipt { log, index, frame }));
         assert_eq!(outcome_of(&report), expected, "{index}: {report}");
     }
 }

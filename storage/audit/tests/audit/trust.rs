@@ -5,7 +5,7 @@ use ed25519_dalek::{Signer, SigningKey};
 use tollbook_audit::note::{
     Checkpoint, KeyKind, LogKey, NodeKey, Note, NoteError, VerifierKey, join_signatures,
 };
-use tollbook_audit::report::Verdict;
+use tollbook_audit::report::BookVerdict;
 use tollbook_audit::trust::{Trust, TrustError, TrustFault, cluster_text, single_signer_text};
 use tollbook_audit::verify::Depth;
 
@@ -108,16 +108,16 @@ fn a_log_without_its_quorum_is_incomplete_and_with_it_valid() {
     let mut book = Book::new();
     let checkpoint = book.checkpoint();
     let report = book.verify_with(&trust, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Incomplete, "no_quorum"));
+    assert_eq!(outcome_of(&report), (BookVerdict::Incomplete, "no_quorum"));
     book.notes
         .insert(checkpoint.size, cosigned(&[1], &checkpoint).into_bytes());
     let report = book.verify_with(&trust, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Valid, ""));
+    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""));
     // A newer checkpoint that lacks it covers nothing.
     book.started();
     book.checkpoint();
     let report = book.verify_with(&trust, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Exceptions, ""));
+    assert_eq!(outcome_of(&report), (BookVerdict::Exceptions, ""));
     assert_eq!(report.unsealed(), 2);
 }
 
@@ -206,11 +206,11 @@ fn a_clusters_log_is_valid_with_its_majority_and_incomplete_without() {
     let mut book = Book::new();
     let checkpoint = book.checkpoint();
     for (signers, outcome) in [
-        (&[][..], (Verdict::Incomplete, "no_quorum")),
-        (&[2], (Verdict::Incomplete, "no_quorum")),
-        (&[2, 9], (Verdict::Incomplete, "no_quorum")),
-        (&[2, 3], (Verdict::Valid, "")),
-        (&[1, 2, 3], (Verdict::Valid, "")),
+        (&[][..], (BookVerdict::Incomplete, "no_quorum")),
+        (&[2], (BookVerdict::Incomplete, "no_quorum")),
+        (&[2, 9], (BookVerdict::Incomplete, "no_quorum")),
+        (&[2, 3], (BookVerdict::Valid, "")),
+        (&[1, 2, 3], (BookVerdict::Valid, "")),
     ] {
         let note = noted(signers, &checkpoint);
         book.notes.insert(checkpoint.size, note.into_bytes());
@@ -220,7 +220,7 @@ fn a_clusters_log_is_valid_with_its_majority_and_incomplete_without() {
     // Who trusts the log's key alone can read it too.
     let single = Trust::parse(single_signer_text(&key().verifier()).as_bytes()).expect("good");
     let report = book.verify_with(&single, None, Depth::Full);
-    assert_eq!(outcome_of(&report), (Verdict::Valid, ""));
+    assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""));
 }
 
 #[test]

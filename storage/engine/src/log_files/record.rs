@@ -22,7 +22,7 @@ const NOTE: u8 = 6;
 
 /// What a write does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Body<'a> {
+pub(super) enum LogOperation<'a> {
     /// Stands first in each file and says what the files before had come to.
     Begin(Begin),
     /// Appends entries: the first one's index, and each one's bytes.
@@ -69,21 +69,21 @@ pub(super) struct Numbers {
 
 /// A whole record, and where the next one would begin.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Record<'a> {
+pub(super) struct LogFileRecord<'a> {
     pub(super) numbers: Numbers,
-    pub(super) body: Body<'a>,
+    pub(super) body: LogOperation<'a>,
     pub(super) end: usize,
 }
 
 /// Makes `out` the record.
-pub(super) fn write(out: &mut Vec<u8>, (stamp, numbers): (u64, Numbers), body: &Body<'_>) {
+pub(super) fn write(out: &mut Vec<u8>, (stamp, numbers): (u64, Numbers), body: &LogOperation<'_>) {
     out.clear();
     out.put_u64(stamp);
     out.put_u64(0);
     out.put_u64(numbers.number);
     out.put_u64(numbers.synced);
     match body {
-        Body::Begin(begin) => {
+        LogOperation::Begin(begin) => {
             out.put_u8(BEGIN);
             out.put_u64(begin.log);
             out.put_u64(begin.file);
@@ -93,28 +93,28 @@ pub(super) fn write(out: &mut Vec<u8>, (stamp, numbers): (u64, Numbers), body: &
                 put_bytes(out, value);
             }
         }
-        Body::Entries { first, rows } => {
+        LogOperation::Entries { first, rows } => {
             out.put_u8(ENTRIES);
             out.put_u64(*first);
             for row in rows {
                 put_bytes(out, row);
             }
         }
-        Body::Meta { key, value } => {
+        LogOperation::Meta { key, value } => {
             out.put_u8(META);
             out.put_u8(key_number(*key));
             out.put_slice(value);
         }
-        Body::Purge { upto, purged } => {
+        LogOperation::Purge { upto, purged } => {
             out.put_u8(PURGE);
             out.put_u64(*upto);
             out.put_slice(purged);
         }
-        Body::Truncate { from } => {
+        LogOperation::Truncate { from } => {
             out.put_u8(TRUNCATE);
             out.put_u64(*from);
         }
-        Body::Note => out.put_u8(NOTE),
+        LogOperation::Note => out.put_u8(NOTE),
     }
     let length = length_of(out.len() - HEADER_BYTES).to_be_bytes();
     put_at(out, CHECK_END, length);
@@ -147,7 +147,7 @@ fn length_of(bytes: usize) -> u32 {
 }
 
 /// The record of a file with this stamp that begins at `at`, if a whole one does.
-pub(super) fn read(bytes: &[u8], at: usize, stamp: u64) -> Option<Record<'_>> {
+pub(super) fn read(bytes: &[u8], at: usize, stamp: u64) -> Option<LogFileRecord<'_>> {
     let mut header = bytes.get(at..)?.get(..HEADER_BYTES)?;
     if header.get_u64() != stamp {
         return None;
@@ -163,7 +163,7 @@ pub(super) fn read(bytes: &[u8], at: usize, stamp: u64) -> Option<Record<'_>> {
     if check_of(stamp, checked) != check {
         return None;
     }
-    Some(Record {
+    Some(LogFileRecord {
         numbers,
         body: read_body(bytes.get(at + HEADER_BYTES..end)?)?,
         end: end.next_multiple_of(ALIGN),
@@ -188,12 +188,16 @@ pub(super) fn stamp_of(bytes: &[u8]) -> u64 {
 }
 
 /// Whole records from `from` on, wherever they begin.
-pub(super) fn behind(bytes: &[u8], from: usize, stamp: u64) -> impl Iterator<Item = Record<'_>> {
+pub(super) fn behind(
+    bytes: &[u8],
+    from: usize,
+    stamp: u64,
+) -> impl Iterator<Item = LogFileRecord<'_>> {
     let begins = (from.next_multiple_of(ALIGN)..bytes.len()).step_by(ALIGN);
     begins.filter_map(move |at| read(bytes, at, stamp))
 }
 
-fn read_body(mut body: &[u8]) -> Option<Body<'_>> {
+fn read_body(mut body: &[u8]) -> Option<LogOperation<'_>> {
     Some(match body.try_get_u8().ok()? {
         BEGIN => {
             let mut begin = Begin {
@@ -206,7 +210,7 @@ fn read_body(mut body: &[u8]) -> Option<Body<'_>> {
                 let key = key_of(body.try_get_u8().ok()?)?;
                 begin.meta.push((key, take_bytes(&mut body)?.to_vec()));
             }
-            Body::Begin(begin)
+            LogOperation::Begin(begin)
         }
         ENTRIES => {
             let first = body.try_get_u64().ok()?;
@@ -214,20 +218,20 @@ fn read_body(mut body: &[u8]) -> Option<Body<'_>> {
             while !body.is_empty() {
                 rows.push(take_bytes(&mut body)?);
             }
-            Body::Entries { first, rows }
+            LogOperation::Entries { first, rows }
         }
-        META => Body::Meta {
+        META => LogOperation::Meta {
             key: key_of(body.try_get_u8().ok()?)?,
             value: body,
         },
-        PURGE => Body::Purge {
+        PURGE => LogOperation::Purge {
             upto: body.try_get_u64().ok()?,
             purged: body,
         },
-        TRUNCATE => Body::Truncate {
+        TRUNCATE => LogOperation::Truncate {
             from: body.try_get_u64().ok()?,
         },
-        NOTE => Body::Note,
+        NOTE => LogOperation::Note,
         _ => return None,
     })
 }

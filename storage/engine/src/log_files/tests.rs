@@ -341,7 +341,7 @@ proptest! {
         let mut checked = Vec::new();
         let mut begin = 0;
         while let Some(record) = record::read(bytes, begin, stamp) {
-            if record.body == Body::Note {
+            if record.body == LogOperation::Note {
                 break;
             }
             let length = bytes[begin + 12..begin + 16].try_into().unwrap();

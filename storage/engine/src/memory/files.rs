@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::error::EngineError;
-use crate::incoming::Part;
+use crate::incoming::IncomingPart;
 use crate::parts::PartFiles;
 use crate::segments::Files;
 
-use super::{Aside, Disk, File, Platter, Step};
+use super::{Aside, Disk, DiskStep, File, Platter};
 
 /// A directory of the disk, as one boot sees it.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ impl DiskFiles {
     fn change(
         &self,
         segment: u64,
-        step: Step,
+        step: DiskStep,
         change: impl FnOnce(&mut File),
     ) -> Result<(), EngineError> {
         let mut platter = self.disk.lock();
@@ -50,13 +50,13 @@ impl Files for DiskFiles {
     }
 
     fn create(&mut self, segment: u64) -> Result<(), EngineError> {
-        self.change(segment, Step::Write, |_| {})
+        self.change(segment, DiskStep::Write, |_| {})
     }
 
     fn append(&mut self, segment: u64, offset: u64, bytes: &[u8]) -> Result<(), EngineError> {
         let mut platter = self.disk.lock();
         let powered = platter.power(self.boot).is_ok();
-        let step = platter.step(self.boot, Step::Write);
+        let step = platter.step(self.boot, DiskStep::Write);
         let file = platter.files.entry(segment).or_default();
         if step.is_ok() {
             assert_eq!(
@@ -74,7 +74,7 @@ impl Files for DiskFiles {
     }
 
     fn cut(&mut self, segment: u64, length: u64) -> Result<(), EngineError> {
-        self.change(segment, Step::Write, |file| {
+        self.change(segment, DiskStep::Write, |file| {
             file.bytes
                 .truncate(usize::try_from(length).unwrap_or(usize::MAX));
             file.synced = file.bytes.len();
@@ -82,15 +82,17 @@ impl Files for DiskFiles {
     }
 
     fn sync(&mut self, segment: u64) -> Result<(), EngineError> {
-        self.change(segment, Step::Sync, |file| file.synced = file.bytes.len())
+        self.change(segment, DiskStep::Sync, |file| {
+            file.synced = file.bytes.len();
+        })
     }
 
-    fn place(&mut self, part: Part, segment: u64) -> Result<(), EngineError> {
+    fn place(&mut self, part: IncomingPart, segment: u64) -> Result<(), EngineError> {
         match part {
-            Part::Head => self.rename(Aside::Part(part), |platter, file| {
+            IncomingPart::Head => self.rename(Aside::Part(part), |platter, file| {
                 platter.asides.insert(Aside::Staged, file);
             }),
-            Part::Segment => self.rename(Aside::Part(part), |platter, file| {
+            IncomingPart::Segment => self.rename(Aside::Part(part), |platter, file| {
                 platter.files.insert(segment, file);
             }),
         }
@@ -118,14 +120,14 @@ impl Files for DiskFiles {
 
     fn discard(&mut self) -> Result<(), EngineError> {
         let mut platter = self.disk.lock();
-        platter.step(self.boot, Step::Write)?;
+        platter.step(self.boot, DiskStep::Write)?;
         platter.asides.remove(&Aside::Staged);
         Ok(())
     }
 
     fn remove(&mut self, segment: u64) -> Result<(), EngineError> {
         let mut platter = self.disk.lock();
-        platter.step(self.boot, Step::Write)?;
+        platter.step(self.boot, DiskStep::Write)?;
         platter.files.remove(&segment);
         Ok(())
     }
@@ -136,17 +138,17 @@ impl DiskFiles {
     /// names, it is.
     fn rename(&self, from: Aside, to: impl FnOnce(&mut Platter, File)) -> Result<(), EngineError> {
         let mut platter = self.disk.lock();
-        platter.step(self.boot, Step::Write)?;
+        platter.step(self.boot, DiskStep::Write)?;
         if let Some(file) = platter.asides.remove(&from) {
             to(&mut platter, file);
         }
-        platter.step(self.boot, Step::Sync)
+        platter.step(self.boot, DiskStep::Sync)
     }
 
     fn change_part(
         &self,
-        part: Part,
-        step: Step,
+        part: IncomingPart,
+        step: DiskStep,
         change: impl FnOnce(&mut File),
     ) -> Result<(), EngineError> {
         let mut platter = self.disk.lock();
@@ -157,17 +159,17 @@ impl DiskFiles {
 }
 
 impl PartFiles for DiskFiles {
-    fn begin(&mut self, part: Part) -> Result<(), EngineError> {
-        self.change_part(part, Step::Write, |file| *file = File::default())
+    fn begin(&mut self, part: IncomingPart) -> Result<(), EngineError> {
+        self.change_part(part, DiskStep::Write, |file| *file = File::default())
     }
 
-    fn append(&mut self, part: Part, bytes: &[u8]) -> Result<(), EngineError> {
-        self.change_part(part, Step::Write, |file| {
+    fn append(&mut self, part: IncomingPart, bytes: &[u8]) -> Result<(), EngineError> {
+        self.change_part(part, DiskStep::Write, |file| {
             file.bytes.extend_from_slice(bytes);
         })
     }
 
-    fn sync(&mut self, part: Part) -> Result<(), EngineError> {
-        self.change_part(part, Step::Sync, |file| file.synced = file.bytes.len())
+    fn sync(&mut self, part: IncomingPart) -> Result<(), EngineError> {
+        self.change_part(part, DiskStep::Sync, |file| file.synced = file.bytes.len())
     }
 }

@@ -9,7 +9,7 @@ use rocksdb::{
     SnapshotWithThreadMode, SstFileWriter,
 };
 
-use crate::engine::{Applied, Row, View, WriteRows};
+use crate::engine::{Applied, StateView, StoredRow, WriteRows};
 use crate::error::EngineError;
 
 use super::{MARK, ROW, Rocks, STATE, io_error, mark_value, options, read_mark, row_key, store};
@@ -34,12 +34,16 @@ impl<'a> Frozen<'a> {
     }
 }
 
-impl View for Frozen<'_> {
+impl StateView for Frozen<'_> {
     fn applied(&self) -> Option<&Applied> {
         self.applied.as_ref()
     }
 
-    fn rows(&self, after: Option<&[u8]>, bytes_limit: usize) -> Result<Vec<Row>, EngineError> {
+    fn rows(
+        &self,
+        after: Option<&[u8]>,
+        bytes_limit: usize,
+    ) -> Result<Vec<StoredRow>, EngineError> {
         let mut from = Vec::new();
         row_key(&mut from, after.unwrap_or_default());
         if after.is_some() {
@@ -66,7 +70,7 @@ impl View for Frozen<'_> {
 
 /// A whole state that waits in a file beside the tables.
 #[derive(Debug, Default)]
-pub(super) struct Staged {
+pub(super) struct StagedFile {
     tickets: u64,
     index: u64,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tollbook_audit::Frame;
 use tollbook_audit::frame::next_frame;
-use tollbook_audit::head::{EntryMeta, Head};
+use tollbook_audit::head::{FrameOrigin, Head};
 use tollbook_audit::record::Micros;
 use tollbook_storage::{ChainPlace, HeadPlace, SegmentFrame};
 
@@ -21,7 +21,7 @@ impl Frames {
         let mut epoch = 0;
         let mut entry = |frame: usize| {
             epoch += u32::from(cuts.contains(&frame));
-            EntryMeta {
+            FrameOrigin {
                 term: 1,
                 log_index: frame as u64,
                 config_epoch: epoch,

@@ -5,7 +5,7 @@ mod crashes;
 use std::collections::BTreeMap;
 
 use tollbook_storage::{
-    Engine, EngineError, Extent, Incoming, Misfit, Missing, TakeError, Unfit, Wrote,
+    Engine, EngineError, Extent, FrameMisfit, Incoming, Missing, TakeError, Unfit, Wrote,
 };
 
 use super::Machine;
@@ -145,7 +145,7 @@ pub(crate) fn a_head_that_the_book_holds_already_changes_nothing<M: Machine>(mac
 }
 
 /// What a peer sends that lies, is damaged, or holds another book.
-fn lies(frames: &Frames) -> Vec<(Vec<u8>, Misfit)> {
+fn lies(frames: &Frames) -> Vec<(Vec<u8>, FrameMisfit)> {
     let segment = frames.book(12)[&4].clone();
     let length = frames.get(4).bytes.len();
     let frame = |n: usize| frames.get(n).bytes;
@@ -160,25 +160,28 @@ fn lies(frames: &Frames) -> Vec<(Vec<u8>, Misfit)> {
     let hashed = 2 * length - 32;
     let hash = blake3_of(&remade[length..hashed]);
     remade[hashed..2 * length].copy_from_slice(&hash);
-    let hash_differs = Misfit::Frame(tollbook_audit::FrameError::HashDiffers);
+    let hash_differs = FrameMisfit::Frame(tollbook_audit::FrameError::HashDiffers);
     vec![
         (flipped, hash_differs),
-        (no_frame, Misfit::Frame(tollbook_audit::FrameError::Magic)),
-        (remade, Misfit::Chain),
-        (segment[..3 * length].to_vec(), Misfit::Short),
-        (segment[..3 * length + 50].to_vec(), Misfit::Short),
-        (Vec::new(), Misfit::Short),
-        ([&segment[..], frame(8)].concat(), Misfit::TooLong),
-        ([&segment[..], &[0; 9]].concat(), Misfit::TooLong),
+        (
+            no_frame,
+            FrameMisfit::Frame(tollbook_audit::FrameError::Magic),
+        ),
+        (remade, FrameMisfit::Chain),
+        (segment[..3 * length].to_vec(), FrameMisfit::Short),
+        (segment[..3 * length + 50].to_vec(), FrameMisfit::Short),
+        (Vec::new(), FrameMisfit::Short),
+        ([&segment[..], frame(8)].concat(), FrameMisfit::TooLong),
+        ([&segment[..], &[0; 9]].concat(), FrameMisfit::TooLong),
         (
             [frame(4), frame(6), frame(5), frame(7)].concat(),
-            Misfit::Order,
+            FrameMisfit::Order,
         ),
-        ([frame(4), frame(4)].concat(), Misfit::Order),
-        (frames.book(12)[&0].clone(), Misfit::Order),
+        ([frame(4), frame(4)].concat(), FrameMisfit::Order),
+        (frames.book(12)[&0].clone(), FrameMisfit::Order),
         // Two segments as one: a whole chain, cut in another place.
-        (segment[length..].to_vec(), Misfit::Order),
-        (other_log, Misfit::OtherLog),
+        (segment[length..].to_vec(), FrameMisfit::Order),
+        (other_log, FrameMisfit::OtherLog),
     ]
 }
 
@@ -211,7 +214,7 @@ pub(crate) fn bytes_that_do_not_fit_are_refused_and_change_nothing<M: Machine>(m
     assert!(matches!(
         refused,
         TakeError::Unfit(Unfit {
-            misfit: Misfit::TooLong,
+            misfit: FrameMisfit::TooLong,
             ..
         })
     ));
@@ -272,7 +275,7 @@ pub(crate) fn a_second_incoming_ends_the_first<M: Machine>(machine: &M) {
     assert!(matches!(
         refused,
         TakeError::Unfit(Unfit {
-            misfit: Misfit::Superseded,
+            misfit: FrameMisfit::Superseded,
             ..
         })
     ));
@@ -294,7 +297,7 @@ pub(crate) fn what_came_in_part_is_gone_at_the_next_open<M: Machine>(machine: &M
     assert!(matches!(
         refused,
         TakeError::Unfit(Unfit {
-            misfit: Misfit::Superseded,
+            misfit: FrameMisfit::Superseded,
             ..
         })
     ));

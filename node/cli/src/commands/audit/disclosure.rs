@@ -10,16 +10,16 @@ use http::Method;
 use serde::Deserialize;
 
 use tollbook_audit::commitment::{DELIVERED, REPLY};
-use tollbook_audit::dir::{self, ProveError, Wanted};
+use tollbook_audit::dir::{self, ProveError, RecordToProve};
 use tollbook_audit::disclosure::{Disclosure, DisclosureError};
 use tollbook_audit::evidence::{When, day_of};
 use tollbook_audit::proof::Proof;
-use tollbook_audit::read::View;
-use tollbook_control::admin::api::{Erased, Erasure, Opening, OpeningOf};
+use tollbook_audit::read::RecordView;
+use tollbook_control::admin::api::{CommitmentOpening, Erased, Erasure, OpeningOf};
 use tollbook_control::dir::unhex;
 
 use super::proof::{failure, not_proved};
-use crate::commands::{Exit, Failure, Node, Output, out};
+use crate::commands::{Exit, Failure, NodeArgs, Output, out};
 
 /// Prints what lets somebody check one argument, or the reply, of one call: the record with its
 /// proof, and the key of that one value. Who has it can also try out values, so give it only to who
@@ -40,7 +40,7 @@ pub(in crate::commands) struct Disclose {
     #[arg(long)]
     path: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 /// Exit 0 if the call had exactly this value there, 3 if not, 4 if the files cannot be read.
@@ -68,7 +68,7 @@ pub(in crate::commands) struct CheckDisclosure {
 /// verify; nobody can check a value against them any more. Older backups still hold the key.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  tollbook audit erase --grant ci-bot --day 2026-12-31")]
-pub(in crate::commands) struct Erase {
+pub(in crate::commands) struct EraseArgs {
     /// Name or id of the grant
     #[arg(long)]
     grant: String,
@@ -76,7 +76,7 @@ pub(in crate::commands) struct Erase {
     #[arg(long)]
     day: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 /// The one field of the record that is needed.
@@ -86,7 +86,7 @@ struct OfGrant {
 }
 
 /// A call that has just ended is signed within a second.
-fn prove_soon(log: &Path, wanted: &Wanted) -> Result<Proof, ProveError> {
+fn prove_soon(log: &Path, wanted: &RecordToProve) -> Result<Proof, ProveError> {
     for _ in 0..4 {
         match dir::prove(log, wanted) {
             Err(ProveError::Unknown) => thread::sleep(Duration::from_millis(500)),
@@ -107,12 +107,12 @@ pub(super) fn disclose(disclose: Disclose) -> Result<Exit, Failure> {
         node.dir = Some(log.clone());
     }
     let wanted = if path == REPLY || path == DELIVERED {
-        Wanted::Reply(call.clone())
+        RecordToProve::Reply(call.clone())
     } else {
-        Wanted::Call(call.clone())
+        RecordToProve::Call(call.clone())
     };
     let proof = prove_soon(&log, &wanted).map_err(not_proved)?;
-    let commits = View::parse(proof.record.as_bytes());
+    let commits = RecordView::parse(proof.record.as_bytes());
     if path != REPLY
         && commits.is_ok_and(|record| {
             record
@@ -131,7 +131,7 @@ pub(super) fn disclose(disclose: Disclose) -> Result<Exit, Failure> {
         path: path.clone(),
     };
     let path_of_api = ["audit", "openings"];
-    let Opening { opening } = node.client()?.send(Method::POST, &path_of_api, &asked)?;
+    let CommitmentOpening { opening } = node.client()?.send(Method::POST, &path_of_api, &asked)?;
     let opening = unhex(&opening).ok_or(DisclosureError::Syntax);
     let disclosure = Disclosure {
         path,
@@ -155,8 +155,8 @@ pub(super) fn check(check: &CheckDisclosure) -> Result<Exit, Failure> {
     super::proof::shown(shown)
 }
 
-pub(super) fn erase(erase: Erase, output: Output) -> Result<Exit, Failure> {
-    let Erase { grant, day, node } = erase;
+pub(super) fn erase(erase: EraseArgs, output: Output) -> Result<Exit, Failure> {
+    let EraseArgs { grant, day, node } = erase;
     let day = When::read(&day).map_err(|error| failure(Exit::Usage, error))?;
     let day = day_of(day.begin);
     let asked = Erasure { grant, day };

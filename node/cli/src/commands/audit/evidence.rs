@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use url::Url;
 
-use tollbook_audit::dir::{self, Options};
-use tollbook_audit::evidence::{self, Format, Wanted};
+use tollbook_audit::dir::{self, VerifyOptions};
+use tollbook_audit::evidence::{self, EvidenceQuery, Format};
 use tollbook_audit::report::Strictness;
 
 use super::proof::failure;
@@ -20,12 +20,12 @@ use crate::commands::{Exit, Failure, note, out};
     after_help = "Example:\n  tollbook audit report /var/lib/tollbook --grant ci-bot --from \
                         2026-04-01 --to 2026-06-30 --format html > report.html"
 )]
-pub(in crate::commands) struct Report {
+pub(in crate::commands) struct AuditReportArgs {
     #[command(flatten)]
-    of: Of,
+    of: EvidenceFilterArgs,
     /// How it is written
     #[arg(long, value_enum, default_value = "text", value_name = "FORM")]
-    format: Form,
+    format: EvidenceFormat,
 }
 
 /// Makes a folder with the log, the report, and how to verify them elsewhere.
@@ -33,7 +33,7 @@ pub(in crate::commands) struct Report {
 #[command(after_help = "Example:\n  tollbook audit export /var/lib/tollbook ./evidence")]
 pub(in crate::commands) struct Export {
     #[command(flatten)]
-    of: Of,
+    of: EvidenceFilterArgs,
     /// The new folder
     #[arg(value_name = "OUT")]
     out: PathBuf,
@@ -59,7 +59,7 @@ pub(in crate::commands) struct Attach {
 }
 
 #[derive(Args, Debug)]
-struct Of {
+struct EvidenceFilterArgs {
     /// A node's directory or its log/; a copy will do
     #[arg(value_name = "DIR")]
     dir: PathBuf,
@@ -81,37 +81,37 @@ struct Of {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Form {
+enum EvidenceFormat {
     Csv,
     Html,
     Json,
     Text,
 }
 
-impl Of {
-    fn read(&self) -> Result<(Wanted, Options), Failure> {
+impl EvidenceFilterArgs {
+    fn read(&self) -> Result<(EvidenceQuery, VerifyOptions), Failure> {
         let texts = [&self.grant, &self.from, &self.to].map(Option::as_deref);
         let [grant, from, to] = texts;
-        let wanted = Wanted::new(grant, from, to);
+        let wanted = EvidenceQuery::new(grant, from, to);
         let wanted = wanted.map_err(|error| failure(Exit::Usage, error))?;
-        let options = Options {
+        let options = VerifyOptions {
             trust: self.trust.clone(),
             known: self.known.clone(),
             progress: dir::shown_on_terminal(),
-            ..Options::default()
+            ..VerifyOptions::default()
         };
         Ok((wanted, options))
     }
 }
 
-pub(super) fn report(Report { of, format }: &Report) -> Result<Exit, Failure> {
+pub(super) fn report(AuditReportArgs { of, format }: &AuditReportArgs) -> Result<Exit, Failure> {
     let (wanted, options) = of.read()?;
     let evidence = evidence::report(&of.dir, &wanted, &options);
     let format = match format {
-        Form::Csv => Format::Csv,
-        Form::Html => Format::Html,
-        Form::Json => Format::Json,
-        Form::Text => Format::Text,
+        EvidenceFormat::Csv => Format::Csv,
+        EvidenceFormat::Html => Format::Html,
+        EvidenceFormat::Json => Format::Json,
+        EvidenceFormat::Text => Format::Text,
     };
     let exit = exit_of(evidence.verification(), Strictness::Lenient);
     match evidence.write(format, &mut io::stdout().lock()) {

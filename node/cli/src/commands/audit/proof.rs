@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use tollbook_audit::dir::{self, CheckError, ProveError, Shown, Wanted};
+use tollbook_audit::dir::{self, CheckError, CheckedProof, ProveError, RecordToProve};
 
 use crate::commands::{Exit, Failure, note, out};
 
@@ -70,8 +70,8 @@ pub(in crate::commands) struct CheckProof {
 
 pub(super) fn prove(Prove { dir, wanted }: Prove) -> Result<Exit, Failure> {
     let wanted = match (wanted.call, wanted.index) {
-        (Some(call), _) => Wanted::Call(call),
-        (None, index) => Wanted::Index(index.unwrap_or_default()),
+        (Some(call), _) => RecordToProve::Call(call),
+        (None, index) => RecordToProve::Index(index.unwrap_or_default()),
     };
     let proof = dir::prove(&dir, &wanted).map_err(not_proved)?;
     out::text(&proof.to_string())?;
@@ -95,7 +95,7 @@ pub(super) fn check(
 }
 
 /// The record on stdout, what is to be said of it on stderr.
-pub(super) fn shown(shown: Result<Shown, CheckError>) -> Result<Exit, Failure> {
+pub(super) fn shown(shown: Result<CheckedProof, CheckError>) -> Result<Exit, Failure> {
     let shown = shown.map_err(|error| {
         let exit = if error.is_verdict() {
             Exit::Negative
@@ -106,8 +106,8 @@ pub(super) fn shown(shown: Result<Shown, CheckError>) -> Result<Exit, Failure> {
     })?;
     note(&shown.to_string());
     match shown {
-        Shown::Growth { .. } => Ok(Exit::Done),
-        Shown::Disclosed { record, .. } | Shown::Record { record, .. } => {
+        CheckedProof::Growth { .. } => Ok(Exit::Done),
+        CheckedProof::Disclosed { record, .. } | CheckedProof::Record { record, .. } => {
             out::verdict(Exit::Done, out::line(&record))
         }
     }

@@ -7,13 +7,13 @@ use tollbook_audit::evidence::When;
 use tollbook_control::admin::api::{Prunable, Pruning};
 
 use super::proof::failure;
-use crate::commands::{Exit, Failure, Node, Output, note, out};
+use crate::commands::{Exit, Failure, NodeArgs, Output, note, out};
 
 /// Lets the nodes delete old records, whole segments of them, within seconds. What stands for them
 /// in the tree stays, so the rest verifies, and the book says who did it.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  tollbook audit prune --before 2025-01-01 --yes")]
-pub(in crate::commands) struct Prune {
+pub(in crate::commands) struct PruneArgs {
     /// All that go are older than this: `365d`, a date, or an instant
     #[arg(long, value_name = "TIME")]
     before: String,
@@ -21,10 +21,10 @@ pub(in crate::commands) struct Prune {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
-pub(super) fn prune(prune: Prune, output: Output) -> Result<Exit, Failure> {
+pub(super) fn prune(prune: PruneArgs, output: Output) -> Result<Exit, Failure> {
     let before = When::read(&prune.before).map_err(|error| failure(Exit::Usage, error))?;
     let asked = Pruning {
         before_us: before.begin.0,

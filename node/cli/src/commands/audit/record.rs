@@ -8,7 +8,7 @@ use serde::Deserialize;
 /// What is shown of a record. Whatever else it holds, `--output jsonl` has.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Record<'r> {
+struct ShownRecord<'r> {
     #[serde(borrow)]
     k: Cow<'r, str>,
     index: u64,
@@ -39,7 +39,7 @@ struct Record<'r> {
 
 /// Index, time, kind, and what tells this record from others of its kind.
 pub(super) fn row(line: &[u8]) -> String {
-    let Ok(record) = serde_json::from_slice::<Record<'_>>(line) else {
+    let Ok(record) = serde_json::from_slice::<ShownRecord<'_>>(line) else {
         // A newer node's record: shown as it is rather than not at all.
         return String::from_utf8_lossy(line).into_owned();
     };

@@ -24,7 +24,7 @@ const TRIES: usize = 3;
     after_help = "Example:\n  tollbook audit witness --trust trust.policy --key witness.key \
                         --kept witnessed.note"
 )]
-pub(in crate::commands) struct Witness {
+pub(in crate::commands) struct WitnessArgs {
     /// Whose signatures a checkpoint needs before yours; name no other witness
     #[arg(long, value_name = "FILE")]
     trust: PathBuf,
@@ -80,8 +80,8 @@ impl Unsigned {
     }
 }
 
-pub(super) fn run(witness: Witness) -> Result<Exit, Failure> {
-    let Witness {
+pub(super) fn run(witness: WitnessArgs) -> Result<Exit, Failure> {
+    let WitnessArgs {
         trust,
         key,
         kept,

@@ -16,13 +16,14 @@ use url::Url;
 
 use tollbook_clients::{Client as Kind, Does, Folders, Move, ReadError, System, files, read};
 use tollbook_control::admin::api::{
-    self, CredentialSet, CredentialValue, GrantMade, GrantNew, Header, ServerNew, Transport,
+    self, CredentialSet, CredentialValue, GrantMade, GrantNew, HeaderReference, ServerNew,
+    Transport,
 };
 use tollbook_control::dir::write_whole;
 
 use super::{TOKENS, home, link, token_file};
-use crate::client::Client;
-use crate::commands::{Exit, Failure, Node, Output, note, out, warn};
+use crate::client::AdminClient;
+use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::text::shown;
 
 /// Characters of a name or path that are printed.
@@ -34,7 +35,7 @@ const SHOWN_CHARS_MAX: usize = 300;
                   --apply --owner ann --policy read-only\n  tollbook client import --undo"
 )]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
-pub(in crate::commands) struct Import {
+pub(in crate::commands) struct ImportArgs {
     /// Files of clients; without any, all that are found at their usual places
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -60,12 +61,12 @@ pub(in crate::commands) struct Import {
     #[arg(long)]
     forget: bool,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 /// One entry of a client's file, as it is printed.
 #[derive(Serialize)]
-struct Row {
+struct ImportRow {
     file: String,
     client: &'static str,
     entry: String,
@@ -76,7 +77,7 @@ struct Row {
     secrets: Vec<String>,
 }
 
-pub(super) fn run(mut asked: Import, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure> {
     let found = found(&asked.files)?;
     if asked.undo || asked.forget {
         return restore(&found, asked.undo);
@@ -93,7 +94,7 @@ pub(super) fn run(mut asked: Import, output: Output) -> Result<Exit, Failure> {
         (None, servers.unwrap_or_default())
     };
     let gates = hosts(&servers);
-    let mut gate = client.map(|client| Gate { client, servers });
+    let mut gate = client.map(|client| ImportTarget { client, servers });
     let (mut rows, mut exit) = (Vec::new(), Exit::Done);
     for (kind, path) in found {
         match one(&asked, (kind, &path), &gates, gate.as_mut(), &mut rows) {
@@ -169,11 +170,11 @@ fn restore(found: &[(Kind, PathBuf)], undo: bool) -> Result<Exit, Failure> {
 
 /// Whether a secret lies open in it, and still does.
 fn one(
-    asked: &Import,
+    asked: &ImportArgs,
     (kind, path): (Kind, &Path),
     gates: &[String],
-    gate: Option<&mut Gate>,
-    rows: &mut Vec<Row>,
+    gate: Option<&mut ImportTarget>,
+    rows: &mut Vec<ImportRow>,
 ) -> Result<bool, Failure> {
     let found = files::open(path).map_err(|error| failed(Exit::Inconclusive, error))?;
     let text = found
@@ -182,7 +183,7 @@ fn one(
     let gates: Vec<&str> = gates.iter().map(String::as_str).collect();
     let broken = |source: ReadError| {
         let path = path.to_owned();
-        failed(Exit::Inconclusive, Broken { path, source })
+        failed(Exit::Inconclusive, UnusableFile { path, source })
     };
     let mut import = read(kind, text, &gates).map_err(broken)?;
     for entry in import.entries() {
@@ -191,7 +192,7 @@ fn one(
             Does::List(why) => ("list", Some(why.word())),
         };
         let secrets = entry.secrets.iter().map(|secret| harmless(&secret.at));
-        rows.push(Row {
+        rows.push(ImportRow {
             file: harmless(&path.to_string_lossy()),
             client: kind.name(),
             entry: harmless(&entry.at.join(".")),
@@ -226,14 +227,14 @@ fn harmless(text: &str) -> String {
 }
 
 /// The gate that servers go behind.
-struct Gate {
-    client: Client,
+struct ImportTarget {
+    client: AdminClient,
     servers: Vec<api::Server>,
 }
 
-impl Gate {
+impl ImportTarget {
     /// Puts a server behind the gate, with a grant for its person; the endpoint there.
-    fn take(&mut self, asked: &Import, server: &mut Move) -> Result<String, Failure> {
+    fn take(&mut self, asked: &ImportArgs, server: &mut Move) -> Result<String, Failure> {
         let known = |one: &&api::Server| one.url.as_deref().map(bare) == Some(bare(&server.url()));
         let known = self.servers.iter().find(known).cloned();
         let owner = asked.owner.as_deref();
@@ -241,7 +242,7 @@ impl Gate {
             Some(known) if asked.keep => known.name,
             Some(_) if !asked.own => {
                 let server = harmless(server.name());
-                return Err(failed(Exit::NotFound, Known { server }));
+                return Err(failed(Exit::NotFound, KnownServer { server }));
             }
             Some(known) => {
                 // Others go on by the key that is everybody's.
@@ -293,7 +294,7 @@ impl Gate {
         };
         let headers = server.headers().into_iter().map(|line| {
             let (name, from) = line.split_once(": ").unwrap_or((&line, ""));
-            Header {
+            HeaderReference {
                 name: name.to_owned(),
                 from: whose(from.to_owned()),
             }
@@ -305,8 +306,8 @@ impl Gate {
             program: None,
             headers: headers.collect(),
             transport: match server.transport() {
-                tollbook_clients::Transport::Sse => Transport::Sse,
-                tollbook_clients::Transport::Streamable => Transport::Http,
+                tollbook_clients::EntryTransport::Sse => Transport::Sse,
+                tollbook_clients::EntryTransport::Streamable => Transport::Http,
             },
             networks: Vec::new(),
             pass_headers: Vec::new(),
@@ -318,7 +319,7 @@ impl Gate {
     }
 
     /// A grant for the person, whose token goes to a file that the person alone can read.
-    fn grant(&self, asked: &Import, server: &str) -> Result<String, Failure> {
+    fn grant(&self, asked: &ImportArgs, server: &str) -> Result<String, Failure> {
         let owner = asked.owner.clone().unwrap_or_default();
         let mut label: String = format!("{owner}-{server}")
             .chars()
@@ -379,7 +380,7 @@ fn hosts(servers: &[api::Server]) -> Vec<String> {
 /// A file that nobody may change.
 #[derive(Debug, thiserror::Error)]
 #[error("`{}` is left as it is", harmless(&path.to_string_lossy()))]
-struct Broken {
+struct UnusableFile {
     path: PathBuf,
     source: ReadError,
 }
@@ -390,7 +391,7 @@ struct Broken {
     "the gate has the server of `{server}` already; give `--own` to keep this person's key for \
      this person, or `--keep` to use the gate's"
 )]
-struct Known {
+struct KnownServer {
     server: String,
 }
 

@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _, stderr};
 
 use crate::commands::{Failure, Output, note, out};
 use crate::load::compare::Comparison;
-use crate::load::report::{Figures, Measured, Report};
+use crate::load::report::{Figures, LoadReport, Measured};
 use crate::load::{News, show};
 
 /// Lines of news of a run whose reader is no terminal.
@@ -85,7 +85,7 @@ impl Told {
 }
 
 pub(super) fn print(
-    report: &Report,
+    report: &LoadReport,
     comparison: Option<&Comparison>,
     output: Output,
 ) -> Result<(), Failure> {

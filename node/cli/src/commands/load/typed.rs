@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use tollbook_audit::evidence::span;
 use tollbook_control::dir::read_value;
-use tollbook_gate::token::{self, Class};
+use tollbook_gate::token::{self, TokenClass};
 use tollbook_mcp::Version;
 use tollbook_upstream::saved::plain;
 
 use crate::commands::Failure;
-use crate::load::Token;
+use crate::load::BearerHeader;
 use crate::text::shown;
 
 /// Bytes of a request that may be asked for.
@@ -93,13 +93,13 @@ pub(super) fn read_arguments(text: &str) -> Result<Value, Failure> {
     value.ok_or_else(|| argument("--arguments", text, wanted))
 }
 
-pub(super) fn read_token(path: &Path) -> Result<Token, Failure> {
+pub(super) fn read_token(path: &Path) -> Result<BearerHeader, Failure> {
     let text = read_value(path)?;
     let text = text.strip_prefix("Bearer ").unwrap_or(&text);
     let wanted = "a file that holds the endpoint's token and nothing else";
     // It opens a node, and no endpoint has any business with it.
-    let is_admin = token::Token::parse_as(Class::Admin, text).is_ok();
+    let is_admin = token::Token::parse_as(TokenClass::Admin, text).is_ok();
     let token = Some(text).filter(|text| !text.is_empty() && !is_admin);
-    let token = token.and_then(Token::new);
+    let token = token.and_then(BearerHeader::new);
     token.ok_or_else(|| argument("--token-file", path, wanted))
 }

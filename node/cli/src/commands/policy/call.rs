@@ -22,7 +22,7 @@ const TOOL_BYTES_MAX: usize = 1024;
 
 /// What becomes of one call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct Line {
+pub(super) struct CallVerdict {
     pub(super) verdict: &'static str,
     pub(super) rule: Option<String>,
     pub(super) pointer: Option<String>,
@@ -32,7 +32,7 @@ pub(super) struct Line {
 
 /// Why a text is no call that could be judged.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Malformed {
+pub(super) enum MalformedCall {
     /// `arguments` is not an object.
     Arguments,
     /// Not one JSON value that every server reads alike.
@@ -46,7 +46,7 @@ pub(super) enum Malformed {
 }
 
 /// A policy's text, what it means, and what the calls so far have used.
-pub(super) struct Trial {
+pub(super) struct PolicyTrial {
     pub(super) text: String,
     pub(super) policy: Policy,
     pub(super) counters: Counters,
@@ -56,11 +56,11 @@ pub(super) struct Trial {
 
 /// A call that can be judged.
 #[derive(Debug)]
-pub(super) struct Call {
+pub(super) struct TrialCall {
     json: Json,
 }
 
-impl Trial {
+impl PolicyTrial {
     pub(super) fn new(text: String, policy: Policy) -> Self {
         Self {
             text,
@@ -86,14 +86,14 @@ impl Trial {
     }
 
     /// Decides a call and charges it.
-    pub(super) fn judge(&mut self, tool: &str, arguments: Option<Value<'_>>) -> Line {
+    pub(super) fn judge(&mut self, tool: &str, arguments: Option<Value<'_>>) -> CallVerdict {
         let pin = Pin::Free(self.schemas.get(tool));
         let admitted = self.counters.admit(&self.policy, tool, arguments, pin);
-        admitted.map_or_else(Line::deny, |()| Line::allow())
+        admitted.map_or_else(CallVerdict::deny, |()| CallVerdict::allow())
     }
 }
 
-impl Line {
+impl CallVerdict {
     pub(super) fn allow() -> Self {
         Self {
             verdict: ALLOW,
@@ -118,8 +118,8 @@ impl Line {
     }
 }
 
-impl Malformed {
-    pub(super) fn line(&self) -> Line {
+impl MalformedCall {
+    pub(super) fn line(&self) -> CallVerdict {
         let (reason, message) = match self {
             Self::Arguments => ("arguments", "`arguments` is not an object".to_owned()),
             Self::Json(error) => ("json", format!("{error} (at byte {})", error.at)),
@@ -127,29 +127,29 @@ impl Malformed {
             Self::Tool => ("tool", "`tool` is not the name of a tool".to_owned()),
             Self::Utf8 => ("utf8", "not UTF-8".to_owned()),
         };
-        Line {
+        CallVerdict {
             verdict: MALFORMED,
             reason: Some(reason.to_owned()),
             message: Some(message),
-            ..Line::default()
+            ..CallVerdict::default()
         }
     }
 }
 
-impl Call {
+impl TrialCall {
     /// A call under the strict profile that the gate holds its calls to.
-    pub(super) fn read(bytes: Vec<u8>) -> Result<Self, Malformed> {
-        let text = String::from_utf8(bytes).map_err(|_| Malformed::Utf8)?;
-        let json = parse(text, &ProfileLimits::CALL).map_err(Malformed::Json)?;
+    pub(super) fn read(bytes: Vec<u8>) -> Result<Self, MalformedCall> {
+        let text = String::from_utf8(bytes).map_err(|_| MalformedCall::Utf8)?;
+        let json = parse(text, &ProfileLimits::CALL).map_err(MalformedCall::Json)?;
         let root = json.root();
         if root.kind() != Kind::Object {
-            return Err(Malformed::Object);
+            return Err(MalformedCall::Object);
         }
         if tool(root).is_none() {
-            return Err(Malformed::Tool);
+            return Err(MalformedCall::Tool);
         }
         match root.get("arguments") {
-            Some(arguments) if arguments.kind() != Kind::Object => Err(Malformed::Arguments),
+            Some(arguments) if arguments.kind() != Kind::Object => Err(MalformedCall::Arguments),
             Some(_) | None => Ok(Self { json }),
         }
     }

@@ -12,7 +12,7 @@ use tollbook_control::admin::api::{Finding, Severity};
 use tollbook_policy::{check_among, load};
 
 use super::{api_all, read_bytes};
-use crate::commands::{Exit, Failure, Form, findings, note, out};
+use crate::commands::{Exit, Failure, OutputForm, findings, note, out};
 
 mod sarif;
 
@@ -20,7 +20,7 @@ mod sarif;
 /// `--output sarif` prints SARIF 2.1.0.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  tollbook policy check --deny-warnings policies/*.json")]
-pub(in crate::commands) struct Check {
+pub(in crate::commands) struct PolicyCheckArgs {
     /// Policies, JSON
     #[arg(required = true)]
     files: Vec<PathBuf>,
@@ -38,7 +38,7 @@ struct Checked {
     findings: Vec<Finding>,
 }
 
-pub(super) fn run(asked: &Check, form: Form) -> Result<Exit, Failure> {
+pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Failure> {
     let mut all = Vec::new();
     let mut shown = String::new();
     let files: Vec<_> = asked
@@ -73,10 +73,10 @@ pub(super) fn run(asked: &Check, form: Form) -> Result<Exit, Failure> {
     let (files, errors, warnings) = (all.len(), errors.len(), warnings.len());
     let bad = errors > 0 || (asked.deny_warnings && warnings > 0);
     let printed = match form {
-        Form::Table => out::text(&shown),
-        Form::Json => out::json(&all),
-        Form::Jsonl => all.iter().try_for_each(out::json),
-        Form::Sarif => out::json(&sarif::log(&all)),
+        OutputForm::Table => out::text(&shown),
+        OutputForm::Json => out::json(&all),
+        OutputForm::Jsonl => all.iter().try_for_each(out::json),
+        OutputForm::Sarif => out::json(&sarif::log(&all)),
     };
     note(&format!(
         "{files} files, {errors} errors, {warnings} warnings"

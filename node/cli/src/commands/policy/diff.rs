@@ -9,7 +9,7 @@ use tollbook_audit::hex;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Change, Direction};
 
-use super::call::{ALLOW, Call, Line, Trial, each_line};
+use super::call::{ALLOW, CallVerdict, PolicyTrial, TrialCall, each_line};
 use crate::commands::{Exit, Failure, Output, findings, out};
 
 #[derive(Args, Debug)]
@@ -35,13 +35,13 @@ pub(in crate::commands) struct Diff {
 
 /// All that is reported.
 #[derive(Serialize)]
-struct Report {
+struct DiffReport {
     old: Side,
     new: Side,
     /// Whether the digests are equal: no change of meaning.
     same: bool,
-    changes: Vec<Shown>,
-    calls: Option<Calls>,
+    changes: Vec<ShownChange>,
+    calls: Option<CallDifferences>,
 }
 
 #[derive(Serialize)]
@@ -51,7 +51,7 @@ struct Side {
 }
 
 #[derive(Serialize)]
-struct Shown {
+struct ShownChange {
     direction: &'static str,
     tool: Option<String>,
     old: Option<String>,
@@ -61,26 +61,26 @@ struct Shown {
 
 /// What became of the calls.
 #[derive(Default, Serialize)]
-struct Calls {
+struct CallDifferences {
     total: u64,
     loosened: u64,
     tightened: u64,
-    changed: Vec<Judged>,
+    changed: Vec<ChangedVerdict>,
 }
 
 /// A call that the two policies judge differently, or by another rule.
 #[derive(Serialize)]
-struct Judged {
+struct ChangedVerdict {
     line: u64,
     tool: Option<String>,
     direction: &'static str,
-    old: Line,
-    new: Line,
+    old: CallVerdict,
+    new: CallVerdict,
 }
 
 pub(in crate::commands) fn run(diff: &Diff, output: Output) -> Result<Exit, Failure> {
     // Both, so that the person is told of the errors of both.
-    let (old, new) = (Trial::open(&diff.old)?, Trial::open(&diff.new)?);
+    let (old, new) = (PolicyTrial::open(&diff.old)?, PolicyTrial::open(&diff.new)?);
     let (Some(mut old), Some(mut new)) = (old, new) else {
         return Ok(Exit::Usage);
     };
@@ -88,7 +88,7 @@ pub(in crate::commands) fn run(diff: &Diff, output: Output) -> Result<Exit, Fail
         Some(path) => Some(judge(path, &mut old, &mut new)?),
         None => None,
     };
-    let report = Report {
+    let report = DiffReport {
         same: old.policy.digest() == new.policy.digest(),
         changes: changes(&old, &new),
         old: side(&diff.old, &old),
@@ -106,15 +106,15 @@ pub(in crate::commands) fn run(diff: &Diff, output: Output) -> Result<Exit, Fail
     out::verdict(if loosened { Exit::Negative } else { Exit::Done }, printed)
 }
 
-fn side(path: &Path, trial: &Trial) -> Side {
+fn side(path: &Path, trial: &PolicyTrial) -> Side {
     Side {
         file: path.display().to_string(),
         digest: hex(&trial.policy.digest()),
     }
 }
 
-fn changes(old: &Trial, new: &Trial) -> Vec<Shown> {
-    let read = |trial: &Trial| {
+fn changes(old: &PolicyTrial, new: &PolicyTrial) -> Vec<ShownChange> {
+    let read = |trial: &PolicyTrial| {
         parse(trial.text.clone(), &ProfileLimits::CALL)
             .expect("a policy that loads is within the bounds of a call")
     };
@@ -128,7 +128,7 @@ fn changes(old: &Trial, new: &Trial) -> Vec<Shown> {
             new,
             text,
         } = change;
-        Shown {
+        ShownChange {
             direction: direction.name(),
             tool,
             old,
@@ -139,12 +139,16 @@ fn changes(old: &Trial, new: &Trial) -> Vec<Shown> {
     shown.collect()
 }
 
-fn judge(path: &Path, old: &mut Trial, new: &mut Trial) -> Result<Calls, Failure> {
-    let mut calls = Calls::default();
+fn judge(
+    path: &Path,
+    old: &mut PolicyTrial,
+    new: &mut PolicyTrial,
+) -> Result<CallDifferences, Failure> {
+    let mut calls = CallDifferences::default();
     each_line(path, |number, bytes| {
         calls.total += 1;
         // What is no call is none for either policy.
-        let Ok(call) = Call::read(bytes) else {
+        let Ok(call) = TrialCall::read(bytes) else {
             return Ok(());
         };
         let (tool, arguments) = (call.tool(), call.arguments());
@@ -161,7 +165,7 @@ fn judge(path: &Path, old: &mut Trial, new: &mut Trial) -> Result<Calls, Failure
             (true, true) | (false, false) => Direction::Neutral,
         };
         if before.verdict != after.verdict || before.rule != after.rule {
-            calls.changed.push(Judged {
+            calls.changed.push(ChangedVerdict {
                 line: number,
                 tool: Some(tool.into_owned()),
                 direction: direction.name(),
@@ -174,8 +178,8 @@ fn judge(path: &Path, old: &mut Trial, new: &mut Trial) -> Result<Calls, Failure
     Ok(calls)
 }
 
-fn text(report: &Report) -> String {
-    let Report {
+fn text(report: &DiffReport) -> String {
+    let DiffReport {
         old,
         new,
         same,
@@ -189,7 +193,7 @@ fn text(report: &Report) -> String {
         text += &format!("old  {}  {}\n", old.digest, findings::shown(&old.file, 400));
         text += &format!("new  {}  {}\n", new.digest, findings::shown(&new.file, 400));
     }
-    for Shown {
+    for ShownChange {
         direction,
         tool,
         old,
@@ -208,10 +212,12 @@ fn text(report: &Report) -> String {
         };
         text += &format!("          {} → {}\n", place(old), place(new));
     }
-    text + &calls.as_ref().map_or_else(String::new, Calls::text)
+    text + &calls
+        .as_ref()
+        .map_or_else(String::new, CallDifferences::text)
 }
 
-impl Calls {
+impl CallDifferences {
     fn text(&self) -> String {
         let Self {
             total,
@@ -220,7 +226,7 @@ impl Calls {
             changed,
         } = self;
         let mut text = String::new();
-        for Judged {
+        for ChangedVerdict {
             line,
             tool,
             direction,

@@ -10,7 +10,9 @@ use serde::Serialize;
 use tollbook_policy::json::{Kind, ProfileLimits, parse_any_numbers};
 use tollbook_policy::{Schema, is_label};
 
-use super::call::{ALLOW, Call, Line, Malformed, Trial, each_line, text_of, whole};
+use super::call::{
+    ALLOW, CallVerdict, MalformedCall, PolicyTrial, TrialCall, each_line, text_of, whole,
+};
 use super::trace;
 use crate::commands::{Exit, Failure, Output, findings, out};
 
@@ -54,12 +56,12 @@ pub(in crate::commands) struct Eval {
 #[derive(Serialize)]
 struct Traced<'t> {
     #[serde(flatten)]
-    line: &'t Line,
-    trace: trace::Shown,
+    line: &'t CallVerdict,
+    trace: trace::ShownTrace,
 }
 
 pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exit, Failure> {
-    let Some(mut trial) = Trial::open(&eval.policy)? else {
+    let Some(mut trial) = PolicyTrial::open(&eval.policy)? else {
         return Ok(Exit::Negative);
     };
     if let Some(path) = &eval.tools {
@@ -87,12 +89,12 @@ pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exi
 
 /// Judges one call, and writes down what came of it.
 fn judge(
-    trial: &mut Trial,
+    trial: &mut PolicyTrial,
     bytes: Vec<u8>,
     eval: &Eval,
     people: bool,
-) -> Result<(Line, String), Failure> {
-    let call = match Call::read(bytes) {
+) -> Result<(CallVerdict, String), Failure> {
+    let call = match TrialCall::read(bytes) {
         Ok(call) => call,
         Err(fault) => return malformed(fault, eval.trace, people),
     };
@@ -104,7 +106,7 @@ fn judge(
             &trial.counters,
             trial.schemas.get(&*tool),
         );
-        trace::Shown::of(&trace, eval.show_values)
+        trace::ShownTrace::of(&trace, eval.show_values)
     });
     let line = trial.judge(&tool, arguments);
     let text = match (people, trace) {
@@ -118,12 +120,16 @@ fn judge(
     Ok((line, text))
 }
 
-fn malformed(fault: Malformed, traced: bool, people: bool) -> Result<(Line, String), Failure> {
+fn malformed(
+    fault: MalformedCall,
+    traced: bool,
+    people: bool,
+) -> Result<(CallVerdict, String), Failure> {
     let line = fault.line();
     let text = if people {
         headline(&line, "-")
     } else if traced {
-        let trace = trace::Shown::default();
+        let trace = trace::ShownTrace::default();
         out::json_line(&Traced { line: &line, trace })?
     } else {
         out::json_line(&line)?
@@ -132,8 +138,8 @@ fn malformed(fault: Malformed, traced: bool, people: bool) -> Result<(Line, Stri
 }
 
 /// Verdict, tool, rule and reason on one line; the message, if any, on the next.
-fn headline(line: &Line, tool: &str) -> String {
-    let Line {
+fn headline(line: &CallVerdict, tool: &str) -> String {
+    let CallVerdict {
         verdict,
         rule,
         pointer: _,

@@ -12,7 +12,7 @@ use tollbook_control::times::time;
 use tollbook_upstream::clock::Clock;
 
 use super::{api_all, read_text};
-use crate::commands::{Exit, Failure, Node, Output, findings, note, out, warn};
+use crate::commands::{Exit, Failure, NodeArgs, Output, findings, note, out, warn};
 use crate::text::spelled_out;
 
 const BAR_CHARS: u64 = 40;
@@ -30,7 +30,7 @@ pub(in crate::commands) struct Rehearse {
     #[arg(long, value_name = "TIME", default_value = "7d")]
     since: String,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {

@@ -12,7 +12,7 @@ use crate::commands::{Exit, Failure, Output, out};
                   `policy check` finds.\n\n\
                   Example:\n  tollbook policy schema > policy.schema.json"
 )]
-pub(in crate::commands) struct Schema {}
+pub(in crate::commands) struct PolicySchemaArgs {}
 
 /// What the checker refuses in the structure of a policy, and a text for each field. Tests hold
 /// its fields and operators to the checker's own.

@@ -5,7 +5,7 @@ use http::Method;
 
 use tollbook_control::admin::api::{SecondPerson, SecondPersonNew, SecondPersonSetting};
 
-use crate::commands::{Exit, Failure, Node, Output, note, one_of, out};
+use crate::commands::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct SetSecondPerson {
@@ -16,7 +16,7 @@ pub(in crate::commands) struct SetSecondPerson {
     #[arg(long, value_name = "REASON", requires = "setting")]
     break_glass: Option<String>,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 pub(super) fn run(

@@ -13,9 +13,9 @@ use tollbook_audit::hex;
 use tollbook_control::admin::api::Finding;
 use tollbook_policy::check;
 
-use self::cases::{Case, Cases, Expect, Step};
+use self::cases::{Cases, Expect, TestCase, TestStep};
 use self::coverage::Coverage;
-use super::call::{Line, Trial, text_of};
+use super::call::{CallVerdict, PolicyTrial, text_of};
 use super::{api_all, trace};
 use crate::commands::{Exit, Failure, Output, findings, note, out};
 
@@ -30,7 +30,7 @@ mod report;
     \"call\": { \"tool\": \"create_refund\", \"arguments\": { \"amount\": 50 } } } ] }\n\n\
     Exit 0 if all is as expected, 3 if anything is not, 2 if a file cannot be used.\n\n\
     Example:\n  tollbook policy test refunds.test.json --junit refunds.xml --require-coverage")]
-pub(in crate::commands) struct Test {
+pub(in crate::commands) struct PolicyTestArgs {
     /// Files of cases, JSON; the policy that each names is looked for beside it
     #[arg(required = true)]
     files: Vec<PathBuf>,
@@ -48,32 +48,32 @@ struct Tested {
     file: String,
     policy: String,
     digest: String,
-    cases: Vec<Outcome>,
+    cases: Vec<CaseResult>,
 }
 
 /// What came of one case.
 #[derive(Debug, Serialize)]
-struct Outcome {
+struct CaseResult {
     name: String,
     line: u32,
     ok: bool,
-    steps: Vec<Judged>,
+    steps: Vec<StepResult>,
 }
 
 /// What came of one call.
 #[derive(Debug, Serialize)]
-struct Judged {
+struct StepResult {
     line: u32,
     ok: bool,
-    expected: Expected,
-    got: Line,
+    expected: ExpectedVerdict,
+    got: CallVerdict,
     /// What decided, and what was expected to; for a call that is not as expected.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     why: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
-struct Expected {
+struct ExpectedVerdict {
     verdict: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     rule: Option<String>,
@@ -85,14 +85,14 @@ struct Expected {
 
 /// All that is reported.
 #[derive(Debug, Serialize)]
-struct Report {
+struct TestReport {
     passed: usize,
     failed: usize,
     files: Vec<Tested>,
     coverage: Vec<Coverage>,
 }
 
-pub(in crate::commands) fn run(test: &Test, output: Output) -> Result<Exit, Failure> {
+pub(in crate::commands) fn run(test: &PolicyTestArgs, output: Output) -> Result<Exit, Failure> {
     let mut files = Vec::new();
     // Files that test one policy cover it together.
     let mut coverage = BTreeMap::new();
@@ -108,7 +108,7 @@ pub(in crate::commands) fn run(test: &Test, output: Output) -> Result<Exit, Fail
     }
     let cases = || files.iter().flat_map(|tested| &tested.cases);
     let failed = cases().filter(|case| !case.ok).count();
-    let report = Report {
+    let report = TestReport {
         passed: cases().count() - failed,
         failed,
         files,
@@ -120,7 +120,7 @@ pub(in crate::commands) fn run(test: &Test, output: Output) -> Result<Exit, Fail
     out::verdict(if bad { Exit::Negative } else { Exit::Done }, printed)
 }
 
-fn print(test: &Test, output: Output, report: &Report) -> Result<(), Failure> {
+fn print(test: &PolicyTestArgs, output: Output, report: &TestReport) -> Result<(), Failure> {
     match test.junit.as_deref() {
         Some(path) if path == Path::new("-") => return out::text(&report::junit(report)),
         Some(path) => {
@@ -165,7 +165,7 @@ fn run_file(
             file,
             policy: String::new(),
             digest: String::new(),
-            cases: cases.into_iter().map(Outcome::of).collect(),
+            cases: cases.into_iter().map(CaseResult::of).collect(),
         }));
     };
     let beside = folder.join(&policy);
@@ -195,14 +195,14 @@ fn run_file(
 }
 
 /// Opens a policy, or says why not; its own findings are told.
-fn open_policy(path: &Path) -> Result<Trial, String> {
+fn open_policy(path: &Path) -> Result<PolicyTrial, String> {
     let shown = path.display();
     let text = text_of(path).map_err(|failure| {
         let why = failure.source().map(ToString::to_string);
         format!("cannot read `{shown}`: {}", why.unwrap_or_default())
     })?;
     match check(&text) {
-        Ok(policy) => Ok(Trial::new(text, policy)),
+        Ok(policy) => Ok(PolicyTrial::new(text, policy)),
         Err(found) => {
             for finding in api_all(&found) {
                 note(findings::render(&shown.to_string(), &text, &finding).trim_end());
@@ -213,16 +213,16 @@ fn open_policy(path: &Path) -> Result<Trial, String> {
 }
 
 /// Counters start at zero and add up over the steps.
-fn run_case(mut case: Case, trial: &mut Trial, covered: &mut Coverage) -> Outcome {
+fn run_case(mut case: TestCase, trial: &mut PolicyTrial, covered: &mut Coverage) -> CaseResult {
     trial.counters = tollbook_policy::Counters::new();
     let steps = case.steps.drain(..);
     case.played
         .extend(steps.map(|step| run_step(step, trial, covered)));
-    Outcome::of(case)
+    CaseResult::of(case)
 }
 
-impl Outcome {
-    fn of(case: Case) -> Self {
+impl CaseResult {
+    fn of(case: TestCase) -> Self {
         Self {
             name: case.name,
             line: case.line,
@@ -232,15 +232,15 @@ impl Outcome {
     }
 }
 
-fn run_step(step: Step, trial: &mut Trial, covered: &mut Coverage) -> Judged {
-    let Step { call, line, expect } = step;
+fn run_step(step: TestStep, trial: &mut PolicyTrial, covered: &mut Coverage) -> StepResult {
+    let TestStep { call, line, expect } = step;
     let (got, trace) = match &call {
         Err(fault) => (fault.line(), None),
         Ok(call) => {
             let (tool, arguments) = (call.tool(), call.arguments());
             let trace = trial.policy.trace(&tool, arguments, &trial.counters);
             covered.count(&trace);
-            let shown = trace::Shown::of(&trace, true);
+            let shown = trace::ShownTrace::of(&trace, true);
             (trial.judge(&tool, arguments), Some(shown))
         }
     };
@@ -248,18 +248,18 @@ fn run_step(step: Step, trial: &mut Trial, covered: &mut Coverage) -> Judged {
     let why = trace
         .filter(|_| !ok)
         .map(|trace| trace.lines_about(expect.rule.as_deref(), &trial.text));
-    Judged {
+    StepResult {
         why: why.unwrap_or_default(),
         ..expect.judge(line, got)
     }
 }
 
 impl Expect {
-    fn judge(self, line: u32, got: Line) -> Judged {
-        Judged {
+    fn judge(self, line: u32, got: CallVerdict) -> StepResult {
+        StepResult {
             line,
             ok: self.is_met(&got),
-            expected: Expected {
+            expected: ExpectedVerdict {
                 verdict: self.verdict,
                 rule: self.rule,
                 reason: self.reason,
@@ -270,7 +270,7 @@ impl Expect {
         }
     }
 
-    fn is_met(&self, got: &Line) -> bool {
+    fn is_met(&self, got: &CallVerdict) -> bool {
         let agrees =
             |wanted: &Option<String>, got: &Option<String>| wanted.is_none() || wanted == got;
         self.verdict == got.verdict

@@ -4,7 +4,8 @@ use serde::Serialize;
 
 use tollbook_policy::json::{Json, Kind, ProfileLimits, Value, parse};
 use tollbook_policy::{
-    LimitCause, Seen, Trace, TracedCondition, TracedLimit, TracedRule, TracedStep, Truth, Why,
+    IndeterminateReason, LimitCause, Trace, TracedCondition, TracedLimit, TracedRule, TracedStep,
+    TracedValue, Truth,
 };
 
 use crate::commands::findings::shown;
@@ -15,7 +16,7 @@ const VALUE_CHARS: usize = 80;
 /// All steps of a decision.
 #[derive(Default, Serialize)]
 #[serde(transparent)]
-pub(super) struct Shown {
+pub(super) struct ShownTrace {
     steps: Vec<ShownStep>,
 }
 
@@ -83,7 +84,7 @@ fn result(denies: bool) -> &'static str {
     if denies { "deny" } else { "pass" }
 }
 
-impl Shown {
+impl ShownTrace {
     pub(super) fn of(trace: &Trace<'_, '_>, with_values: bool) -> Self {
         let steps = trace.steps.iter();
         Self {
@@ -220,9 +221,12 @@ impl ShownCondition {
             decides,
         } = condition;
         let value = match seen {
-            Seen::Value(value) if with_values => Some(shown(value.raw(), VALUE_CHARS)),
-            Seen::Sum(bytes) => Some(bytes.to_string()),
-            Seen::Value(_) | Seen::Absent | Seen::Indeterminate | Seen::NoElements => None,
+            TracedValue::Value(value) if with_values => Some(shown(value.raw(), VALUE_CHARS)),
+            TracedValue::Sum(bytes) => Some(bytes.to_string()),
+            TracedValue::Value(_)
+            | TracedValue::Absent
+            | TracedValue::Indeterminate
+            | TracedValue::NoElements => None,
         };
         Self {
             rule: row.rule.clone(),
@@ -235,8 +239,8 @@ impl ShownCondition {
                 Truth::Indeterminate => "indeterminate",
             },
             found: found(*seen),
-            why: why.map(Why::name),
-            why_text: why.map(Why::text),
+            why: why.map(IndeterminateReason::name),
+            why_text: why.map(IndeterminateReason::text),
             elements: elements.as_ref().map(|all| all.count),
             deciding: elements.as_ref().and_then(|all| all.deciding.clone()),
             value,
@@ -272,13 +276,13 @@ impl ShownCondition {
 }
 
 /// A word for what was found.
-fn found(seen: Seen<'_>) -> &'static str {
+fn found(seen: TracedValue<'_>) -> &'static str {
     match seen {
-        Seen::Absent => "absent",
-        Seen::Sum(_) => "number",
-        Seen::Indeterminate => "indeterminate",
-        Seen::NoElements => "no_elements",
-        Seen::Value(value) => kind(value),
+        TracedValue::Absent => "absent",
+        TracedValue::Sum(_) => "number",
+        TracedValue::Indeterminate => "indeterminate",
+        TracedValue::NoElements => "no_elements",
+        TracedValue::Value(value) => kind(value),
     }
 }
 

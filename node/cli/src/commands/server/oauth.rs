@@ -9,11 +9,11 @@ use tollbook_control::admin::api::{self, BrowserAnswer, ConnectBegun, Disconnect
 use tollbook_control::oauth::connector::ConnectOptions;
 use tollbook_control::oauth::fetch::is_network;
 
-use super::Named;
+use super::ServerNameArgs;
 use crate::browser::{self, Callback};
 use crate::commands::credential::{tell_not_revoked, value};
 use crate::commands::run::{failure, runtime};
-use crate::commands::{Exit, Failure, Node, Output, note, out};
+use crate::commands::{Exit, Failure, NodeArgs, Output, note, out};
 
 /// Bytes of an address that is pasted.
 const PASTED_BYTES_MAX: u64 = 16 << 10;
@@ -63,7 +63,7 @@ pub(in crate::commands) struct ConnectOAuth {
     #[arg(long)]
     headless: bool,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 pub(super) fn connect(asked: ConnectOAuth, output: Output) -> Result<(), Failure> {
@@ -139,7 +139,10 @@ fn pasted() -> Result<String, Failure> {
     })
 }
 
-pub(super) fn disconnect(Named { name, node }: Named, output: Output) -> Result<(), Failure> {
+pub(super) fn disconnect(
+    ServerNameArgs { name, node }: ServerNameArgs,
+    output: Output,
+) -> Result<(), Failure> {
     let ended: Disconnected = node.client()?.delete(&["servers", &name, "oauth"])?;
     tell_not_revoked(&ended.not_revoked);
     out::object(

@@ -3,10 +3,10 @@
 use clap::{Args, ValueEnum};
 use http::Method;
 
-use tollbook_control::admin::api::{self, Header, OnChange, Program, ServerNew};
+use tollbook_control::admin::api::{self, HeaderReference, OnChange, Program, ServerNew};
 
 use super::Transport;
-use super::{Failure, Node, Output, header, one_of, show, warn};
+use super::{Failure, NodeArgs, Output, header, one_of, show, warn};
 
 #[derive(Args, Debug)]
 #[command(
@@ -15,17 +15,17 @@ use super::{Failure, Node, Output, header, one_of, show, warn};
                         file:/etc/tollbook/new.header'\n  \
                         tollbook server set files --stdio -- mcp-files /srv/new"
 )]
-pub(in crate::commands) struct Set {
+pub(in crate::commands) struct ServerSetArgs {
     /// Its name or id
     name: String,
     #[command(flatten)]
-    changes: Changes,
+    changes: ServerChanges,
     #[command(flatten)]
-    node: Node,
+    node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-struct Changes {
+struct ServerChanges {
     /// What to call it from now on
     #[arg(long, value_name = "NAME")]
     rename: Option<String>,
@@ -34,7 +34,7 @@ struct Changes {
     url: Option<String>,
     /// A header for every request, in place of all that it had; may be repeated
     #[arg(long = "header", value_name = "NAME: file:PATH|env:VAR", value_parser = header)]
-    headers: Vec<Header>,
+    headers: Vec<HeaderReference>,
     /// A header of the clients' that goes along, in place of all that did; may be repeated
     #[arg(long = "pass-header", value_name = "NAME", conflicts_with = "stdio")]
     pass_headers: Vec<String>,
@@ -52,13 +52,13 @@ struct Changes {
     stdio: bool,
     /// A variable for the program, in place of all that it had; may be repeated
     #[arg(long = "env", value_name = "NAME: file:PATH|env:VAR", value_parser = header)]
-    environment: Vec<Header>,
+    environment: Vec<HeaderReference>,
     /// A folder that the program may write to, in place of all that it had; may be repeated
     #[arg(long = "write", value_name = "DIR")]
     writes: Vec<String>,
     /// Take all of these away; may be repeated
     #[arg(long, value_enum, value_name = "WHAT")]
-    without: Vec<Part>,
+    without: Vec<ServerListSetting>,
     /// The program and its arguments; no shell reads them
     #[arg(last = true, value_name = "CMD ARG")]
     command: Vec<String>,
@@ -66,7 +66,7 @@ struct Changes {
 
 /// What a server can have several of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Part {
+enum ServerListSetting {
     Env,
     Header,
     Network,
@@ -74,7 +74,7 @@ enum Part {
     Write,
 }
 
-pub(super) fn run(set: Set, output: Output) -> Result<(), Failure> {
+pub(super) fn run(set: ServerSetArgs, output: Output) -> Result<(), Failure> {
     let client = set.node.client()?;
     let path = ["servers", &*set.name];
     let server: api::Server = client.get(&path)?;
@@ -89,7 +89,7 @@ pub(super) fn run(set: Set, output: Output) -> Result<(), Failure> {
 }
 
 /// The whole of what the server is to be. What fits neither kind of server the node refuses.
-fn changed(set: Changes, mut server: api::Server) -> ServerNew {
+fn changed(set: ServerChanges, mut server: api::Server) -> ServerNew {
     // Another kind of server takes nothing over.
     if set.stdio {
         server.url = None;
@@ -104,8 +104,8 @@ fn changed(set: Changes, mut server: api::Server) -> ServerNew {
     let says_program = !(set.command.is_empty()
         && set.environment.is_empty()
         && set.writes.is_empty()
-        && !without(Part::Env)
-        && !without(Part::Write));
+        && !without(ServerListSetting::Env)
+        && !without(ServerListSetting::Write));
     let former = server.program.take();
     let program = (says_program || former.is_some()).then(|| {
         let Program {
@@ -115,8 +115,12 @@ fn changed(set: Changes, mut server: api::Server) -> ServerNew {
         } = former.unwrap_or_default();
         Program {
             command: instead(set.command, command, false),
-            environment: instead(set.environment, environment, without(Part::Env)),
-            writes: instead(set.writes, writes, without(Part::Write)),
+            environment: instead(
+                set.environment,
+                environment,
+                without(ServerListSetting::Env),
+            ),
+            writes: instead(set.writes, writes, without(ServerListSetting::Write)),
         }
     });
     ServerNew {
@@ -124,13 +128,21 @@ fn changed(set: Changes, mut server: api::Server) -> ServerNew {
         url: set.url.or(server.url),
         on_change: set.on_change,
         program,
-        headers: instead(set.headers, server.headers, without(Part::Header)),
+        headers: instead(
+            set.headers,
+            server.headers,
+            without(ServerListSetting::Header),
+        ),
         transport: set.transport.map_or(server.transport, Into::into),
-        networks: instead(set.networks, server.networks, without(Part::Network)),
+        networks: instead(
+            set.networks,
+            server.networks,
+            without(ServerListSetting::Network),
+        ),
         pass_headers: instead(
             set.pass_headers,
             server.pass_headers,
-            without(Part::PassHeader),
+            without(ServerListSetting::PassHeader),
         ),
     }
 }

@@ -10,7 +10,7 @@ use similar::{Algorithm, capture_diff_slices_deadline};
 use tollbook_control::admin::api::{Acceptance, ServerTool, ServerTools};
 use tollbook_policy::json::{ProfileLimits, Value, parse_any_numbers};
 
-use super::{Failure, Named, Output, out, warn};
+use super::{Failure, Output, ServerNameArgs, out, warn};
 use crate::commands::note;
 use crate::text::spelled_out;
 
@@ -23,7 +23,7 @@ const NAME_CHARS: usize = 128;
 #[derive(Args, Debug)]
 pub(in crate::commands) struct ListTools {
     #[command(flatten)]
-    server: Named,
+    server: ServerNameArgs,
     /// Show what is not accepted, word by word: `[-removed-]{+added+}`
     #[arg(long)]
     diff: bool,
@@ -32,7 +32,7 @@ pub(in crate::commands) struct ListTools {
 #[derive(Args, Debug)]
 pub(in crate::commands) struct AcceptTools {
     #[command(flatten)]
-    server: Named,
+    server: ServerNameArgs,
     /// The hash that `server tools` printed; exit 6 if the tools have changed since
     #[arg(long, value_name = "H")]
     hash: String,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Header, OAuthConnection, OnChange, Program, Transport};
+use super::{HeaderReference, OAuthConnection, OnChange, Program, Transport};
 
 /// An upstream server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub struct Server {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oauth: Option<OAuthConnection>,
     /// Sent with every request.
-    pub headers: Vec<Header>,
+    pub headers: Vec<HeaderReference>,
     /// How messages travel to an URL.
     #[serde(default, skip_serializing_if = "Transport::is_usual")]
     pub transport: Transport,

@@ -14,8 +14,8 @@ use tollbook_audit::{Head, Micros};
 use super::{Filter, RecordsWanted, note_reading, push_line};
 use crate::admin::Plane;
 use crate::admin::api::RecordPage;
-use crate::admin::guard::Admin;
-use crate::admin::problem::Refused;
+use crate::admin::guard::Actor;
+use crate::admin::problem::AdminRefusal;
 use crate::admin::respond::{self, Queried};
 
 const LIMIT: usize = 50;
@@ -26,19 +26,19 @@ const STEPS_MAX: usize = 50;
 
 pub(in crate::admin) async fn page(
     State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Admin>,
+    Extension(admin): Extension<Actor>,
     RawQuery(query): RawQuery,
     Queried(asked): Queried<RecordsWanted>,
-) -> Result<Response, Refused> {
+) -> Result<Response, AdminRefusal> {
     let limit = asked.limit.unwrap_or(LIMIT);
     if asked.follow || asked.last.is_some() || !(1..=LIMIT_MAX).contains(&limit) {
-        return Err(Refused::Query {
+        return Err(AdminRefusal::Query {
             reason: "a page has a `limit` of 1 to 500, and neither `follow` nor `last`".to_owned(),
         });
     }
     let permit = Arc::clone(&plane.readers)
         .try_acquire_owned()
-        .map_err(|_| Refused::ReadersBusy)?;
+        .map_err(|_| AdminRefusal::ReadersBusy)?;
     let (filter, size) = plane.replica.read(|state| {
         (
             Filter::new(asked, state.grants(), state.servers()),
@@ -61,7 +61,8 @@ pub(in crate::admin) async fn page(
 /// Index of the first record from this time on; none if the book ends before.
 fn index_at(log: &Path, time: u64) -> io::Result<Option<u64>> {
     let is_late = |bytes: &[u8]| {
-        serde_json::from_slice::<super::Fields<'_>>(bytes).is_ok_and(|fields| fields.t >= time)
+        serde_json::from_slice::<super::FilterFields<'_>>(bytes)
+            .is_ok_and(|fields| fields.t >= time)
     };
     for record in Records::since(log, Micros(time))? {
         let (index, bytes) = record.map_err(io::Error::other)?;

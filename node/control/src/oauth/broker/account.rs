@@ -9,7 +9,7 @@ use tollbook_state::{GATE_ACTOR, Micros, SignIn};
 use super::{TOKENS_WITHIN, TokenBroker};
 use crate::oauth::error::OAuthError;
 use crate::oauth::provider::Provider;
-use crate::oauth::store::Slot;
+use crate::oauth::store::TokenSlot;
 use crate::times::after;
 
 /// How long a sign-in lasts whose provider cannot be asked, since it gave no refresh token.
@@ -55,7 +55,7 @@ impl TokenBroker {
             provider => provider?,
         };
         let (slot, asked, fresh) = (
-            Slot::Provider(owner.to_owned()),
+            TokenSlot::Provider(owner.to_owned()),
             self.store.now(),
             self.people.account_check,
         );

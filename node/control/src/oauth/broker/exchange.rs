@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tollbook_state::PROVIDER_TOKENS;
 use tollbook_state::command::{CredentialId, GrantId};
 use tollbook_upstream::clock::Moment;
-use tollbook_upstream::secret::Kept;
+use tollbook_upstream::secret::StoredCredential;
 
 use super::TokenBroker;
 use crate::oauth::client::Tokens;
@@ -21,7 +21,7 @@ const KEPT_MAX: usize = 65_536;
 /// Seconds that a token is taken to last where the provider does not say.
 const ASSUMED_LIFE_S: u64 = 300;
 /// After a failure, before the provider is asked again.
-const PAUSE: Duration = Duration::from_secs(1);
+const PROVIDER_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// By the credential with the person's own tokens, and the audience. So nothing here outlasts a
 /// sign-out, or reaches somebody who has the same name later.
@@ -70,7 +70,10 @@ impl TokenBroker {
                 error = error.explained(),
                 "no token was exchanged"
             );
-            *failure = Some((clock.moment().after(PAUSE), Arc::clone(error)));
+            *failure = Some((
+                clock.moment().after(PROVIDER_RETRY_PAUSE),
+                Arc::clone(error),
+            ));
         })?;
         tokens.life_s.get_or_insert(ASSUMED_LIFE_S);
         *kept.tokens.lock() = Some(tokens);
@@ -95,14 +98,14 @@ impl TokenBroker {
     }
 
     /// The token that was exchanged for the grant's owner. Its version is the second it was made.
-    pub(super) fn exchanged(&self, grant: &GrantId, audience: &str) -> Option<Kept> {
+    pub(super) fn exchanged(&self, grant: &GrantId, audience: &str) -> Option<StoredCredential> {
         let own = self.store.replica.read(|state| {
             let owner = state.grant(grant)?.owner.as_deref()?;
             Some(state.credential(Some(owner), PROVIDER_TOKENS)?.id)
         })?;
         let kept = self.for_audience(own, audience);
         let tokens = kept.tokens.lock();
-        tokens.as_ref().map(|tokens| Kept {
+        tokens.as_ref().map(|tokens| StoredCredential {
             value: tokens.header(""),
             version: tokens.obtained_us / 1_000_000,
         })

@@ -6,11 +6,11 @@ use futures_util::future::BoxFuture;
 
 use tollbook_state::command::{GrantId, ServerId, SignInId};
 use tollbook_upstream::broker::{Broker, NoToken};
-use tollbook_upstream::secret::{Keeper, Kept, Reference, SecretError};
+use tollbook_upstream::secret::{CredentialStore, Reference, SecretError, StoredCredential};
 
 use super::{TOKENS_WITHIN, TokenBroker};
 use crate::oauth::error::OAuthError;
-use crate::oauth::store::{Slot, StoredTokens};
+use crate::oauth::store::{StoredTokens, TokenSlot};
 
 /// How long a call waits for a renewal while the token that there is would still do.
 const EARLY_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -49,9 +49,9 @@ impl Borrower {
     }
 
     /// Nobody else's tokens stand in for a person's.
-    fn slot(&self) -> Result<Slot, NoToken> {
+    fn slot(&self) -> Result<TokenSlot, NoToken> {
         let each_owner = self.connector.is_some_and(|(_, each_owner)| each_owner);
-        Ok(Slot::Server(
+        Ok(TokenSlot::Server(
             self.server,
             each_owner.then(|| self.owner()).transpose()?,
         ))
@@ -82,7 +82,7 @@ impl TokenBroker {
         })
     }
 
-    fn signed_out(&self, slot: &Slot, server: &ServerId) -> NoToken {
+    fn signed_out(&self, slot: &TokenSlot, server: &ServerId) -> NoToken {
         let name = self.server_name(server);
         NoToken(match slot.owner() {
             Some(_) => format!(
@@ -97,7 +97,7 @@ impl TokenBroker {
     }
 
     /// Tokens that have not ended, renewed if they were due.
-    async fn current(&self, slot: &Slot, server: &ServerId) -> Result<StoredTokens, NoToken> {
+    async fn current(&self, slot: &TokenSlot, server: &ServerId) -> Result<StoredTokens, NoToken> {
         let (signed_out, clock) = (|| self.signed_out(slot, server), self.fetcher.clock);
         let mut stored = self.store.tokens(slot)?.ok_or_else(signed_out)?;
         if stored.tokens.is_due(clock.wall()) {
@@ -130,7 +130,7 @@ impl TokenBroker {
         for audience in audiences {
             let owner = borrower.owner()?;
             let own = self
-                .current(&Slot::Provider(owner.clone()), &borrower.server)
+                .current(&TokenSlot::Provider(owner.clone()), &borrower.server)
                 .await?;
             let exchanged = self.exchange(&owner, &own, audience).await;
             exchanged.map_err(|error| {
@@ -153,7 +153,7 @@ impl Broker for TokenBroker {
         })
     }
 
-    fn bearer(&self, grant: GrantId, url: &str) -> Result<Kept, NoToken> {
+    fn bearer(&self, grant: GrantId, url: &str) -> Result<StoredCredential, NoToken> {
         let borrower = self.borrower(grant, Some(url))?;
         let slot = borrower.slot()?;
         let stored = self
@@ -164,7 +164,7 @@ impl Broker for TokenBroker {
         if self.borrower(grant, Some(url))? != borrower {
             return Err(late());
         }
-        Ok(Kept {
+        Ok(StoredCredential {
             value: stored.tokens.header("Bearer "),
             version: stored.at.version,
         })
@@ -173,7 +173,7 @@ impl Broker for TokenBroker {
     fn replace<'a>(
         &'a self,
         grant: GrantId,
-        refused: &'a Kept,
+        refused: &'a StoredCredential,
     ) -> BoxFuture<'a, Result<bool, NoToken>> {
         Box::pin(async move {
             let borrower = self.borrower(grant, None)?;
@@ -217,8 +217,12 @@ impl Broker for TokenBroker {
     }
 }
 
-impl Keeper for TokenBroker {
-    fn value(&self, grant: &GrantId, reference: &Reference) -> Result<Kept, SecretError> {
+impl CredentialStore for TokenBroker {
+    fn value(
+        &self,
+        grant: &GrantId,
+        reference: &Reference,
+    ) -> Result<StoredCredential, SecretError> {
         let found = if let Reference::Exchange(audience) = reference {
             self.exchanged(grant, audience)
         } else {

@@ -19,7 +19,7 @@ use super::{TOKENS_WITHIN, TokenBroker};
 use crate::oauth::client::{IssuerClient, Tokens};
 use crate::oauth::error::OAuthError;
 use crate::oauth::provider::Provider;
-use crate::oauth::store::{Slot, StoredTokens, is_applied};
+use crate::oauth::store::{StoredTokens, TokenSlot, is_applied};
 
 /// For the issuer's answer, counted from before the lease is proposed.
 const ANSWER_WITHIN: Duration = Duration::from_secs(7);
@@ -28,7 +28,7 @@ const GROUPS_WITHIN: Duration = Duration::from_secs(9);
 /// For a majority to store the answer. It may hold the only refresh token that is still valid.
 const STORED_WITHIN: Duration = Duration::from_secs(120);
 /// Between two looks at a lease of another node, and two tries of a commit.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const LEASE_CHECK_EVERY: Duration = Duration::from_millis(20);
 
 /// Renewals that this node makes or waits for. Each one's token is cancelled when it is over.
 pub(super) type Renewals = Mutex<HashMap<CredentialVersion, CancellationToken>>;
@@ -36,7 +36,7 @@ pub(super) type Renewals = Mutex<HashMap<CredentialVersion, CancellationToken>>;
 /// One renewal.
 struct Renewal {
     broker: Arc<TokenBroker>,
-    slot: Slot,
+    slot: TokenSlot,
     old: StoredTokens,
     after_refusal: bool,
 }
@@ -46,7 +46,7 @@ impl TokenBroker {
     /// then: newer ones, the same ones, or none.
     pub(super) async fn renew(
         &self,
-        slot: &Slot,
+        slot: &TokenSlot,
         old: StoredTokens,
         after_refusal: bool,
         within: Duration,
@@ -83,8 +83,8 @@ impl Renewal {
 
     fn warn(&self, error: &OAuthError, text: &str) {
         let server = match &self.slot {
-            Slot::Provider(_) => None,
-            Slot::Server(server, _) => Some(self.broker.server_name(server)),
+            TokenSlot::Provider(_) => None,
+            TokenSlot::Server(server, _) => Some(self.broker.server_name(server)),
         };
         tracing::warn!(
             server,
@@ -124,21 +124,21 @@ impl Renewal {
                     }
                 }
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(LEASE_CHECK_EVERY).await;
         }
         Err(OAuthError::Late)
     }
 
     async fn client(&self) -> Result<(IssuerClient, Option<Arc<Provider>>), OAuthError> {
         match &self.slot {
-            Slot::Provider(owner) => {
+            TokenSlot::Provider(owner) => {
                 let provider = self.broker.provider_of(owner)?;
                 Ok((
                     self.broker.provider_client(&provider).await?,
                     Some(provider),
                 ))
             }
-            Slot::Server(server, _) => Ok((self.broker.server_client(server)?.0, None)),
+            TokenSlot::Server(server, _) => Ok((self.broker.server_client(server)?.0, None)),
         }
     }
 
@@ -174,9 +174,11 @@ impl Renewal {
         }
         if store.commit(OAuthCommand::SignedOut(of)).await? != CommandResult::NotFound {
             let advice = match self.slot {
-                Slot::Provider(_) => "the provider has ended a person's sign-ins",
-                Slot::Server(_, Some(_)) => "a person must connect again, at `/connect/SERVER`",
-                Slot::Server(_, None) => {
+                TokenSlot::Provider(_) => "the provider has ended a person's sign-ins",
+                TokenSlot::Server(_, Some(_)) => {
+                    "a person must connect again, at `/connect/SERVER`"
+                }
+                TokenSlot::Server(_, None) => {
                     "the gate is signed out; run `tollbook server connect-oauth`"
                 }
             };
@@ -225,7 +227,7 @@ impl Renewal {
                 .await
             {
                 Err(error @ OAuthError::Commit(CommitError::Stopping)) => return Err(error),
-                Ok(CommandResult::Stale) | Err(_) => tokio::time::sleep(LOOK_EVERY).await,
+                Ok(CommandResult::Stale) | Err(_) => tokio::time::sleep(LEASE_CHECK_EVERY).await,
                 Ok(result) => return is_applied(&result).map(drop),
             }
         }

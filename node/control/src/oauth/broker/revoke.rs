@@ -14,7 +14,7 @@ use super::TokenBroker;
 use crate::oauth::client::{IssuerClient, Tokens};
 use crate::oauth::error::OAuthError;
 use crate::oauth::provider::Provider;
-use crate::oauth::store::Slot;
+use crate::oauth::store::TokenSlot;
 
 /// For all requests together: an administrator waits.
 const REVOKED_WITHIN: Duration = Duration::from_secs(20);
@@ -35,9 +35,9 @@ impl TokenBroker {
     /// All tokens for a server.
     pub(crate) fn tokens_of_server(&self, server: ServerId) -> Vec<Revocation> {
         let name = server_tokens(&server);
-        let slots: Vec<Slot> = self.store.replica.read(|state| {
+        let slots: Vec<TokenSlot> = self.store.replica.read(|state| {
             let all = state.credentials().filter(|one| one.name == name);
-            all.map(|one| Slot::Server(server, one.owner.clone()))
+            all.map(|one| TokenSlot::Server(server, one.owner.clone()))
                 .collect()
         });
         slots
@@ -48,11 +48,11 @@ impl TokenBroker {
 
     /// All tokens of a person.
     pub(crate) fn tokens_of_owner(&self, owner: &str) -> Vec<Revocation> {
-        let slots: Vec<Slot> = self.store.replica.read(|state| {
+        let slots: Vec<TokenSlot> = self.store.replica.read(|state| {
             let all = state
                 .connectors()
-                .map(|one| Slot::Server(one.server, Some(owner.to_owned())));
-            all.chain([Slot::Provider(owner.to_owned())]).collect()
+                .map(|one| TokenSlot::Server(one.server, Some(owner.to_owned())));
+            all.chain([TokenSlot::Provider(owner.to_owned())]).collect()
         });
         slots
             .iter()
@@ -60,12 +60,14 @@ impl TokenBroker {
             .collect()
     }
 
-    fn revocation(&self, slot: &Slot) -> Option<Revocation> {
+    fn revocation(&self, slot: &TokenSlot) -> Option<Revocation> {
         let stored = self.store.tokens(slot).transpose()?;
         Some(Revocation(stored.and_then(|stored| {
             let by = match slot {
-                Slot::Provider(owner) => Revoker::Provider(self.provider_of(owner)?),
-                Slot::Server(server, _) => Revoker::Server(self.server_client(server)?.0.into()),
+                TokenSlot::Provider(owner) => Revoker::Provider(self.provider_of(owner)?),
+                TokenSlot::Server(server, _) => {
+                    Revoker::Server(self.server_client(server)?.0.into())
+                }
             };
             Ok((by, stored.tokens))
         })))

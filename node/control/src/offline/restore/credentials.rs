@@ -2,17 +2,17 @@
 
 use zeroize::Zeroizing;
 
-use tollbook_gate::token::{Class, Token};
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{Command, CredentialId, CredentialPut, VaultCommand};
 use tollbook_state::{State, sealed_by};
-use tollbook_upstream::vault::{DataKey, Place, VaultError};
+use tollbook_upstream::vault::{DataKey, SealContext, VaultError};
 
 use super::ACTOR;
 use crate::vault::{by, key_put, new_id};
 
 /// What opens a backup's credentials.
 #[derive(Clone, Debug)]
-pub enum Opens {
+pub enum RestoreKey {
     /// The key for emergencies.
     Recovery(Token),
     /// Of a lost node's `keys/seal.key`.
@@ -20,22 +20,22 @@ pub enum Opens {
 }
 
 /// One of them, open.
-pub(super) struct Open {
+pub(super) struct OpenedCredential {
     name: String,
     owner: Option<String>,
     value: Zeroizing<Vec<u8>>,
 }
 
 /// All of them.
-pub(super) fn open(state: &State, opens: &Opens) -> Result<Vec<Open>, VaultError> {
+pub(super) fn open(state: &State, opens: &RestoreKey) -> Result<Vec<OpenedCredential>, VaultError> {
     let Some(row) = state.vault() else {
         return Ok(Vec::new());
     };
     let unwrapped = |number| {
         let key = row.keys.iter().find(|key| Some(key.number) == number)?;
         match opens {
-            Opens::Recovery(token) => by(token).unwrap(&row.id, &key.recoverable).ok(),
-            Opens::Seal(tokens) => {
+            RestoreKey::Recovery(token) => by(token).unwrap(&row.id, &key.recoverable).ok(),
+            RestoreKey::Seal(tokens) => {
                 let mut opened = tokens
                     .iter()
                     .map(|token| by(token).unwrap(&row.id, &key.wrapped));
@@ -51,12 +51,12 @@ pub(super) fn open(state: &State, opens: &Opens) -> Result<Vec<Open>, VaultError
     let opened = state.credentials().map(|one| {
         let by = sealed_by(&one.sealed);
         let key = keys.iter().find(|key| Some(key.number) == by);
-        let place = Place {
+        let place = SealContext {
             vault: row.id,
             credential: one.id,
             version: one.version,
         };
-        Ok(Open {
+        Ok(OpenedCredential {
             name: one.name.clone(),
             owner: one.owner.clone(),
             value: key.ok_or(VaultError::Closed)?.open(&place, &one.sealed)?,
@@ -66,15 +66,15 @@ pub(super) fn open(state: &State, opens: &Opens) -> Result<Vec<Open>, VaultError
 }
 
 /// Commands that give a new cluster its first data key, and these credentials under it.
-pub(super) fn seal(all: &[Open], seal_key: &Token) -> Result<Vec<Command>, VaultError> {
+pub(super) fn seal(all: &[OpenedCredential], seal_key: &Token) -> Result<Vec<Command>, VaultError> {
     let (vault, key) = (new_id()?, DataKey::generate(1)?);
-    let recovery = Token::generate(Class::Recovery).map_err(|_| VaultError::Random)?;
+    let recovery = Token::generate(TokenClass::Recovery).map_err(|_| VaultError::Random)?;
     let wrapped = by(seal_key).wrap(&vault, &key)?;
     let put = key_put(ACTOR.to_owned(), (vault, &key, wrapped), &recovery, false)?;
     let mut commands = vec![Command::Vault(VaultCommand::KeyPut(put))];
     for one in all {
         let credential = CredentialId(new_id()?.0);
-        let place = Place {
+        let place = SealContext {
             vault,
             credential,
             version: 1,

@@ -10,13 +10,13 @@ use tollbook_state::command::Status;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::challenge_parameter;
 use tollbook_upstream::routes::Route;
-use tollbook_upstream::secret::Kept;
+use tollbook_upstream::secret::StoredCredential;
 use tollbook_upstream::{Outgoing, ReplyBody};
 
 use super::Exchange;
 use crate::answer::refusal::Refusal;
 use crate::answer::trouble;
-use crate::forward::judge::Judged;
+use crate::forward::judge::JudgedReply;
 use crate::forward::send::{authorize, send};
 
 /// What an outcome calls the token of the server's connection.
@@ -29,8 +29,8 @@ impl Exchange<'_> {
         route: &Route,
         outgoing: Outgoing,
         send_by: Moment,
-        bearer: Option<&Kept>,
-    ) -> Result<Response<ReplyBody>, Judged> {
+        bearer: Option<&StoredCredential>,
+    ) -> Result<Response<ReplyBody>, JudgedReply> {
         let mut carried = Vec::from_iter(bearer.map(|sent| (CONNECTION.to_owned(), sent.version)));
         let sent = send(
             self.gate,
@@ -53,7 +53,7 @@ impl Exchange<'_> {
         route: &Route,
         mut outgoing: Outgoing,
         send_by: Moment,
-    ) -> Result<Response<ReplyBody>, Judged> {
+    ) -> Result<Response<ReplyBody>, JudgedReply> {
         let (gate, grant) = (self.gate, self.grant);
         let unsent = |reason| self.not_sent(&reason);
         let bearer = authorize(gate, grant, &mut outgoing).map_err(unsent)?;
@@ -84,9 +84,9 @@ impl Exchange<'_> {
             Err(_late) => Refusal::PastAdmit,
         };
         // The server has seen the call once, so the book must not say that it was never sent.
-        Err(Judged {
+        Err(JudgedReply {
             cause: Some(trouble::http(401)),
-            ..Judged::new(Status::RpcError, Err(refusal))
+            ..JudgedReply::new(Status::RpcError, Err(refusal))
         })
     }
 

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::format;
 
-use super::{Entry, Placed, conditions, placed};
+use super::{LintedTool, Placed, conditions, placed};
 use crate::constant::number;
 use crate::digest::digest;
 use crate::finding::{Findings, code};
@@ -15,7 +15,7 @@ const COMPARED_BYTES_MAX: usize = 8 << 20;
 
 pub(super) fn lint<'d>(
     findings: &mut Findings<'d>,
-    entries: &[Entry<'d>],
+    entries: &[LintedTool<'d>],
     is_brought: &dyn Fn(&str) -> bool,
 ) {
     let star = entries.iter().find(|entry| entry.is_star());
@@ -54,7 +54,7 @@ pub(super) fn lint<'d>(
     }
 }
 
-fn useless_asks<'d>(findings: &mut Findings<'d>, entry: &Entry<'d>, other: &Entry<'d>) {
+fn useless_asks<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>, other: &LintedTool<'d>) {
     for asking in entry.deferred.iter().filter(|rule| rule.read.ask.is_some()) {
         let covers = |plain: &&Placed<'d, Rule>| {
             plain.read.ask.is_none()
@@ -90,8 +90,12 @@ fn implies(narrow: Placed<'_, Condition>, wide: Placed<'_, Condition>) -> bool {
     }
 }
 
-fn useless_redactions<'d>(findings: &mut Findings<'d>, entry: &Entry<'d>, other: &Entry<'d>) {
-    let rules = |of: &Entry<'d>, withholds: bool| {
+fn useless_redactions<'d>(
+    findings: &mut Findings<'d>,
+    entry: &LintedTool<'d>,
+    other: &LintedTool<'d>,
+) {
+    let rules = |of: &LintedTool<'d>, withholds: bool| {
         let all = placed(of.value, "results", &of.tool.results).into_iter();
         all.filter(move |rule| rule.read.withholds == withholds)
             .map(|rule| rule.value)

@@ -7,7 +7,7 @@ use super::Placed;
 use crate::constant::Constant;
 use crate::decide::judge_value;
 use crate::json::{Kind, Value};
-use crate::model::{Condition, Test};
+use crate::model::{Condition, Predicate};
 use crate::number::Decimal;
 
 /// Conditions on one path that are looked at together.
@@ -17,9 +17,9 @@ const VALUES_MAX: usize = 64;
 
 /// Types of values: one bit each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Kinds(u8);
+struct KindSet(u8);
 
-impl Kinds {
+impl KindSet {
     const ALL: Self = Self(0x3f);
     const NONE: Self = Self(0);
 
@@ -99,20 +99,20 @@ impl<'d> Domain<'d> {
 
 /// Whether a warning may try it as often as it likes: a pattern without a table takes its time with
 /// every text.
-pub(super) fn is_cheap(test: &Test) -> bool {
+pub(super) fn is_cheap(test: &Predicate) -> bool {
     match test {
-        Test::Matches(regex) => regex.has_dfa(),
-        Test::Not(test) => is_cheap(test),
-        Test::Contains(_)
-        | Test::Equals(_)
-        | Test::Exists(_)
-        | Test::Greater(_)
-        | Test::Less(_)
-        | Test::MemberOf(_)
-        | Test::Has(_)
-        | Test::Seen(_)
-        | Test::PathIn(_)
-        | Test::UrlIn(_) => true,
+        Predicate::Matches(regex) => regex.has_dfa(),
+        Predicate::Not(test) => is_cheap(test),
+        Predicate::Contains(_)
+        | Predicate::Equals(_)
+        | Predicate::Exists(_)
+        | Predicate::Greater(_)
+        | Predicate::Less(_)
+        | Predicate::MemberOf(_)
+        | Predicate::Has(_)
+        | Predicate::Seen(_)
+        | Predicate::PathIn(_)
+        | Predicate::UrlIn(_) => true,
     }
 }
 
@@ -122,8 +122,8 @@ fn holds(conditions: &[Placed<'_, Condition>], value: Value<'_>) -> bool {
 }
 
 /// What a test says of a value that is there; None if it cannot judge it.
-pub(super) fn asked(test: &Test, value: Value<'_>) -> Option<bool> {
-    if let Test::Exists(wanted) = test {
+pub(super) fn asked(test: &Predicate, value: Value<'_>) -> Option<bool> {
+    if let Predicate::Exists(wanted) = test {
         return Some(*wanted);
     }
     judge_value(test, value)
@@ -131,14 +131,14 @@ pub(super) fn asked(test: &Test, value: Value<'_>) -> Option<bool> {
 
 /// Whether certainly no value makes all of them true.
 fn is_empty(conditions: &[Placed<'_, Condition>]) -> bool {
-    let absent = |one: &Placed<'_, Condition>| matches!(one.read.test, Test::Exists(false));
+    let absent = |one: &Placed<'_, Condition>| matches!(one.read.test, Predicate::Exists(false));
     if conditions.iter().any(absent) {
         // Every other condition is false for what is absent.
         return conditions.iter().any(|one| !absent(one));
     }
     match values(conditions) {
         Some(values) => values.is_empty(),
-        None => kinds(conditions) == Kinds::NONE || crossed(conditions),
+        None => kinds(conditions) == KindSet::NONE || crossed(conditions),
     }
 }
 
@@ -156,82 +156,88 @@ fn values<'d>(conditions: &[Placed<'d, Condition>]) -> Option<Vec<Value<'d>>> {
 fn named<'d>(condition: Placed<'d, Condition>) -> Option<Vec<Value<'d>>> {
     let operand = condition.value.get("value")?;
     match &condition.read.test {
-        Test::Equals(_) => Some([operand].into()),
-        Test::MemberOf(_) => Some(operand.elements().collect()),
-        Test::Contains(_)
-        | Test::Exists(_)
-        | Test::Greater(_)
-        | Test::Less(_)
-        | Test::Matches(_)
-        | Test::Not(_)
-        | Test::Has(_)
-        | Test::Seen(_)
-        | Test::PathIn(_)
-        | Test::UrlIn(_) => None,
+        Predicate::Equals(_) => Some([operand].into()),
+        Predicate::MemberOf(_) => Some(operand.elements().collect()),
+        Predicate::Contains(_)
+        | Predicate::Exists(_)
+        | Predicate::Greater(_)
+        | Predicate::Less(_)
+        | Predicate::Matches(_)
+        | Predicate::Not(_)
+        | Predicate::Has(_)
+        | Predicate::Seen(_)
+        | Predicate::PathIn(_)
+        | Predicate::UrlIn(_) => None,
     }
 }
 
 /// Types of values that all of them can be true for.
-fn kinds(conditions: &[Placed<'_, Condition>]) -> Kinds {
+fn kinds(conditions: &[Placed<'_, Condition>]) -> KindSet {
     conditions
         .iter()
-        .fold(Kinds::ALL, |kinds, one| kinds.and(judged_kinds(*one)))
+        .fold(KindSet::ALL, |kinds, one| kinds.and(judged_kinds(*one)))
 }
 
 /// Types of values that a condition can judge; a test and its opposite judge the same.
-fn judged_kinds(condition: Placed<'_, Condition>) -> Kinds {
+fn judged_kinds(condition: Placed<'_, Condition>) -> KindSet {
     let operand = condition.value.get("value");
     let mut test = &condition.read.test;
-    if let Test::Not(inner) = test {
+    if let Predicate::Not(inner) = test {
         test = inner;
     }
     match test {
-        Test::Contains(Constant::Text(_)) => Kinds::of([Kind::String, Kind::Array].into_iter()),
-        Test::Contains(_) => Kinds::one(Kind::Array),
-        Test::Equals(constant) => Kinds::one(constant.kind()),
-        Test::Exists(_) | Test::Has(_) | Test::Seen(_) | Test::Not(_) => Kinds::ALL,
-        Test::Greater(_) | Test::Less(_) => Kinds::one(Kind::Number),
-        Test::Matches(_) | Test::PathIn(_) | Test::UrlIn(_) => Kinds::one(Kind::String),
-        Test::MemberOf(_) => {
+        Predicate::Contains(Constant::Text(_)) => {
+            KindSet::of([Kind::String, Kind::Array].into_iter())
+        }
+        Predicate::Contains(_) => KindSet::one(Kind::Array),
+        Predicate::Equals(constant) => KindSet::one(constant.kind()),
+        Predicate::Exists(_) | Predicate::Has(_) | Predicate::Seen(_) | Predicate::Not(_) => {
+            KindSet::ALL
+        }
+        Predicate::Greater(_) | Predicate::Less(_) => KindSet::one(Kind::Number),
+        Predicate::Matches(_) | Predicate::PathIn(_) | Predicate::UrlIn(_) => {
+            KindSet::one(Kind::String)
+        }
+        Predicate::MemberOf(_) => {
             let members = operand.into_iter().flat_map(Value::elements);
-            Kinds::of(members.map(Value::kind))
+            KindSet::of(members.map(Value::kind))
         }
     }
 }
 
 /// A bound, and whether it is itself within.
-type Bound = (Decimal, bool);
+type RangeEnd = (Decimal, bool);
 
 /// Whether a lower bound lies above an upper one.
 fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
-    let (mut lower, mut upper): (Option<Bound>, Option<Bound>) = (None, None);
+    let (mut lower, mut upper): (Option<RangeEnd>, Option<RangeEnd>) = (None, None);
     for condition in conditions {
         let (bound, is_lower) = match &condition.read.test {
-            Test::Greater(bound) => ((*bound, false), true),
-            Test::Less(bound) => ((*bound, false), false),
-            Test::Not(test) => match &**test {
-                Test::Less(bound) => ((*bound, true), true),
-                Test::Greater(bound) => ((*bound, true), false),
-                Test::Contains(_)
-                | Test::Equals(_)
-                | Test::Exists(_)
-                | Test::Matches(_)
-                | Test::MemberOf(_)
-                | Test::Not(_)
-                | Test::Has(_)
-                | Test::Seen(_)
-                | Test::PathIn(_)
-                | Test::UrlIn(_) => continue,
+            Predicate::Greater(bound) => ((*bound, false), true),
+            Predicate::Less(bound) => ((*bound, false), false),
+            Predicate::Not(test) => match &**test {
+                Predicate::Less(bound) => ((*bound, true), true),
+                Predicate::Greater(bound) => ((*bound, true), false),
+                Predicate::Contains(_)
+                | Predicate::Equals(_)
+                | Predicate::Exists(_)
+                | Predicate::Matches(_)
+                | Predicate::MemberOf(_)
+                | Predicate::Not(_)
+                | Predicate::Has(_)
+                | Predicate::Seen(_)
+                | Predicate::PathIn(_)
+                | Predicate::UrlIn(_) => continue,
             },
-            Test::Contains(_)
-            | Test::Equals(_)
-            | Test::Exists(_)
-            | Test::Matches(_)
-            | Test::MemberOf(_)
-            | Test::Has(_)
-            | Test::Seen(_)
-            | Test::PathIn(_)
-            | Test::UrlIn(_) => continue,
+            Predicate::Contains(_)
+            | Predicate::Equals(_)
+            | Predicate::Exists(_)
+            | Predicate::Matches(_)
+            | Predicate::MemberOf(_)
+            | Predicate::Has(_)
+            | Predicate::Seen(_)
+            | Predicate::PathIn(_)
+            | Predicate::UrlIn(_) => continue,
         };
         let side = if is_lower { &mut lower } else { &mut upper };
         let tighter = side.is_none_or(|(own, within)| {

@@ -7,9 +7,9 @@ use core::cell::Cell;
 use core::fmt::Write as _;
 
 use super::domain::{asked, is_cheap};
-use super::{Entry, Placed, conditions};
+use super::{LintedTool, Placed, conditions};
 use crate::json::{Json, ProfileLimits, parse_syntax};
-use crate::model::{Condition, Rule, Test};
+use crate::model::{Condition, Predicate, Rule};
 use crate::path::Path;
 
 /// Conditions that one probe may meet: a tool with more is not probed.
@@ -19,21 +19,21 @@ const JUDGED_MAX: usize = 8_192;
 
 /// The rules of a tool that look at one path.
 pub(super) struct Guard<'d> {
-    require: Vec<&'d Test>,
+    require: Vec<&'d Predicate>,
     /// Rules of `deny_if` that look at nothing else.
-    deny_if: Vec<Vec<&'d Test>>,
+    deny_if: Vec<Vec<&'d Predicate>>,
     /// Conditions that were judged.
     judged: Cell<usize>,
 }
 
 impl<'d> Guard<'d> {
     /// None if they are too many to try texts on.
-    pub(super) fn of(entry: &Entry<'d>, path: &Path) -> Option<Self> {
+    pub(super) fn of(entry: &LintedTool<'d>, path: &Path) -> Option<Self> {
         let is_here = |condition: &&'d Condition| condition.path.steps == path.steps;
         let tests = |rule: &'d Rule| rule.conditions.iter().map(|condition| &condition.test);
         let all = entry.require.iter().flat_map(|rule| &rule.read.conditions);
-        let require: Vec<&Test> = all.filter(is_here).map(|one| &one.test).collect();
-        let deny_if: Vec<Vec<&Test>> = entry
+        let require: Vec<&Predicate> = all.filter(is_here).map(|one| &one.test).collect();
+        let deny_if: Vec<Vec<&Predicate>> = entry
             .deny_if
             .iter()
             .filter(|rule| rule.read.conditions.iter().all(|one| is_here(&one)))
@@ -55,7 +55,7 @@ impl<'d> Guard<'d> {
             return false;
         };
         let value = json.root();
-        let all = |test: &&Test| asked(test, value) == Some(true);
+        let all = |test: &&Predicate| asked(test, value) == Some(true);
         self.require.iter().all(all) && !self.denies_json(&json)
     }
 
@@ -79,7 +79,7 @@ impl<'d> Guard<'d> {
     }
 
     fn denies_json(&self, json: &Json) -> bool {
-        let not_false = |test: &&Test| asked(test, json.root()) != Some(false);
+        let not_false = |test: &&Predicate| asked(test, json.root()) != Some(false);
         self.deny_if.iter().any(|rule| rule.iter().all(not_false))
     }
 
@@ -91,7 +91,7 @@ impl<'d> Guard<'d> {
 
 /// A condition, and the part that it has in a decision.
 #[derive(Clone, Copy)]
-pub(super) struct Part<'d> {
+pub(super) struct GuardCondition<'d> {
     pub(super) condition: Placed<'d, Condition>,
     pub(super) in_require: bool,
     /// Its rule has no other.
@@ -99,9 +99,11 @@ pub(super) struct Part<'d> {
 }
 
 /// All conditions of a tool, in the order of the decision.
-pub(super) fn all_conditions<'e, 'd>(entry: &'e Entry<'d>) -> impl Iterator<Item = Part<'d>> + 'e {
+pub(super) fn all_conditions<'e, 'd>(
+    entry: &'e LintedTool<'d>,
+) -> impl Iterator<Item = GuardCondition<'d>> + 'e {
     let of = |rule: Placed<'d, Rule>, in_require| {
-        conditions(rule).map(move |condition| Part {
+        conditions(rule).map(move |condition| GuardCondition {
             condition,
             in_require,
             is_alone: rule.read.conditions.len() == 1,

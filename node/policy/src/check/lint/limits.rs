@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::{Entry, Placed};
+use super::{LintedTool, Placed};
 use crate::check::fields::quoted;
 use crate::finding::{Findings, code};
 use crate::model::{Amount, Limit, Scope, Window};
@@ -14,20 +14,20 @@ use crate::model::{Amount, Limit, Scope, Window};
 const CHARGING_MAX: usize = 64;
 
 /// What a counter is told from others by.
-type Key<'d> = (&'d str, Scope, Window);
+type CounterIdentity<'d> = (&'d str, Scope, Window);
 
 pub(super) fn lint<'d>(
     findings: &mut Findings<'d>,
-    entries: &[Entry<'d>],
+    entries: &[LintedTool<'d>],
     hidden: &BTreeSet<&str>,
 ) {
     let star = entries.iter().find(|entry| entry.is_star());
     let star = star.map(|star| star.limits.as_slice()).unwrap_or_default();
-    let reached: Vec<&Entry<'d>> = entries
+    let reached: Vec<&LintedTool<'d>> = entries
         .iter()
         .filter(|entry| entry.is_reached(hidden))
         .collect();
-    let mut charging: BTreeMap<Key<'d>, Vec<&[Placed<'d, Limit>]>> = BTreeMap::new();
+    let mut charging: BTreeMap<CounterIdentity<'d>, Vec<&[Placed<'d, Limit>]>> = BTreeMap::new();
     for entry in &reached {
         for limit in &entry.limits {
             let all = charging.entry(key(limit.read)).or_default();
@@ -43,7 +43,7 @@ pub(super) fn lint<'d>(
     }
 }
 
-fn key(limit: &Limit) -> Key<'_> {
+fn key(limit: &Limit) -> CounterIdentity<'_> {
     (&limit.counter, limit.scope, limit.window)
 }
 
@@ -79,7 +79,7 @@ fn idle<'d>(
     limit: Placed<'d, Limit>,
     own: &[Placed<'d, Limit>],
     star: &[Placed<'d, Limit>],
-    charging: &BTreeMap<Key<'d>, Vec<&[Placed<'d, Limit>]>>,
+    charging: &BTreeMap<CounterIdentity<'d>, Vec<&[Placed<'d, Limit>]>>,
 ) {
     let covers = |other: &&Placed<'d, Limit>| {
         let (one, other) = (limit.read, other.read);

@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use self::pattern::Patterns;
 use crate::finding::{Findings, Severity, code};
 use crate::json::Value;
-use crate::model::{Document, Limit, Rule, Tool};
+use crate::model::{Document, Limit, Rule, ToolRules};
 
 /// A rule, and the text that it was read from.
 struct Placed<'d, T> {
@@ -37,11 +37,11 @@ impl<T> Clone for Placed<'_, T> {
 impl<T> Copy for Placed<'_, T> {}
 
 /// A tool, its rules and limits with their places.
-struct Entry<'d> {
+struct LintedTool<'d> {
     /// The key.
     name: Value<'d>,
     value: Value<'d>,
-    tool: &'d Tool,
+    tool: &'d ToolRules,
     require: Vec<Placed<'d, Rule>>,
     /// Those that the arguments alone decide.
     deny_if: Vec<Placed<'d, Rule>>,
@@ -50,8 +50,8 @@ struct Entry<'d> {
     limits: Vec<Placed<'d, Limit>>,
 }
 
-impl<'d> Entry<'d> {
-    fn of((name, value): (Value<'d>, Value<'d>), tool: &'d Tool) -> Self {
+impl<'d> LintedTool<'d> {
+    fn of((name, value): (Value<'d>, Value<'d>), tool: &'d ToolRules) -> Self {
         let (deferred, deny_if) = placed(value, "deny_if", &tool.deny_if)
             .into_iter()
             .partition(|rule| rule.read.is_deferred());
@@ -111,9 +111,9 @@ pub(super) fn lint<'d>(
 ) {
     let hidden: BTreeSet<&str> = document.hide.iter().map(Box::as_ref).collect();
     let tools = root.get("tools").into_iter().flat_map(Value::entries);
-    let entries: Vec<Entry<'d>> = tools
+    let entries: Vec<LintedTool<'d>> = tools
         .zip(&document.tools)
-        .map(|(entry, tool)| Entry::of(entry, tool))
+        .map(|(entry, tool)| LintedTool::of(entry, tool))
         .collect();
     whole::lint(findings, root, document, &entries, &hidden);
     limits::lint(findings, &entries, &hidden);

@@ -6,16 +6,16 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::Entry;
-use super::guard::{Guard, Part, all_conditions};
-use super::subject::Subject;
+use super::LintedTool;
+use super::guard::{Guard, GuardCondition, all_conditions};
+use super::subject::TextMeaning;
 use super::texts::{and, find_open};
 use crate::check::fields::shortened;
 use crate::finding::{Findings, Spot, code};
-use crate::goregex::{GoRegex, Hole, Shape};
+use crate::goregex::{GoRegex, Hole, ParsedPattern};
 use crate::json::Value;
-use crate::model::Test;
-use crate::place::{Directories, Places};
+use crate::model::Predicate;
+use crate::place::{AllowedUrls, Directories};
 
 mod ascii;
 
@@ -47,15 +47,15 @@ struct Subjected<'d, 'g> {
     path: &'d str,
     pattern: &'g str,
     regex: &'d GoRegex,
-    subject: Subject,
-    shape: &'g Shape,
+    subject: TextMeaning,
+    shape: &'g ParsedPattern,
     guard: &'g Guard<'d>,
     /// Said after the help, if the pattern stands elsewhere too.
     elsewhere: String,
 }
 
 impl<'d> Patterns<'d> {
-    pub(super) fn of(entries: &[Entry<'d>]) -> Self {
+    pub(super) fn of(entries: &[LintedTool<'d>]) -> Self {
         let mut counts = BTreeMap::new();
         for listed in entries.iter().flat_map(all_conditions).filter_map(listed) {
             *counts.entry(listed.key).or_default() += 1;
@@ -67,11 +67,11 @@ impl<'d> Patterns<'d> {
         }
     }
 
-    pub(super) fn lint(&mut self, findings: &mut Findings<'d>, entry: &Entry<'d>) {
+    pub(super) fn lint(&mut self, findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
         if entry.conditions() > CONDITIONS_MAX {
             return;
         }
-        for Listed { part, regex, key } in all_conditions(entry).filter_map(listed) {
+        for PatternCondition { part, regex, key } in all_conditions(entry).filter_map(listed) {
             let condition = part.condition;
             let Some(value) = condition.value.get("value") else {
                 continue;
@@ -82,7 +82,7 @@ impl<'d> Patterns<'d> {
             let Some(guard) = Guard::of(entry, &condition.read.path) else {
                 continue;
             };
-            let Some(shape) = Shape::of(&key.1) else {
+            let Some(shape) = ParsedPattern::of(&key.1) else {
                 continue;
             };
             let count = self.counts.get(&key).copied().unwrap_or(1);
@@ -92,7 +92,7 @@ impl<'d> Patterns<'d> {
                 path: &condition.read.path.text,
                 pattern: &key.1,
                 regex,
-                subject: Subject::of(&condition.read.path, &key.1),
+                subject: TextMeaning::of(&condition.read.path, &key.1),
                 shape: &shape,
                 guard: &guard,
                 elsewhere: match count {
@@ -103,7 +103,7 @@ impl<'d> Patterns<'d> {
             let (is_allowlist, _) = key;
             if is_allowlist {
                 subjected.allowlist(findings);
-            } else if subjected.subject == Subject::Address {
+            } else if subjected.subject == TextMeaning::Address {
                 subjected.denylist(findings);
             }
             subjected.ascii(findings, is_allowlist);
@@ -114,30 +114,30 @@ impl<'d> Patterns<'d> {
 }
 
 /// A condition with a pattern.
-struct Listed<'d> {
-    part: Part<'d>,
+struct PatternCondition<'d> {
+    part: GuardCondition<'d>,
     regex: &'d GoRegex,
     /// Whether the pattern says what may pass, and the pattern.
     key: (bool, Cow<'d, str>),
 }
 
 /// What a call must match is an allowlist, and so is a `deny_if` of all that does not match.
-fn listed<'d>(part: Part<'d>) -> Option<Listed<'d>> {
+fn listed<'d>(part: GuardCondition<'d>) -> Option<PatternCondition<'d>> {
     let (test, matches) = match &part.condition.read.test {
-        Test::Not(test) => (&**test, false),
-        test @ (Test::Contains(_)
-        | Test::Equals(_)
-        | Test::Exists(_)
-        | Test::Greater(_)
-        | Test::Less(_)
-        | Test::Matches(_)
-        | Test::MemberOf(_)
-        | Test::Has(_)
-        | Test::Seen(_)
-        | Test::PathIn(_)
-        | Test::UrlIn(_)) => (test, true),
+        Predicate::Not(test) => (&**test, false),
+        test @ (Predicate::Contains(_)
+        | Predicate::Equals(_)
+        | Predicate::Exists(_)
+        | Predicate::Greater(_)
+        | Predicate::Less(_)
+        | Predicate::Matches(_)
+        | Predicate::MemberOf(_)
+        | Predicate::Has(_)
+        | Predicate::Seen(_)
+        | Predicate::PathIn(_)
+        | Predicate::UrlIn(_)) => (test, true),
     };
-    let Test::Matches(regex) = test else {
+    let Predicate::Matches(regex) = test else {
         return None;
     };
     // Beside other conditions, what does not match is only a part of what is denied.
@@ -145,7 +145,7 @@ fn listed<'d>(part: Part<'d>) -> Option<Listed<'d>> {
         return None;
     }
     let pattern = part.condition.value.get("value")?.as_str()?;
-    Some(Listed {
+    Some(PatternCondition {
         part,
         regex,
         key: (part.in_require == matches, pattern),
@@ -220,24 +220,24 @@ impl<'d> Subjected<'d, '_> {
         };
         let path = shortened(self.path).replace('"', "\\\"");
         match (self.subject, list) {
-            (Subject::Address, Some(list)) => format!(
+            (TextMeaning::Address, Some(list)) => format!(
                 "{place}write {{\"path\": \"{path}\", \"op\": \"url_in\", \"value\": {list}}}, \
                  which reads the address"
             ),
-            (Subject::Address, None) => "use `url_in` with a list such as \
+            (TextMeaning::Address, None) => "use `url_in` with a list such as \
                  [\"https://docs.example.com/\"], which reads the address"
                 .into(),
-            (Subject::File, Some(list)) => format!(
+            (TextMeaning::File, Some(list)) => format!(
                 "{place}write {{\"path\": \"{path}\", \"op\": \"path_in\", \"value\": {list}}}, \
                  which resolves `..`"
             ),
-            (Subject::File, None) => "use `path_in` with a list of directories such as \
+            (TextMeaning::File, None) => "use `path_in` with a list of directories such as \
                  [\"/srv/data\"], which resolves `..`"
                 .into(),
-            (Subject::Command | Subject::Text, _) if !start => {
+            (TextMeaning::Command | TextMeaning::Text, _) if !start => {
                 "write all of the text: `^(?:` … `)$`, without the flag `m`".into()
             }
-            (Subject::Command | Subject::Text, _) => "end it with the characters that may \
+            (TextMeaning::Command | TextMeaning::Text, _) => "end it with the characters that may \
                  follow, and `$`: such as `[A-Za-z0-9_-]+$`"
                 .into(),
         }
@@ -252,19 +252,19 @@ impl<'d> Subjected<'d, '_> {
         let list: Option<Vec<String>> = texts
             .iter()
             .map(|text| match self.subject {
-                Subject::Address => address(text),
-                Subject::File => text.strip_suffix('/').map(|directory| match directory {
+                TextMeaning::Address => address(text),
+                TextMeaning::File => text.strip_suffix('/').map(|directory| match directory {
                     "" => "/".into(),
                     directory => directory.into(),
                 }),
-                Subject::Command | Subject::Text => None,
+                TextMeaning::Command | TextMeaning::Text => None,
             })
             .collect();
         let list = list?;
         let loads = match self.subject {
-            Subject::Address => Places::of(list.iter().map(|one| &**one)).is_ok(),
-            Subject::File => Directories::of(list.iter().map(|one| &**one)).is_ok(),
-            Subject::Command | Subject::Text => false,
+            TextMeaning::Address => AllowedUrls::of(list.iter().map(|one| &**one)).is_ok(),
+            TextMeaning::File => Directories::of(list.iter().map(|one| &**one)).is_ok(),
+            TextMeaning::Command | TextMeaning::Text => false,
         };
         (loads && !list.is_empty()).then_some(list)
     }
@@ -274,7 +274,7 @@ impl<'d> Subjected<'d, '_> {
         let holes = self.shape.holes(WAYS_MAX);
         let open: Vec<&Hole<'_>> = holes
             .iter()
-            .filter(|hole| hole.is_anything() || self.subject == Subject::Address)
+            .filter(|hole| hole.is_anything() || self.subject == TextMeaning::Address)
             .collect();
         let fillings = self.subject.fillings();
         let mut texts = self.filled(&open, fillings);
@@ -283,20 +283,22 @@ impl<'d> Subjected<'d, '_> {
             .copied()
             .filter(|hole| hole.is_anything())
             .collect();
-        if texts.is_empty() && self.subject == Subject::Address {
+        if texts.is_empty() && self.subject == TextMeaning::Address {
             texts = self.dots(&dots);
         }
         let repeated = dots.iter().any(|hole| hole.repeats);
-        if !texts.is_empty() || (self.subject == Subject::Text && repeated) {
+        if !texts.is_empty() || (self.subject == TextMeaning::Text && repeated) {
             let message = format!(
                 "the pattern lets anything through in one place{}",
                 passes(&texts)
             );
             let help = match self.subject {
-                Subject::Address => self.rewritten(true),
-                Subject::Command | Subject::File | Subject::Text => "list the characters that \
+                TextMeaning::Address => self.rewritten(true),
+                TextMeaning::Command | TextMeaning::File | TextMeaning::Text => {
+                    "list the characters that \
                      may stand there, such as `[A-Za-z0-9_-]*`, or the whole texts"
-                    .into(),
+                        .into()
+                }
             };
             let help = format!("{help}{}", self.elsewhere);
             let spot = match find_open(self.pattern) {
@@ -346,7 +348,7 @@ impl<'d> Subjected<'d, '_> {
 
     /// A class with `.` and `/` lets `..` through.
     fn parents(&self, findings: &mut Findings<'d>, holes: &[&Hole<'_>]) {
-        if self.subject == Subject::Address {
+        if self.subject == TextMeaning::Address {
             return;
         }
         let texts = self.filled(holes, &["../../.env", "../../env", "../x"]);
@@ -355,10 +357,12 @@ impl<'d> Subjected<'d, '_> {
         };
         let message = format!("`..` passes the pattern: {} does", shown(text));
         let help = match self.subject {
-            Subject::File => self.rewritten(true),
-            Subject::Address | Subject::Command | Subject::Text => "add a condition on the same \
+            TextMeaning::File => self.rewritten(true),
+            TextMeaning::Address | TextMeaning::Command | TextMeaning::Text => {
+                "add a condition on the same \
                  path: {\"op\": \"not_contains\", \"value\": \"..\"}"
-                .into(),
+                    .into()
+            }
         };
         let help = format!("{help}{}", self.elsewhere);
         findings.warning(code::WARN_PARENT, self.value, message, help);
@@ -411,10 +415,10 @@ impl<'d> Subjected<'d, '_> {
 }
 
 /// The example with the ending, where that leads elsewhere.
-fn ended(subject: Subject, example: &str, ending: &str) -> Option<String> {
+fn ended(subject: TextMeaning, example: &str, ending: &str) -> Option<String> {
     let is_parent = ending.starts_with("../");
     let leads_elsewhere = match subject {
-        Subject::Address => {
+        TextMeaning::Address => {
             let after = example.split("://").nth(1).unwrap_or_default();
             match is_parent {
                 // Above the root of a host there is nothing.
@@ -422,8 +426,8 @@ fn ended(subject: Subject, example: &str, ending: &str) -> Option<String> {
                 false => !after.contains('/'),
             }
         }
-        Subject::Text => !is_parent || example.ends_with('/'),
-        Subject::Command | Subject::File => true,
+        TextMeaning::Text => !is_parent || example.ends_with('/'),
+        TextMeaning::Command | TextMeaning::File => true,
     };
     let slash = is_parent && !example.ends_with('/');
     let text = [example, if slash { "/" } else { "" }, ending].concat();

@@ -8,13 +8,13 @@ use alloc::vec::Vec;
 
 use super::domain::{Domain, asked, is_cheap};
 use super::guard::all_conditions;
-use super::{Entry, Placed, conditions};
+use super::{LintedTool, Placed, conditions};
 use crate::check::fields::{quoted, shortened};
 use crate::digest::digest;
 use crate::finding::{Findings, code};
 use crate::json::Value;
-use crate::model::{Condition, Rule, Test};
-use crate::path::{Path, Step};
+use crate::model::{Condition, Predicate, Rule};
+use crate::path::{Path, PathStep};
 
 /// Rules of one tool that are compared; a tool with more is not looked over.
 const RULES_MAX: usize = 512;
@@ -36,8 +36,8 @@ impl Default for Comparisons {
 impl Comparisons {
     /// Whether there is enough left for the rules of a tool and those of `*`: each value that a
     /// condition names may meet all conditions on its path.
-    fn take(&mut self, entry: &Entry<'_>, star: Option<&Entry<'_>>) -> bool {
-        let rules = |entry: &Entry<'_>| entry.value.raw().len();
+    fn take(&mut self, entry: &LintedTool<'_>, star: Option<&LintedTool<'_>>) -> bool {
+        let rules = |entry: &LintedTool<'_>| entry.value.raw().len();
         let bytes = rules(entry) + star.map_or(0, rules);
         let mut on_path: BTreeMap<&str, usize> = BTreeMap::new();
         for part in star.into_iter().chain([entry]).flat_map(all_conditions) {
@@ -51,7 +51,7 @@ impl Comparisons {
 }
 
 /// Rules beside a tool's `deny`.
-pub(super) fn beside_deny<'d>(findings: &mut Findings<'d>, entry: &Entry<'d>) {
+pub(super) fn beside_deny<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
     // Lists that say nothing are no rules.
     let silent = [
         ("require", entry.require.is_empty()),
@@ -74,12 +74,12 @@ pub(super) fn beside_deny<'d>(findings: &mut Findings<'d>, entry: &Entry<'d>) {
 /// Takes what it may compare from `left`.
 pub(super) fn lint<'d>(
     findings: &mut Findings<'d>,
-    entry: &Entry<'d>,
-    star: Option<&Entry<'d>>,
+    entry: &LintedTool<'d>,
+    star: Option<&LintedTool<'d>>,
     left: &mut Comparisons,
 ) {
     let rules = entry.require.len() + entry.deny_if.len();
-    let conditions_all = entry.conditions() + star.map_or(0, Entry::conditions);
+    let conditions_all = entry.conditions() + star.map_or(0, LintedTool::conditions);
     if rules > RULES_MAX || conditions_all > CONDITIONS_MAX {
         return;
     }
@@ -117,7 +117,7 @@ pub(super) fn lint<'d>(
 /// Paths of which no value passes: the tool might as well have a `deny`.
 fn impossible<'d>(
     findings: &mut Findings<'d>,
-    entry: &Entry<'d>,
+    entry: &LintedTool<'d>,
     domains: &BTreeMap<&str, Domain<'d>>,
 ) {
     let whose = match entry.is_star() {
@@ -248,7 +248,7 @@ fn idle<'d>(
 fn unguarded<'d>(
     findings: &mut Findings<'d>,
     rules: impl Iterator<Item = Placed<'d, Rule>>,
-    entry: &Entry<'d>,
+    entry: &LintedTool<'d>,
     star: &[Placed<'d, Rule>],
 ) {
     let asked: Vec<&Path> = entry
@@ -256,7 +256,7 @@ fn unguarded<'d>(
         .iter()
         .chain(star)
         .flat_map(|rule| &rule.read.conditions)
-        .filter(|one| !matches!(one.test, Test::Exists(false)))
+        .filter(|one| !matches!(one.test, Predicate::Exists(false)))
         .map(|one| &one.path)
         .collect();
     // One that denies what is absent is a guard too.
@@ -265,7 +265,7 @@ fn unguarded<'d>(
         .iter()
         .filter(|rule| rule.read.conditions.len() == 1)
         .flat_map(|rule| &rule.read.conditions)
-        .filter(|one| matches!(one.test, Test::Exists(false)))
+        .filter(|one| matches!(one.test, Predicate::Exists(false)))
         .map(|one| &one.path)
         .collect();
     let guarded = |path: &Path| {
@@ -281,7 +281,8 @@ fn unguarded<'d>(
             continue;
         };
         let asks = own.any(|one| {
-            matches!(one.read.test, Test::Exists(_) | Test::Has(_)) || guarded(&one.read.path)
+            matches!(one.read.test, Predicate::Exists(_) | Predicate::Has(_))
+                || guarded(&one.read.path)
         });
         if !asks {
             let known = open.entry(&first.read.path.text).or_insert((first, 0));
@@ -310,8 +311,8 @@ fn reaches(asked: &Path, path: &Path) -> bool {
     let until_every = path
         .steps
         .iter()
-        .take_while(|step| !matches!(step, Step::Every));
-    let wanted: Vec<&Step> = until_every.collect();
+        .take_while(|step| !matches!(step, PathStep::Every));
+    let wanted: Vec<&PathStep> = until_every.collect();
     let asked_steps = asked.steps.iter();
     wanted.len() <= asked.steps.len() && wanted.iter().zip(asked_steps).all(|(a, b)| **a == *b)
 }

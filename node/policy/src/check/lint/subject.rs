@@ -1,17 +1,17 @@
 //! What a pattern is about: an address, a file, a command, or any text.
 
-use crate::path::{Path, Step};
+use crate::path::{Path, PathStep};
 
 /// What the texts of a path mean to a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Subject {
+pub(super) enum TextMeaning {
     Address,
     Command,
     File,
     Text,
 }
 
-impl Subject {
+impl TextMeaning {
     /// By what the pattern says first, else by the name of the argument.
     pub(super) fn of(path: &Path, pattern: &str) -> Self {
         let bare = pattern.trim_start_matches(['^', '(', '?', ':']);
@@ -22,8 +22,8 @@ impl Subject {
             return Self::File;
         }
         let keys = path.steps.iter().rev().filter_map(|step| match step {
-            Step::Key { folded, .. } => Some(&**folded),
-            Step::Index(_) | Step::Every => None,
+            PathStep::Key { folded, .. } => Some(&**folded),
+            PathStep::Index(_) | PathStep::Every => None,
         });
         let Some(key) = keys.into_iter().next() else {
             return Self::Text;

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use core::ops::Range;
 
-use super::Entry;
+use super::LintedTool;
 use crate::finding::{Findings, code};
 use crate::json::Value;
 
@@ -15,7 +15,7 @@ const TEMPLATES: [&str; 12] = [
 ];
 
 /// Messages that seem to promise that something is filled in.
-pub(super) fn lint<'d>(findings: &mut Findings<'d>, entry: &Entry<'d>) {
+pub(super) fn lint<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
     let rules = entry
         .require
         .iter()

@@ -7,13 +7,13 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::Entry;
+use super::LintedTool;
 use crate::check::fields::{quoted, shortened};
 use crate::finding::{Findings, Severity, code, nearest};
 use crate::fold::folded;
 use crate::json::Value;
 use crate::model::{DefaultAction, Document};
-use crate::path::Step;
+use crate::path::PathStep;
 
 /// Tools among which a misspelt name is looked for.
 const NAMES_MAX: usize = 64;
@@ -22,7 +22,7 @@ pub(super) fn lint<'d>(
     findings: &mut Findings<'d>,
     root: Value<'d>,
     document: &Document,
-    entries: &[Entry<'d>],
+    entries: &[LintedTool<'d>],
     hidden: &BTreeSet<&str>,
 ) {
     if document.default == DefaultAction::Allow {
@@ -33,13 +33,13 @@ pub(super) fn lint<'d>(
 }
 
 /// Said once a policy.
-fn default_allow<'d>(findings: &mut Findings<'d>, root: Value<'d>, entries: &[Entry<'d>]) {
+fn default_allow<'d>(findings: &mut Findings<'d>, root: Value<'d>, entries: &[LintedTool<'d>]) {
     let star = entries.iter().find(|entry| entry.is_star());
     if star.is_some_and(|star| !star.require.is_empty()) {
         return;
     }
     let place = root.get("default").unwrap_or(root);
-    let asks = |entry: &Entry<'d>| {
+    let asks = |entry: &LintedTool<'d>| {
         !entry.require.is_empty() || entry.tool.deny.is_some() || entry.tool.only.is_some()
     };
     let denies = entries.iter().any(|entry| !entry.deny_if.is_empty());
@@ -77,7 +77,7 @@ fn beside(argument: &str) -> Option<&'static str> {
 /// Said once a policy: a checked argument has neighbours that no rule looks at.
 fn unseen_arguments<'d>(
     findings: &mut Findings<'d>,
-    entries: &[Entry<'d>],
+    entries: &[LintedTool<'d>],
     hidden: &BTreeSet<&str>,
 ) {
     let open = entries
@@ -86,8 +86,8 @@ fn unseen_arguments<'d>(
     let mut found = open.filter_map(|entry| {
         let conditions = entry.require.iter().flat_map(|rule| &rule.read.conditions);
         let mut keys = conditions.filter_map(|one| match one.path.steps.first() {
-            Some(Step::Key { exact, .. }) => Some(&**exact),
-            Some(Step::Index(_) | Step::Every) | None => None,
+            Some(PathStep::Key { exact, .. }) => Some(&**exact),
+            Some(PathStep::Index(_) | PathStep::Every) | None => None,
         });
         keys.find_map(|key| Some((entry, key, beside(key)?)))
     });

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use super::esc;
 use crate::evidence::show::{count, plural};
-use crate::evidence::tally::{Names, Timeline};
+use crate::evidence::tally::{CallsByName, Timeline};
 use crate::evidence::time;
 
 /// Names of a list that are shown.
@@ -14,7 +14,7 @@ const BARS_MIN: u64 = 4;
 /// Width of a whole bar.
 const WIDE: u64 = 1000;
 
-pub(super) fn names(out: &mut dyn Write, title: &str, names: &Names) -> io::Result<()> {
+pub(super) fn names(out: &mut dyn Write, title: &str, names: &CallsByName) -> io::Result<()> {
     let (named, others) = names.top(NAMED_MAX);
     let most = named.iter().map(|(_, calls)| calls.total()).max();
     let Some(most) = most.map(|most| most.max(others.total())) else {

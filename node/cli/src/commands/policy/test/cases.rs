@@ -10,11 +10,11 @@ use tollbook_control::near::nearest;
 use tollbook_policy::json::{Json, Kind, ProfileLimits, Value, line_and_column, parse};
 use tollbook_policy::pointer_of;
 
-use super::Judged;
+use super::StepResult;
 use super::coverage::Coverages;
 use crate::commands::findings::shown;
 use crate::commands::policy::FILE_BYTES_MAX;
-use crate::commands::policy::call::{ALLOW, Call, DENY, MALFORMED, Malformed};
+use crate::commands::policy::call::{ALLOW, DENY, MALFORMED, MalformedCall, TrialCall};
 
 /// Findings of one file that are listed.
 const FINDINGS_MAX: usize = 200;
@@ -27,23 +27,23 @@ const NODES: usize = 2_000_000;
 pub(super) struct Cases {
     /// As it is written, relative to the file, and where. A file of stories alone needs none.
     pub(super) policy: Option<(String, usize)>,
-    pub(super) cases: Vec<Case>,
+    pub(super) cases: Vec<TestCase>,
 }
 
 /// Calls to which counters add up, beginning at zero.
 #[derive(Debug)]
-pub(super) struct Case {
+pub(super) struct TestCase {
     pub(super) name: String,
     pub(super) line: u32,
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<TestStep>,
     /// What came of the steps of a story, which is played as it is read.
-    pub(super) played: Vec<Judged>,
+    pub(super) played: Vec<StepResult>,
 }
 
 /// One call and what is expected of it.
 #[derive(Debug)]
-pub(super) struct Step {
-    pub(super) call: Result<Call, Malformed>,
+pub(super) struct TestStep {
+    pub(super) call: Result<TrialCall, MalformedCall>,
     pub(super) line: u32,
     pub(super) expect: Expect,
 }
@@ -117,7 +117,7 @@ pub(super) fn read(
         let what = ("TB-TEST-JSON", error.to_string(), None);
         vec![finding(text, None, error.at, what)]
     })?;
-    let mut reader = Reader {
+    let mut reader = CaseReader {
         json: &json,
         folder,
         coverage,
@@ -134,7 +134,7 @@ pub(super) fn read(
     }
 }
 
-struct Reader<'d> {
+struct CaseReader<'d> {
     json: &'d Json,
     /// Where the policies are looked for.
     folder: &'d Path,
@@ -142,7 +142,7 @@ struct Reader<'d> {
     found: Vec<Finding>,
 }
 
-impl<'d> Reader<'d> {
+impl<'d> CaseReader<'d> {
     fn error(&mut self, code: &str, value: Value<'d>, message: String, help: Option<String>) {
         if self.found.len() < FINDINGS_MAX {
             let (text, root) = (self.json.text(), Some(self.json.root()));
@@ -235,7 +235,7 @@ impl<'d> Reader<'d> {
         })
     }
 
-    fn case(&mut self, value: Value<'d>) -> Option<Case> {
+    fn case(&mut self, value: Value<'d>) -> Option<TestCase> {
         if is_story(value) {
             return self.story(value);
         }
@@ -250,7 +250,7 @@ impl<'d> Reader<'d> {
                 self.step(step, fields, MALFORMED)
             });
             // All of them are read before the first that is wrong ends it, so that all is found.
-            let steps: Vec<Option<Step>> = steps.collect();
+            let steps: Vec<Option<TestStep>> = steps.collect();
             (name, steps.into_iter().collect::<Option<_>>())
         } else {
             let known = ["name", "call", "expect", "rule", "reason", "message"];
@@ -259,7 +259,7 @@ impl<'d> Reader<'d> {
             (name, step.map(|step| vec![step]))
         };
         let name = name.and_then(|name| self.text(name, "`name`"));
-        Some(Case {
+        Some(TestCase {
             name: name?.into_owned(),
             line: self.line(value),
             steps: steps?,
@@ -276,7 +276,7 @@ impl<'d> Reader<'d> {
         value: Value<'d>,
         fields: [Option<Value<'d>>; 5],
         third: &'static str,
-    ) -> Option<Step> {
+    ) -> Option<TestStep> {
         let [call, expect, rule, reason, message] = fields;
         let call = call.and_then(|call| self.call(call));
         let verdict = expect.and_then(|expect| self.word(expect, "`expect`", [ALLOW, DENY, third]));
@@ -292,7 +292,7 @@ impl<'d> Reader<'d> {
         let (Some(rule), Some(reason), Some(message)) = texts else {
             return None;
         };
-        Some(Step {
+        Some(TestStep {
             call: call?,
             line: self.line(value),
             expect: Expect {
@@ -326,9 +326,9 @@ impl<'d> Reader<'d> {
     }
 
     /// A call as an object, read strictly; or as the text that came, which may be no call.
-    fn call(&mut self, value: Value<'d>) -> Option<Result<Call, Malformed>> {
+    fn call(&mut self, value: Value<'d>) -> Option<Result<TrialCall, MalformedCall>> {
         if let Some(text) = value.as_str() {
-            return Some(Call::read(text.into_owned().into_bytes()));
+            return Some(TrialCall::read(text.into_owned().into_bytes()));
         }
         if value.kind() != Kind::Object {
             let wanted = "an object, or the text of a call in a string";
@@ -340,7 +340,7 @@ impl<'d> Reader<'d> {
         if self.found.len() > before {
             return None;
         }
-        let call = Call::read(value.raw().as_bytes().to_vec());
+        let call = TrialCall::read(value.raw().as_bytes().to_vec());
         if let Err(fault) = &call {
             let message = fault.line().message.unwrap_or_default();
             let help = "to expect `malformed`, give the call's text in a string".to_owned();

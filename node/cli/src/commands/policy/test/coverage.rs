@@ -14,13 +14,13 @@ pub(super) type Coverages = BTreeMap<std::path::PathBuf, Coverage>;
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Coverage {
     pub(super) policy: String,
-    pub(super) rules: Vec<Covered>,
-    pub(super) conditions: Vec<Judged>,
+    pub(super) rules: Vec<DenyingRule>,
+    pub(super) conditions: Vec<ConditionCoverage>,
 }
 
 /// Something that can deny: a name in `hide`, a `deny`, an `only`, a rule or a limit.
 #[derive(Debug, Serialize)]
-pub(super) struct Covered {
+pub(super) struct DenyingRule {
     /// As people read it.
     pub(super) rule: String,
     /// RFC 6901.
@@ -31,7 +31,7 @@ pub(super) struct Covered {
 
 /// One condition.
 #[derive(Debug, Serialize)]
-pub(super) struct Judged {
+pub(super) struct ConditionCoverage {
     pub(super) rule: String,
     pub(super) pointer: String,
     #[serde(rename = "true")]
@@ -57,7 +57,7 @@ impl Coverage {
         for row in policy.rules() {
             let rule = row.pointer.rsplit_once("/conditions/");
             if rule.is_some() {
-                coverage.conditions.push(Judged {
+                coverage.conditions.push(ConditionCoverage {
                     rule: row.rule.clone(),
                     pointer: row.pointer.clone(),
                     held: 0,
@@ -82,7 +82,7 @@ impl Coverage {
     }
 
     fn add(&mut self, rule: String, pointer: String) {
-        self.rules.push(Covered {
+        self.rules.push(DenyingRule {
             rule,
             pointer,
             denied: 0,
@@ -125,12 +125,12 @@ impl Coverage {
     }
 
     /// What no call was denied by.
-    pub(super) fn missed(&self) -> impl Iterator<Item = &Covered> {
+    pub(super) fn missed(&self) -> impl Iterator<Item = &DenyingRule> {
         self.rules.iter().filter(|covered| covered.denied == 0)
     }
 
     /// Conditions that were never true, or never anything else, though they were looked at.
-    pub(super) fn one_sided(&self) -> impl Iterator<Item = &Judged> {
+    pub(super) fn one_sided(&self) -> impl Iterator<Item = &ConditionCoverage> {
         self.conditions.iter().filter(|judged| {
             let other = judged.failed + judged.indeterminate;
             (judged.held == 0) != (other == 0)

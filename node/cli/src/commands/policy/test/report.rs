@@ -1,15 +1,15 @@
 //! What came of the cases: for people, and as `JUnit` XML.
 
 use super::coverage::Coverage;
-use super::{Expected, Judged, Outcome, Report, Tested};
-use crate::commands::policy::call::Line;
+use super::{CaseResult, ExpectedVerdict, StepResult, TestReport, Tested};
+use crate::commands::policy::call::CallVerdict;
 use crate::text::{escaped, shown};
 
 /// Characters of a text of the cases that are shown.
 const TEXT_CHARS: usize = 400;
 
 /// Only what is not as expected, then counts, then what no case reaches.
-pub(super) fn text(report: &Report) -> String {
+pub(super) fn text(report: &TestReport) -> String {
     let mut text = String::new();
     for Tested { file, cases, .. } in &report.files {
         for case in cases.iter().filter(|case| !case.ok) {
@@ -35,10 +35,10 @@ pub(super) fn text(report: &Report) -> String {
 }
 
 /// What was expected of a case and what came, for each of its calls that is not as expected.
-fn told(case: &Outcome) -> Vec<String> {
+fn told(case: &CaseResult) -> Vec<String> {
     let mut lines = Vec::new();
     for (number, step) in (1..).zip(&case.steps).filter(|(_, step)| !step.ok) {
-        let Judged {
+        let StepResult {
             line,
             expected,
             got,
@@ -48,7 +48,7 @@ fn told(case: &Outcome) -> Vec<String> {
         if case.steps.len() > 1 {
             lines.push(format!("call {number}, line {line}"));
         }
-        let Expected {
+        let ExpectedVerdict {
             verdict,
             rule,
             reason,
@@ -59,7 +59,7 @@ fn told(case: &Outcome) -> Vec<String> {
             "expected  {}",
             line_of(verdict, &wanted, expected.message.is_some())
         ));
-        let Line {
+        let CallVerdict {
             verdict,
             rule,
             pointer: _,
@@ -122,7 +122,7 @@ fn covered(coverage: &Coverage) -> String {
 }
 
 /// As test reporters of build servers read it.
-pub(super) fn junit(report: &Report) -> String {
+pub(super) fn junit(report: &TestReport) -> String {
     let (tests, failures) = (report.passed + report.failed, report.failed);
     let mut xml = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
@@ -152,7 +152,7 @@ pub(super) fn junit(report: &Report) -> String {
     xml + "</testsuites>\n"
 }
 
-fn test_case(case: &Outcome, policy: &str, file: &str) -> String {
+fn test_case(case: &CaseResult, policy: &str, file: &str) -> String {
     let (name, line) = (escaped(&case.name), case.line);
     let head = format!(
         "    <testcase classname=\"{policy}\" name=\"{name}\" file=\"{file}\" line=\"{line}\""

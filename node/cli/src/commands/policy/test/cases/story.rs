@@ -11,9 +11,9 @@ use tollbook_policy::json::{Kind, Value};
 use tollbook_policy::{Delivery, ToolDefinition, load};
 
 use super::super::coverage::Coverage;
-use super::super::{Judged, open_policy};
-use super::{Case, Expect, Reader};
-use crate::commands::policy::call::{DENY, Line};
+use super::super::{StepResult, open_policy};
+use super::{CaseReader, Expect, TestCase};
+use crate::commands::policy::call::{CallVerdict, DENY};
 
 const UNAUTHORISED: &str = "unauthorised";
 const EFFECTS: [&str; 3] = ["done", "void", "not_allowed"];
@@ -35,8 +35,8 @@ struct Story {
     requests: BTreeMap<usize, String>,
 }
 
-impl<'d> Reader<'d> {
-    pub(super) fn story(&mut self, value: Value<'d>) -> Option<Case> {
+impl<'d> CaseReader<'d> {
+    pub(super) fn story(&mut self, value: Value<'d>) -> Option<TestCase> {
         let known = ["name", "policies", "grants", "steps", "tools", "on_change"];
         let [name, policies, grants, steps, tools, modes] =
             self.fields(value, "a story", known, 4)?;
@@ -73,7 +73,7 @@ impl<'d> Reader<'d> {
         let played: Vec<_> = steps
             .map(|(number, step)| self.play(&mut story, number, step))
             .collect();
-        Some(Case {
+        Some(TestCase {
             name: self.text(name?, "`name`")?.into_owned(),
             line: self.line(value),
             steps: Vec::new(),
@@ -175,7 +175,7 @@ impl<'d> Reader<'d> {
         )
     }
 
-    fn play(&mut self, story: &mut Story, number: usize, step: Value<'d>) -> Option<Judged> {
+    fn play(&mut self, story: &mut Story, number: usize, step: Value<'d>) -> Option<StepResult> {
         let kind = STEPS.into_iter().find(|kind| step.get(kind).is_some());
         let kind = self.or_error(
             kind,
@@ -201,9 +201,9 @@ impl<'d> Reader<'d> {
             }
             .judge(
                 self.line(step),
-                Line {
+                CallVerdict {
                     verdict,
-                    ..Line::default()
+                    ..CallVerdict::default()
                 },
             ),
         )
@@ -275,7 +275,12 @@ impl<'d> Reader<'d> {
         })
     }
 
-    fn play_call(&mut self, story: &mut Story, number: usize, step: Value<'d>) -> Option<Judged> {
+    fn play_call(
+        &mut self,
+        story: &mut Story,
+        number: usize,
+        step: Value<'d>,
+    ) -> Option<StepResult> {
         let known = [
             "by", "call", "expect", "rule", "reason", "message", "result", "given",
         ];
@@ -291,11 +296,11 @@ impl<'d> Reader<'d> {
             .call(&grant, &call.tool(), call.arguments(), result);
         let (got, delivery) =
             match self.or_error(played, step, "a gate would have no room for this call")? {
-                Played::Allowed(delivery) => (Line::allow(), Some(delivery)),
+                Played::Allowed(delivery) => (CallVerdict::allow(), Some(delivery)),
                 Played::Unauthorised => (
-                    Line {
+                    CallVerdict {
                         verdict: UNAUTHORISED,
-                        ..Line::default()
+                        ..CallVerdict::default()
                     },
                     None,
                 ),
@@ -309,7 +314,7 @@ impl<'d> Reader<'d> {
                         covered.count_denial(&denial.rule, denial.pointer.as_deref());
                     }
                     (
-                        Line {
+                        CallVerdict {
                             verdict: DENY,
                             rule: Some(denial.rule),
                             pointer: denial.pointer,

@@ -1,0 +1,87 @@
+//! What the text of a setting may be, and what people are told when it is something else.
+
+use tollbook_upstream::Target;
+use tollbook_upstream::secret::Reference;
+
+use super::Address;
+
+/// What a text may be.
+#[derive(Debug)]
+pub(super) struct Words {
+    pub(super) good: fn(&str) -> bool,
+    pub(super) wanted: &'static str,
+}
+
+pub(super) const FILE: Words = Words {
+    good: |text| text.starts_with('/'),
+    wanted: "an absolute path, such as `/etc/tollbook/gate.pem`",
+};
+pub(super) const HOST: Words = Words {
+    good: is_host,
+    wanted: "names without a port, like `gate.example` or `::1`",
+};
+pub(super) const LEVEL: Words = Words {
+    good: |text| !text.is_empty(),
+    wanted: "a level such as `info`",
+};
+pub(super) const NAME: Words = Words {
+    good: is_name,
+    wanted: "1 to 64 letters, digits, `.`, `-` or `_`, such as `node-1`",
+};
+pub(super) const ORIGIN: Words = Words {
+    good: is_origin,
+    wanted: "origins like `https://app.example`",
+};
+pub(super) const LOG_ORIGIN: Words = Words {
+    good: is_log_origin,
+    wanted: "a name without spaces or `+`, such as `acme.example/tollbook/<uuid>`",
+};
+pub(super) const SEAL_KEY: Words = Words {
+    good: |text| Reference::parse(text).is_ok_and(|reference| !reference.is_kept()),
+    wanted: "`file:PATH`, `cred:NAME` or `env:VARIABLE`, with a key as `keys/seal.key` has it",
+};
+pub(super) const PROGRAM: Words = Words {
+    good: |text| text.starts_with('/'),
+    wanted: "the absolute path of a program, such as `/usr/local/bin/seal`",
+};
+pub(super) const PEOPLE_URL: Words = Words {
+    good: |text| {
+        is_origin(text.strip_suffix('/').unwrap_or(text))
+            && Target::parse(text).is_ok_and(|url| url.is_tls() || url.is_loopback())
+    },
+    wanted: "an `https` URL without a path, such as `https://mcp.acme.example`",
+};
+pub(super) const PUBLIC_URL: Words = Words {
+    good: is_origin,
+    wanted: "an URL without a path, such as `https://gate.example`",
+};
+
+fn is_host(text: &str) -> bool {
+    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+    let name = !text.is_empty() && text.chars().all(plain);
+    name || text.parse::<std::net::Ipv6Addr>().is_ok()
+}
+
+/// Whether `text` may name a node, a server, a grant or a policy.
+pub fn is_name(text: &str) -> bool {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
+    (1..=64).contains(&text.len()) && text.bytes().all(plain)
+}
+
+fn is_origin(text: &str) -> bool {
+    let rest = text
+        .strip_prefix("https://")
+        .or_else(|| text.strip_prefix("http://"));
+    // With a port or without: `Address` wants one.
+    rest.is_some_and(|rest| {
+        Address::parse(rest)
+            .or_else(|| Address::parse(&format!("{rest}:80")))
+            .is_some()
+    })
+}
+
+/// C2SP names are non-empty and hold neither white space nor `+`.
+pub fn is_log_origin(text: &str) -> bool {
+    let plain = |byte: u8| byte.is_ascii_graphic() && byte != b'+' && byte != b'"' && byte != b'\\';
+    (1..=200).contains(&text.len()) && text.bytes().all(plain)
+}
