@@ -187,7 +187,9 @@ async fn meet(gate: &Gate, tls: Option<&Tls>, router: Router, stream: TcpStream,
     };
     match tokio::time::timeout(gate.deadlines.head, tls.accept(stream)).await {
         Ok(Ok(stream)) => serve(gate, router, stream, source).await,
-        Ok(Err(error)) => tracing::debug!(%error, "an admin did not shake hands"),
+        Ok(Err(error)) => {
+            tracing::debug!(%error, "the TLS handshake of a client of the admin API failed")
+        }
         Err(_late) => {}
     }
 }
@@ -213,7 +215,7 @@ where
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "an admin's connection broke");
+        tracing::debug!(%error, "a connection to the admin API broke");
     }
 }
 

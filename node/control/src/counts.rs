@@ -113,7 +113,7 @@ pub(crate) async fn keep_up(book: Arc<Book>, counts: Arc<Mutex<Counts>>) {
         while !runtime.block_on(book.gate.health.stops_within(READ_EVERY)) {
             let read = counter.read_on();
             if let (Err(error), false) = (&read, had_error) {
-                tracing::warn!(%error, "the book cannot be read, so the counts stand still");
+                tracing::warn!(%error, "the book cannot be read, so calls are not counted");
             }
             had_error = read.is_err();
         }

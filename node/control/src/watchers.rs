@@ -48,7 +48,9 @@ pub(crate) async fn follow_clock(gate: Arc<Gate>, stamps: Arc<Stamps>) {
             }
         }
         stamps.settled();
-        tracing::warn!("the machine's clock has stood since it jumped; calls go on by it");
+        tracing::warn!(
+            "the machine's clock has been steady since it jumped; calls are taken again"
+        );
     }
 }
 
@@ -134,8 +136,10 @@ pub(crate) async fn watch_disk(identity: Arc<Identity>, gate: Arc<Gate>) {
                 *identity.disk_free.lock() = Some(bytes(disk.f_bavail));
                 gate.health.set_disk_low(bytes(disk.f_bavail) < reserve);
             }
-            Ok(Err(error)) => tracing::warn!(%error, "cannot ask how full the disk is"),
-            Err(error) => tracing::warn!(%error, "cannot ask how full the disk is"),
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "the free space of the disk cannot be determined")
+            }
+            Err(error) => tracing::warn!(%error, "the free space of the disk cannot be determined"),
         }
         if gate.health.stops_within(WATCHER_CHECK_EVERY).await {
             return;

@@ -151,7 +151,7 @@ async fn make_day_key(
 ) -> Result<Option<DayKey>, Refusal> {
     let mut key = [0; 32];
     getrandom::fill(&mut key).map_err(|error| {
-        tracing::error!(%error, "no random bytes for a key");
+        tracing::error!(%error, "the system gave no random bytes for a grant's key");
         Refusal::NoQuorum
     })?;
     let key = DayKey(key);

@@ -250,7 +250,7 @@ async fn ask(
     })?;
     // From here on the request may have arrived.
     let lost = |error: hyper::Error| {
-        tracing::warn!(%error, owner, "no answer to a request that was passed on");
+        tracing::warn!(%error, owner, "a session's node did not answer a request for it");
         Refusal::Unsettled
     };
     let opened = http1::handshake(TokioIo::new(connection(channel))).await;

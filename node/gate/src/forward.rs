@@ -253,7 +253,7 @@ async fn tell(
             let status = head.reply.status;
             if !status.is_success() {
                 let server = exchange.server();
-                tracing::warn!(%status, server, "a server did not take what needs no answer");
+                tracing::warn!(%status, server, "a server refused a notification or response");
             }
             Ok(Reply::empty(StatusCode::ACCEPTED))
         }

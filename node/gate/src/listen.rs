@@ -183,7 +183,7 @@ async fn serve(
     // A client has as long to shake hands as it has for a head.
     match tokio::time::timeout(gate.deadlines.head, shake_hands(&gate, tls, stream)).await {
         Ok(Ok(Some(stream))) => speak(Arc::clone(&gate), stream, Some(source), people).await,
-        Ok(Err(error)) => tracing::debug!(%error, "a client did not shake hands"),
+        Ok(Err(error)) => tracing::debug!(%error, "the TLS handshake of a client failed"),
         Ok(Ok(None)) | Err(_) => {}
     }
 }

@@ -189,7 +189,7 @@ impl Stamps {
         let expected = after(state.last);
         let stamp = if wall.0.abs_diff(expected) <= JUMP_US {
             if state.jump.is_some_and(|jump| !jump.followed) {
-                tracing::warn!("the machine's clock is back");
+                tracing::warn!("the machine's clock has returned to the expected time");
                 state.jump = None;
             }
             wall

@@ -44,7 +44,11 @@ pub fn trust() -> ServerTrust {
         tracing::warn!(%error, "a certificate root could not be read");
     }
     let (roots, unreadable) = store.add_parsable_certificates(found.certs);
-    tracing::debug!(roots, unreadable, "certificate roots read");
+    tracing::debug!(
+        roots,
+        unreadable,
+        "the system's root certificates were read"
+    );
     ServerTrust {
         config: tls_config(store),
         roots,

@@ -179,7 +179,7 @@ pub(super) async fn note_reading(plane: &Plane, admin: &Actor, mut query: String
     if !matches!(noted, Ok(Ok(()))) {
         tracing::warn!(
             admin = admin.0,
-            "somebody reads the book, and no record tells of it"
+            "somebody reads the book, but the record of that access was not committed"
         );
     }
 }
@@ -239,7 +239,7 @@ fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<Turn, io::Er
                 }
             }
             Some(Err(error)) => {
-                tracing::error!(%error, "the book cannot be read on");
+                tracing::error!(%error, "reading the book failed in the middle of an answer");
                 return Err(io::Error::other(error));
             }
         }

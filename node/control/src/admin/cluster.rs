@@ -104,7 +104,12 @@ async fn change(
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(plane).await?;
     let (node, member) = find(plane.members.status(), name)?;
-    tracing::info!(actor = admin.0, node, what, "the members shall change");
+    tracing::info!(
+        actor = admin.0,
+        node,
+        what,
+        "a change of the cluster's members was requested"
+    );
     plane.members.change(change(node)).await?;
     let changed = plane.members.status();
     let role = changed.members.get(&node).map(|m| role(&changed, node, m));
@@ -129,7 +134,11 @@ pub(super) async fn transfer(
             .await
             .ok_or(AdminRefusal::NoOtherVoter)?,
     };
-    tracing::info!(actor = admin.0, to, "leadership shall be handed over");
+    tracing::info!(
+        actor = admin.0,
+        to,
+        "a handover of leadership was requested"
+    );
     let from = plane.members.status().leader;
     hand_over(&plane, to).await?;
     let transferred = api::Transferred { from, leader: to };
@@ -142,7 +151,7 @@ pub(super) async fn renew_authority(
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
-    tracing::info!(actor = admin.0, "the certificates' authority shall change");
+    tracing::info!(actor = admin.0, "a new certificate authority was requested");
     let fingerprint = authority::renew(&plane.identity, &plane.members).await?;
     let renewed = api::AuthorityRenewed {
         authority: fingerprint.to_string(),

@@ -273,7 +273,10 @@ pub(super) fn put(
         | CommandResult::Stale
         | CommandResult::StartRefused { .. }
         | CommandResult::Unauthorised(_)) => {
-            tracing::error!(?other, "a change came to what no change comes to");
+            tracing::error!(
+                ?other,
+                "the state answered a change with another command's result; this is a bug"
+            );
             Err(AdminRefusal::Internal)
         }
     }

@@ -298,7 +298,9 @@ fn trust_text(book: &Book) -> Option<String> {
         // Its two keys are on one machine, and an auditor's report is to say so.
         1 => Some(trust::single_signer_text(&log)),
         of => trust::cluster_text(&[log], &voters, of / 2 + 1)
-            .inspect_err(|error| tracing::error!(%error, "the voters make no trust file"))
+            .inspect_err(
+                |error| tracing::error!(%error, "no trust file can be made from the voters' keys"),
+            )
             .ok(),
     }
 }

@@ -90,7 +90,12 @@ async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
         Ok(Ok(DeletedFiles { segments, bytes })) => {
             done.pruned = before;
             if segments > 0 {
-                tracing::info!(segments, bytes, before, "pruned the book");
+                tracing::info!(
+                    segments,
+                    bytes,
+                    before,
+                    "old segments of the book were deleted"
+                );
             }
         }
         // The next start goes on with it.

@@ -90,7 +90,7 @@ impl Beginning<'_> {
                     });
                 },
                 () = tokio::time::sleep(SAID_EVERY) => {
-                    tracing::warn!("nothing is heard from the cluster yet; waiting");
+                    tracing::warn!("no other member has answered yet; the node waits for them");
                 }
             }
         }
@@ -104,7 +104,7 @@ impl Beginning<'_> {
                 Ok(CommandResult::Recorded { .. }) => return Ok(()),
                 // A start that was recorded, whose receipt was lost, is not recorded twice.
                 Err(error @ (CommitError::NoLeader | CommitError::Unknown)) => {
-                    tracing::warn!(%error, "the cluster has no quorum yet; waiting");
+                    tracing::warn!(%error, "the cluster has no quorum yet; the node waits for one");
                     continue;
                 }
                 Ok(CommandResult::Rejected(Rejection::Speaks { cluster })) => {

@@ -72,7 +72,9 @@ impl Tls {
                 tracing::info!("clients are shown the new certificate");
             }
             // Written one after the other, they fit each other at the next look.
-            Err(error) => tracing::warn!(%error, "the certificate stays as it was"),
+            Err(error) => {
+                tracing::warn!(%error, "the new certificate cannot be used; the old one stays");
+            }
         }
     }
 

@@ -369,7 +369,11 @@ impl<'a> Exchange<'a> {
             401 | 403 | 407 => {
                 // The gate's own credential or configuration is wrong: nothing for a client to act
                 // on.
-                tracing::warn!(status, server = self.server(), "a server refused us");
+                tracing::warn!(
+                    status,
+                    server = self.server(),
+                    "a server refused the gate's credential"
+                );
                 Some(JudgedReply {
                     cause: Some(trouble::http(status)),
                     ..JudgedReply::new(Status::RpcError, Err(Refusal::UpstreamRefused { status }))
@@ -381,7 +385,10 @@ impl<'a> Exchange<'a> {
 
     /// What happened to a request that was sent, as the log has it too.
     pub(super) fn note(&self, trouble: Trouble) -> Trouble {
-        tracing::warn!(server = self.server(), "no answer to pass on: {trouble}");
+        tracing::warn!(
+            server = self.server(),
+            "the server's answer cannot be passed on: {trouble}"
+        );
         trouble
     }
 
@@ -396,7 +403,7 @@ impl<'a> Exchange<'a> {
 
     /// Why there is no whole reply.
     pub(super) fn trouble_of(&self, broken: &Broken) -> Trouble {
-        tracing::debug!(reason = %chain(broken), server = self.server(), "no whole reply");
+        tracing::debug!(reason = %chain(broken), server = self.server(), "a reply broke off");
         match broken {
             Broken::Closed(_) | Broken::Connection(_) => Trouble::Cut,
             Broken::Ended => Trouble::Ended,
@@ -448,7 +455,10 @@ impl<'a> Exchange<'a> {
             let sent = send(&gate, &grant, &route, outgoing, send_by, &mut carried).await;
             if let Ok(sent) = sent {
                 let answered = sent.response(send_by).await;
-                tracing::debug!(ok = answered.is_ok(), "answered a server's own request");
+                tracing::debug!(
+                    ok = answered.is_ok(),
+                    "the gate answered a server's request in place of the client"
+                );
                 if let Ok(answered) = answered {
                     answered.into_body().read_on(&gate.tasks);
                 }

@@ -273,7 +273,10 @@ impl Ledger {
                 Refusal::NoQuorum
             }
             Ok(other) => {
-                tracing::error!(?other, "an intent came to what no intent comes to");
+                tracing::error!(
+                    ?other,
+                    "the state answered an intent with another command's result; this is a bug"
+                );
                 Refusal::NoQuorum
             }
             Err(error) => {

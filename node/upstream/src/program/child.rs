@@ -258,7 +258,9 @@ impl Child {
         let taken = self.routing().take(message);
         match taken {
             LineRoute::Answered(answer) => self.mention(&answer),
-            LineRoute::Nothing => tracing::debug!("a server said what is no message for anybody"),
+            LineRoute::Nothing => {
+                tracing::debug!("a server wrote a message that belongs to no request");
+            }
             LineRoute::Placed => {}
         }
     }

@@ -285,7 +285,7 @@ impl Routing {
             .unwrap_or(u32::MAX)
             .saturating_add(1);
         let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(kib) else {
-            tracing::warn!("a client takes less than its program says; the rest is dropped");
+            tracing::warn!("a client reads slower than its server writes; messages are dropped");
             return;
         };
         let Some(events) = whose else {
