@@ -98,7 +98,7 @@ const HEAVY: [(&str, &[&str]); 12] = [
 
 /// Trees that stay small, with their count of packages (the crate itself included).
 const SMALL: [(&str, usize); 3] = [
-    ("tollbook-audit", 26),
+    ("tollbook-audit", 27),
     ("tollbook-policy", 60),
     ("tollbook-state", 45),
 ];

@@ -16,7 +16,7 @@ use subtle::{Choice, ConstantTimeEq as _};
 use zeroize::Zeroizing;
 
 use tollbook_audit::note::{Checkpoint, LogKey, Note};
-use tollbook_audit::{hex, layout, trust};
+use tollbook_audit::{hex, layout, trust, unhex};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::TokenHash;
 use tollbook_upstream::clock::Clock;
@@ -524,23 +524,6 @@ fn admin_hash(line: &str) -> Option<([u8; 12], TokenHash)> {
     let (id, hash) = line.split_once(' ')?;
     let id: [u8; 12] = id.as_bytes().try_into().ok()?;
     Some((id, TokenHash(unhex(hash)?)))
-}
-
-/// 64 hex digits.
-pub fn unhex(text: &str) -> Option<[u8; 32]> {
-    unhex_all(text)?.try_into().ok()
-}
-
-/// Any even number of hex digits.
-pub(crate) fn unhex_all(text: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<u8>> = text
-        .chars()
-        .map(|c| c.to_digit(16).and_then(|digit| u8::try_from(digit).ok()))
-        .collect();
-    let digits = digits.filter(|digits| digits.len() % 2 == 0)?;
-    let pairs = digits.chunks(2);
-    let byte = |pair: &[u8]| pair.iter().fold(0, |value, digit| value << 4 | digit);
-    Some(pairs.map(byte).collect())
 }
 
 fn io_error(action: &'static str, path: &Path, source: io::Error) -> DirError {

@@ -37,6 +37,7 @@ pub mod trust;
 pub mod verify;
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
 pub use encode::fits;
 pub use frame::{Frame, FrameError, FrameView, next_frame};
@@ -46,29 +47,19 @@ pub use record::{Common, Micros, Record};
 /// Lower-case hex, as records write every digest.
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().saturating_mul(2));
-    for byte in bytes {
-        for nibble in [byte >> 4, byte & 15] {
-            text.push(char::from_digit(u32::from(nibble), 16).unwrap_or('0'));
-        }
-    }
-    text
+    base16ct::lower::encode_string(bytes)
 }
 
-/// The digest that [`hex`] wrote.
-pub(crate) fn unhex(text: &str) -> Option<[u8; 32]> {
+/// The bytes that hex digits of either case stand for.
+#[must_use]
+pub fn unhex_all(text: &str) -> Option<Vec<u8>> {
+    base16ct::mixed::decode_vec(text).ok()
+}
+
+/// The digest or key that 64 hex digits stand for.
+#[must_use]
+pub fn unhex(text: &str) -> Option<[u8; 32]> {
     let mut digest = [0; 32];
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    if pairs.len() != digest.len() || !rest.is_empty() {
-        return None;
-    }
-    let digit = |byte: u8| {
-        char::from(byte)
-            .to_digit(16)
-            .and_then(|d| u8::try_from(d).ok())
-    };
-    for (byte, [high, low]) in digest.iter_mut().zip(pairs) {
-        *byte = digit(*high)? << 4 | digit(*low)?;
-    }
-    Some(digest)
+    let length = base16ct::mixed::decode(text, &mut digest).ok()?.len();
+    (length == digest.len()).then_some(digest)
 }

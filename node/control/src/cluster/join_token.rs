@@ -4,11 +4,9 @@
 
 use thiserror::Error;
 
-use tollbook_audit::hex;
+use tollbook_audit::{hex, unhex};
 use tollbook_gate::token::{Token, TokenClass, TokenError};
 use tollbook_raft::Fingerprint;
-
-use crate::dir::unhex;
 
 /// Both parts.
 #[derive(Clone, Debug)]

@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use tollbook_audit::hex;
 use tollbook_audit::note::LogKey;
+use tollbook_audit::{hex, unhex, unhex_all};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::{
     CERTIFICATE_LIFE, JoinError, JoinHook, MemberChange, Members, NodeId, Peer, PeerKey, ProvedKey,
@@ -30,7 +30,7 @@ use tollbook_state::{CommandResult, JoinRefusal, State};
 use tollbook_upstream::clock::Clock;
 
 use crate::cluster::join_token::Invitation;
-use crate::dir::{self, ClusterKeys};
+use crate::dir::ClusterKeys;
 use crate::identity::Identity;
 
 /// Version of request and answer.
@@ -201,11 +201,11 @@ impl Welcomed {
         Some(Welcome {
             node: self.node,
             origin: self.origin,
-            certificate: dir::unhex_all(&self.certificate)?,
+            certificate: unhex_all(&self.certificate)?,
             authority: Zeroizing::new(self.authority),
             keys: ClusterKeys {
                 log,
-                session: Zeroizing::new(dir::unhex(&session)?),
+                session: Zeroizing::new(unhex(&session)?),
                 seal: seal.transpose().ok()?,
             },
         })
@@ -298,8 +298,8 @@ async fn let_in(entrance: &Entrance, from: SocketAddr, request: &[u8]) -> Result
 
 fn prove(public: &str, proof: &str, token: &Token) -> Result<ProvedKey, String> {
     let malformed = || "the request's key cannot be read".to_owned();
-    let public = dir::unhex(public).ok_or_else(malformed)?;
-    let proof = dir::unhex_all(proof).ok_or_else(malformed)?;
+    let public = unhex(public).ok_or_else(malformed)?;
+    let proof = unhex_all(proof).ok_or_else(malformed)?;
     ProvedKey::check(public, &token.id(), &proof)
         .map_err(|_| "the request is not signed by the key that it names".to_owned())
 }

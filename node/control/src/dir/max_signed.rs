@@ -8,10 +8,10 @@ use std::path::PathBuf;
 
 use futures_util::future::BoxFuture;
 
-use tollbook_audit::hex;
+use tollbook_audit::{hex, unhex};
 use tollbook_raft::{Divergence, Notebook, NotebookError, PromiseError, Root};
 
-use super::{DIVERGED, Dir, DirError, MAX_SIGNED, io_error, read_secret, unhex, write_whole};
+use super::{DIVERGED, Dir, DirError, MAX_SIGNED, io_error, read_secret, write_whole};
 
 const FIRST_LINE: &str = "tollbook max_signed 1";
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use tollbook_audit::{unhex, unhex_all};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::{AskHook, Members, NodeId};
 use tollbook_state::command::VaultId;
@@ -17,7 +18,6 @@ use tollbook_upstream::vault::{DataKey, VaultError};
 
 use super::{RotateError, Vault};
 use crate::cluster::asks::marked;
-use crate::dir::{unhex, unhex_all};
 
 /// First byte of these messages among all that nodes' programs send each other.
 pub(crate) const ASK: u8 = 5;

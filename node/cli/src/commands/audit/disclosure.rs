@@ -15,8 +15,8 @@ use tollbook_audit::disclosure::{Disclosure, DisclosureError};
 use tollbook_audit::evidence::{When, day_of};
 use tollbook_audit::proof::Proof;
 use tollbook_audit::read::RecordView;
+use tollbook_audit::unhex;
 use tollbook_control::admin::api::{CommitmentOpening, Erased, Erasure, OpeningOf};
-use tollbook_control::dir::unhex;
 
 use super::proof::{failure, not_proved};
 use crate::commands::{Exit, Failure, NodeArgs, Output, out};
