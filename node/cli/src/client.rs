@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use url::Url;
 
 use tollbook_control::admin::api::Problem;
@@ -350,7 +350,7 @@ impl AdminClient {
             request = request.header(IF_MATCH, format!("\"{revision}\""));
         }
         let known = self.known.as_deref();
-        let response = send(&self.runtime, url, known, request, body).await?;
+        let response = send(url, known, request, body).await?;
         if response.status().is_success() {
             return Ok(response);
         }
@@ -456,18 +456,25 @@ fn base_of(dir: &Dir) -> Result<(Url, Option<PathBuf>), ClientError> {
 pub fn post(url: &Url, text: String) -> Result<(StatusCode, Bytes), ClientError> {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(ClientError::Runtime)?;
+    runtime.block_on(exchange(url, Request::builder().method(Method::POST), text))
+}
+
+/// Sends one request to who is no admin API. Status and body of the answer.
+pub(crate) async fn exchange(
+    url: &Url,
+    request: request::Builder,
+    body: String,
+) -> Result<(StatusCode, Bytes), ClientError> {
     let asked = async {
-        let request = Request::builder().method(Method::POST);
-        let response = send(&runtime, url, None, request, text.into()).await?;
+        let response = send(url, None, request, body.into()).await?;
         let status = response.status();
         Ok((status, read_whole(url, response).await?))
     };
-    runtime.block_on(within(ANSWER_WITHIN, url, asked))
+    within(ANSWER_WITHIN, url, asked).await
 }
 
 /// Sends a request over a connection of its own; the answer's head. `known`: see [`tls::encrypt`].
 async fn send(
-    runtime: &Runtime,
     url: &Url,
     known: Option<&Path>,
     request: request::Builder,
@@ -480,7 +487,7 @@ async fn send(
     let stream = TokioIo::new(open(url, known).await?);
     let (mut sender, connection) = http1::handshake(stream).await.map_err(broken)?;
     // The connection goes on beside whoever reads the body. How it ends, its reader is told.
-    runtime.spawn(async move { connection.await.unwrap_or_default() });
+    Handle::current().spawn(async move { connection.await.unwrap_or_default() });
     let host = &url[url::Position::BeforeHost..url::Position::AfterPort];
     let request = request.uri(&url[url::Position::BeforePath..]);
     let request = request.header(HOST, host).body(Full::new(body));

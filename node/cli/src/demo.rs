@@ -45,7 +45,7 @@ pub enum DemoError {
 pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), DemoError> {
     match nodes {
         1 => {}
-        3 => return cluster::run(show).await,
+        3 => return Box::pin(cluster::run(show)).await,
         _ => return Err(DemoError::Nodes),
     }
     let home = TempDir::with_prefix("tollbook-demo-")?;
@@ -87,7 +87,7 @@ async fn play(
         .grant(act.policy, trial.server, Some(act.policy))
         .await?;
     show(&format!("\n{}", act.title));
-    let mut agent = Agent::connect(&grant).await?;
+    let mut agent = Agent::new(&grant)?;
     let mut calls = 0;
     for (tool, arguments) in act.calls {
         let before = records(trial);
@@ -109,7 +109,7 @@ async fn revoked(trial: &Trial, show: &mut dyn FnMut(&str)) -> Result<u64, DemoE
     let grant: Granted = trial
         .grant("leaver", trial.server, Some("github-issues"))
         .await?;
-    let mut agent = Agent::connect(&grant).await?;
+    let mut agent = Agent::new(&grant)?;
     let (tool, arguments) = ("list_issues", r#"{"owner":"acme","repo":"site"}"#);
     let seen = agent.call(tool, arguments).await?;
     show(&format!(

@@ -102,7 +102,7 @@ async fn call(node: &Process, granted: &Value, show: Printer<'_>) -> Result<(), 
     // A call that found no quorum was not forwarded and may be made again.
     let end = Instant::now() + STEP_DONE_WITHIN;
     loop {
-        let seen = Agent::connect(&granted).await?.call(CALL.0, CALL.1).await?;
+        let seen = Agent::new(&granted)?.call(CALL.0, CALL.1).await?;
         let again = seen.contains("quorum") || seen.contains("not on record");
         if !again || Instant::now() > end {
             show(&format!("  {:<8} {seen}", node.name));
