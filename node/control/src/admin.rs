@@ -6,7 +6,6 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::ConnectInfo;
 use axum::middleware::from_fn_with_state;
@@ -22,6 +21,7 @@ use tokio::sync::Semaphore;
 
 use tollbook_gate::door::Tls;
 use tollbook_gate::gate::Gate;
+use tollbook_gate::listen::next_connection;
 use tollbook_raft::{Members, Replica};
 use tollbook_upstream::clock::Moment;
 
@@ -50,6 +50,7 @@ mod evidence;
 mod grants;
 mod guard;
 mod health;
+mod named_change;
 mod oauth;
 mod own_access;
 mod policies;
@@ -71,8 +72,6 @@ const CONNECTIONS: usize = 256;
 const LIVE_VIEWS: usize = 128;
 /// Readers of the book at once: each holds a file and a buffer.
 const READERS: usize = 8;
-/// After an accept that failed, for others to close what they hold.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 
 /// What all requests share.
 #[derive(Debug)]
@@ -154,30 +153,22 @@ async fn accept(plane: Arc<Plane>, listener: TcpListener) {
     let (gate, has_tls) = (Arc::clone(&plane.gate), plane.identity.config.tls.admin);
     let router = router(plane);
     let free = Arc::new(Semaphore::new(CONNECTIONS));
-    loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            () = gate.health.stopping.cancelled() => return,
+    let stopping = &gate.health.stopping;
+    while let Some((stream, peer)) = stopping
+        .run_until_cancelled(next_connection(&listener))
+        .await
+    {
+        // A stream's small lines should not wait for each other.
+        drop(stream.set_nodelay(true));
+        let Ok(permit) = Arc::clone(&free).try_acquire_owned() else {
+            continue;
         };
-        match accepted {
-            Ok((stream, peer)) => {
-                // A stream's small lines should not wait for each other.
-                drop(stream.set_nodelay(true));
-                let Ok(permit) = Arc::clone(&free).try_acquire_owned() else {
-                    continue;
-                };
-                let (gate_of_task, router) = (Arc::clone(&gate), router.clone());
-                gate.tasks.spawn(async move {
-                    let tls = gate_of_task.door.tls.as_ref().filter(|_| has_tls);
-                    meet(&gate_of_task, tls, router, stream, peer.ip()).await;
-                    drop(permit);
-                });
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(ACCEPT_AGAIN).await;
-            }
-        }
+        let (gate_of_task, router) = (Arc::clone(&gate), router.clone());
+        gate.tasks.spawn(async move {
+            let tls = gate_of_task.door.tls.as_ref().filter(|_| has_tls);
+            meet(&gate_of_task, tls, router, stream, peer.ip()).await;
+            drop(permit);
+        });
     }
 }
 
@@ -188,7 +179,7 @@ async fn meet(gate: &Gate, tls: Option<&Tls>, router: Router, stream: TcpStream,
     match tokio::time::timeout(gate.deadlines.head, tls.accept(stream)).await {
         Ok(Ok(stream)) => serve(gate, router, stream, source).await,
         Ok(Err(error)) => {
-            tracing::debug!(%error, "the TLS handshake of a client of the admin API failed")
+            tracing::debug!(%error, "the TLS handshake of a client of the admin API failed");
         }
         Err(_late) => {}
     }

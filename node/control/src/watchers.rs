@@ -137,7 +137,7 @@ pub(crate) async fn watch_disk(identity: Arc<Identity>, gate: Arc<Gate>) {
                 gate.health.set_disk_low(bytes(disk.f_bavail) < reserve);
             }
             Ok(Err(error)) => {
-                tracing::warn!(%error, "the free space of the disk cannot be determined")
+                tracing::warn!(%error, "the free space of the disk cannot be determined");
             }
             Err(error) => tracing::warn!(%error, "the free space of the disk cannot be determined"),
         }

@@ -22,6 +22,7 @@ use tokio_util::task::TaskTracker;
 use tollbook_audit::dir::{self, WitnessError};
 use tollbook_audit::note::NoteError;
 use tollbook_audit::proof::{PROOF_BYTES_MAX, ProofError};
+use tollbook_gate::listen::next_connection;
 
 /// A connection holds its place no longer.
 const CONNECTION_CLOSED_AFTER: Duration = Duration::from_secs(30);
@@ -53,10 +54,7 @@ pub async fn serve(listener: TcpListener, witness: Witness) {
     let (free, tasks) = (Arc::new(Semaphore::new(CONNECTIONS)), TaskTracker::new());
     // Its owner is never gone, so there is always another place.
     while let Ok(place) = Arc::clone(&free).acquire_owned().await {
-        let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            continue;
-        };
+        let (stream, _) = next_connection(&listener).await;
         let service = TowerToHyperService::new(router.clone());
         let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
         tasks.spawn(async move {

@@ -19,6 +19,7 @@ use tokio_rustls::server::TlsStream;
 
 use tollbook_raft::ConnectHook;
 
+mod accept;
 mod carry;
 mod farewell;
 mod framing;
@@ -27,6 +28,7 @@ mod lane;
 mod pages;
 mod people;
 
+pub use self::accept::next_connection;
 use self::carry::carry;
 use self::farewell::Farewell;
 use self::heard::{ConnectionFacts, WatchedStream};
@@ -102,19 +104,12 @@ pub async fn run(
         elsewhere: spread.elsewhere,
         people,
     };
-    loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            () = gate.health.stopping.cancelled() => break,
-        };
-        match accepted {
-            Ok((stream, peer)) => places.take(&gate, stream, peer.ip()),
-            Err(error) => {
-                // Out of file descriptors, most likely: others must close before we accept more.
-                tracing::warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-            }
-        }
+    let stopping = &gate.health.stopping;
+    while let Some((stream, peer)) = stopping
+        .run_until_cancelled(next_connection(&listener))
+        .await
+    {
+        places.take(&gate, stream, peer.ip());
     }
     // Who has connected by now is told, too: with the listener the connection would just break.
     let Ok(listener) = listener.into_std() else {

@@ -31,6 +31,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use tollbook_gate::listen::next_connection;
+
 use self::answers::{SampleBody, code};
 use self::catalogue::Catalogue;
 use self::sessions::SampleSessions;
@@ -41,8 +43,6 @@ const BODY_BYTES_MAX: usize = 4 << 20;
 const CONNECTIONS_MAX: usize = 8192;
 /// For a request's head, and for the next one to begin.
 const HEAD_WAIT: Duration = Duration::from_secs(30);
-/// After the machine refused to accept.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(20);
 /// A legacy client's session.
 const SESSION_ID: &str = "mcp-session-id";
 
@@ -134,23 +134,12 @@ impl fmt::Debug for SampleShared {
 
 async fn accept(listener: TcpListener, shared: Arc<SampleShared>, tasks: TaskTracker) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    loop {
-        let accepted = async {
-            let place = Arc::clone(&places).acquire_owned().await.ok()?;
-            Some((place, listener.accept().await))
-        };
-        let accepted = tokio::select! {
-            () = shared.stop.cancelled() => return,
-            accepted = accepted => accepted,
-        };
-        match accepted {
-            Some((place, Ok((stream, _peer)))) => {
-                tasks.spawn(serve(stream, Arc::clone(&shared), place));
-            }
-            // Out of file descriptors, most likely: others will close theirs.
-            Some((_place, Err(_refused))) => tokio::time::sleep(ACCEPT_AGAIN).await,
-            None => return,
-        }
+    let next = || async {
+        let place = Arc::clone(&places).acquire_owned().await.ok()?;
+        Some((place, next_connection(&listener).await))
+    };
+    while let Some(Some((place, (stream, _)))) = shared.stop.run_until_cancelled(next()).await {
+        tasks.spawn(serve(stream, Arc::clone(&shared), place));
     }
 }
 

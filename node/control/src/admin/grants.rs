@@ -16,8 +16,9 @@ use tollbook_state::{CommandResult, Grant, State as ClusterState};
 use super::api::{self, GrantMade, GrantNew, GrantRotated, GrantStatus, GrantTime, GrantTurn};
 use super::credentials::check_version;
 use super::guard::Actor;
+use super::named_change::NamedChange;
 use super::problem::{self, AdminRefusal};
-use super::respond::{IfMatch, JsonBody};
+use super::respond::JsonBody;
 use super::servers;
 use super::{Plane, own_access, respond};
 use crate::config::read_duration;
@@ -120,37 +121,29 @@ pub(super) async fn create(
 }
 
 /// Takes a grant back for good. Safe to repeat.
-pub(super) async fn revoke(
-    State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Actor>,
-    Path(name): Path<String>,
-    if_match: IfMatch,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let grant = plane.replica.read(|state| find(state, &name).cloned())?;
-    let held_to = if_match.check(grant.revision)?;
+pub(super) async fn revoke(change: NamedChange) -> Result<Response, AdminRefusal> {
+    let target =
+        change.target(|state, name| find(state, name).map(|grant| (grant.id, grant.revision)));
+    let (grant, held_to) = target.await?;
     let revoke = Command::GrantRevoke {
-        actor: admin.0,
-        grant: grant.id,
+        actor: change.actor.0.clone(),
+        grant,
         expected: held_to,
     };
-    let result = plane.replica.commit(&revoke).await?;
-    let (revision, _) = problem::put(result, &name, unknown, held_to)?;
-    changed(&plane, &grant.id, revision, name)
+    let revision = change.commit(&revoke, unknown, held_to).await?;
+    changed(change, &grant, revision)
 }
 
 /// Says anew until when a grant is valid, also where that is over. Its tokens stay.
 pub(super) async fn extend(
-    State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Actor>,
-    Path(name): Path<String>,
-    if_match: IfMatch,
+    change: NamedChange,
     JsonBody(time): JsonBody<GrantTime>,
 ) -> Result<Response, AdminRefusal> {
-    let (grant, held_to) = unrevoked(&plane, &name, &if_match).await?;
+    let (grant, held_to) = change.target(unrevoked).await?;
+    let plane = &change.plane;
     let id = grant.id;
     let put = GrantPut {
-        actor: admin.0,
+        actor: change.actor.0.clone(),
         grant: id,
         label: grant.label,
         owner: grant.owner,
@@ -158,43 +151,41 @@ pub(super) async fn extend(
         policy: grant.policy,
         token: grant.token,
         not_before: grant.not_before,
-        expires: Some(expires(time.expires.as_deref(), respond::now(&plane))?),
+        expires: Some(expires(time.expires.as_deref(), respond::now(plane))?),
         expected: grant.revision,
     };
-    let result = plane.replica.commit(&Command::GrantPut(put)).await?;
-    let (revision, _) = problem::put(result, &name, unknown, held_to)?;
+    let revision = change
+        .commit(&Command::GrantPut(put), unknown, held_to)
+        .await?;
     plane.probe.wait_until_applied().await;
-    changed(&plane, &id, revision, name)
+    changed(change, &id, revision)
 }
 
 /// Gives a grant a new token; the former one stays valid for the time that was asked for.
 pub(super) async fn rotate(
-    State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Actor>,
-    Path(name): Path<String>,
-    if_match: IfMatch,
+    change: NamedChange,
     JsonBody(turn): JsonBody<GrantTurn>,
 ) -> Result<Response, AdminRefusal> {
     let overlap = overlap(turn.overlap.as_deref())?;
-    let (grant, held_to) = unrevoked(&plane, &name, &if_match).await?;
+    let (grant, held_to) = change.target(unrevoked).await?;
+    let plane = &change.plane;
     let token =
         Token::generate_for(TokenClass::Grant, grant.id.0).map_err(|_| AdminRefusal::Random)?;
     // The state measures its bound from the log's time, which may be behind this clock.
     let log_time = plane.replica.read(ClusterState::now);
     let latest = log_time.0.saturating_add(OVERLAP_US_MAX);
-    let overlap_until = Micros(respond::now(&plane).0.saturating_add(overlap).min(latest));
+    let overlap_until = Micros(respond::now(plane).0.saturating_add(overlap).min(latest));
     // The revision that was looked at goes along: of two who rotate at once one is told so, and
     // does not hand out a token that is the former one already.
     let rotate = Command::GrantRotate(GrantRotate {
-        actor: admin.0,
+        actor: change.actor.0.clone(),
         grant: grant.id,
         token: token.hash(),
         overlap_until,
         expected: Some(grant.revision),
     });
     // A client that hangs up here has a grant whose new token nobody has, and rotates again.
-    let result = plane.replica.commit(&rotate).await?;
-    let (revision, _) = problem::put(result, &name, unknown, held_to)?;
+    let revision = change.commit(&rotate, unknown, held_to).await?;
     plane.probe.wait_until_applied().await;
     let rotated = GrantRotated {
         id: token.id_text().to_owned(),
@@ -202,20 +193,15 @@ pub(super) async fn rotate(
         token: token.expose().to_owned(),
         former_until: (overlap > 0).then(|| times::time(overlap_until)),
         expires: grant.expires.map(times::time),
-        endpoint: respond::endpoint(&plane, grant.server),
+        endpoint: respond::endpoint(plane, grant.server),
         revision,
     };
     respond::object(StatusCode::OK, &rotated, Some(revision))
 }
 
-/// The grant that is to change, and the revision that `If-Match` holds the change to.
-async fn unrevoked(
-    plane: &Plane,
-    name: &str,
-    if_match: &IfMatch,
-) -> Result<(Grant, Option<u64>), AdminRefusal> {
-    respond::catch_up(plane).await?;
-    let grant = plane.replica.read(|state| find(state, name).cloned())?;
+/// The grant that is to change, and its revision.
+fn unrevoked(state: &ClusterState, name: &str) -> Result<(Grant, u64), AdminRefusal> {
+    let grant = find(state, name)?;
     if grant.revoked_at.is_some() {
         let name = name.to_owned();
         return Err(AdminRefusal::GrantRevoked { name });
@@ -224,19 +210,17 @@ async fn unrevoked(
     if grant.is_of_sign_ins() {
         return Err(AdminRefusal::GrantOfSignIns);
     }
-    let held_to = if_match.check(grant.revision)?;
-    Ok((grant, held_to))
+    Ok((grant.clone(), grant.revision))
 }
 
 /// A grant as it stands after a change.
-fn changed(
-    plane: &Plane,
-    id: &GrantId,
-    revision: u64,
-    name: String,
-) -> Result<Response, AdminRefusal> {
+fn changed(change: NamedChange, id: &GrantId, revision: u64) -> Result<Response, AdminRefusal> {
+    let plane = &change.plane;
     let shown = |state: &ClusterState| state.grant(id).map(|grant| shown(plane, state, grant));
-    let grant = plane.replica.read(shown).ok_or_else(|| unknown(name))?;
+    let grant = plane
+        .replica
+        .read(shown)
+        .ok_or_else(|| unknown(change.name))?;
     respond::object(StatusCode::OK, &grant, Some(revision))
 }
 

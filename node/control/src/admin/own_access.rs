@@ -21,8 +21,9 @@ use tollbook_upstream::secret::Reference;
 use super::api::{ClientLines, CredentialValue, GrantTurn, OwnGrant, SessionNew};
 use super::console::{self, ticket_holder, use_ticket};
 use super::guard::{self, Actor};
+use super::named_change::NamedChange;
 use super::problem::{self, AdminRefusal};
-use super::respond::{IfMatch, JsonBody};
+use super::respond::JsonBody;
 use super::{Plane, credentials, grants, respond, sessions, static_files, usage};
 use crate::tickets::TicketPurpose;
 
@@ -275,10 +276,7 @@ async fn token(
 ) -> Result<Response, AdminRefusal> {
     let (_, actor) = visitor.grant(&plane, &id)?;
     grants::rotate(
-        plane,
-        actor,
-        id,
-        IfMatch::Absent,
+        NamedChange::unconditional(plane.0, actor.0, id.0),
         JsonBody(GrantTurn {
             overlap: Some("0s".to_owned()),
         }),
@@ -292,7 +290,7 @@ async fn give_back(
     id: Path<String>,
 ) -> Result<Response, AdminRefusal> {
     let (_, actor) = visitor.grant(&plane, &id)?;
-    grants::revoke(plane, actor, id, IfMatch::Absent).await
+    grants::revoke(NamedChange::unconditional(plane.0, actor.0, id.0)).await
 }
 
 async fn store_key(

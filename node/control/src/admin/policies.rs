@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::extract::{Extension, Path, Request, State};
+use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use http::StatusCode;
 
@@ -16,8 +16,8 @@ use tollbook_state::{CommandResult, PastRevision, Policy};
 use super::api::{self, PolicyApplied};
 use super::credentials::{begin_vault, check_version};
 use super::guard::Actor;
+use super::named_change::NamedChange;
 use super::problem::{self, AdminRefusal};
-use super::respond::IfMatch;
 use super::{Plane, changes, drafts, respond};
 use crate::times;
 
@@ -44,33 +44,16 @@ pub(super) async fn show(
     respond::object(StatusCode::OK, &policy, Some(policy.revision))
 }
 
-pub(super) async fn apply(
-    State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Actor>,
-    Path(name): Path<String>,
-    if_match: IfMatch,
-    request: Request,
-) -> Result<Response, AdminRefusal> {
-    change(plane, admin, name, if_match, request, None).await
+pub(super) async fn apply(change: NamedChange, request: Request) -> Result<Response, AdminRefusal> {
+    put(change, request, None).await
 }
 
 /// The same, but it waits for a second person under every setting.
 pub(super) async fn propose(
-    State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Actor>,
-    Path(name): Path<String>,
-    if_match: IfMatch,
+    change: NamedChange,
     request: Request,
 ) -> Result<Response, AdminRefusal> {
-    change(
-        plane,
-        admin,
-        name,
-        if_match,
-        request,
-        Some(ChangeKind::Proposal),
-    )
-    .await
+    put(change, request, Some(ChangeKind::Proposal)).await
 }
 
 /// The policy that a request's body is.
@@ -88,28 +71,26 @@ pub(super) async fn read(
     compiled(admin.clone(), name.to_owned(), text, labels).await
 }
 
-async fn change(
-    plane: Arc<Plane>,
-    admin: Actor,
-    name: String,
-    if_match: IfMatch,
+async fn put(
+    change: NamedChange,
     request: Request,
     mut kind: Option<ChangeKind>,
 ) -> Result<Response, AdminRefusal> {
-    let (mut put, policy) = read(&plane, &admin, &name, request).await?;
+    let (mut put, policy) = read(&change.plane, &change.actor, &change.name, request).await?;
     let warnings = findings(policy.warnings());
     let digest = hex(&put.digest.0);
-    respond::catch_up(&plane).await?;
-    let revision = plane
-        .replica
-        .read(|state| state.policy(&name).map_or(0, |p| p.revision));
-    let held_to = if_match.check(revision)?;
+    let target = change.target(|state, name| {
+        let revision = state.policy(name).map_or(0, |policy| policy.revision);
+        Ok((revision, revision))
+    });
+    let (revision, held_to) = target.await?;
+    let (plane, name) = (change.plane, change.name);
     put.expected = held_to;
     if policy.controls_tools() {
         check_version(&plane, TOOL_CONTROL)?;
     }
     if policy.asks() {
-        begin_vault(&plane, &admin).await?;
+        begin_vault(&plane, &change.actor).await?;
     }
     if kind.is_none()
         && plane
@@ -144,27 +125,23 @@ async fn change(
     )
 }
 
-pub(super) async fn remove(
-    State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Actor>,
-    Path(name): Path<String>,
-    if_match: IfMatch,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let found = plane.replica.read(|state| state.policy(&name).map(shown));
-    let policy = found.ok_or_else(|| unknown(name.clone()))?;
-    let held_to = if_match.check(policy.revision)?;
+pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal> {
+    let target = change.target(|state, name| {
+        let policy = state.policy(name).ok_or_else(|| unknown(name.to_owned()))?;
+        Ok((shown(policy), policy.revision))
+    });
+    let (policy, held_to) = target.await?;
     let remove = Command::PolicyRemove {
-        actor: admin.0,
-        name: name.clone(),
+        actor: change.actor.0,
+        name: change.name.clone(),
         expected: held_to,
     };
-    let result = plane.replica.commit(&remove).await?;
+    let result = change.plane.replica.commit(&remove).await?;
     if let CommandResult::InUse { grant, count } = result {
         let first = grant.0.iter().copied().map(char::from).collect();
         return Err(AdminRefusal::PolicyInUse { count, first });
     }
-    problem::put(result, &name, unknown, held_to)?;
+    problem::put(result, &change.name, unknown, held_to)?;
     respond::object(StatusCode::OK, &policy, None)
 }
 

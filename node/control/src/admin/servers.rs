@@ -21,8 +21,9 @@ use tollbook_upstream::routes::Route;
 
 use super::credentials::check_version;
 use super::guard::Actor;
+use super::named_change::NamedChange;
 use super::problem::{self, AdminRefusal};
-use super::respond::{IfMatch, JsonBody};
+use super::respond::JsonBody;
 use super::{Plane, api, respond};
 use crate::config::ProgramMode;
 use crate::oauth::broker;
@@ -63,39 +64,33 @@ pub(super) async fn create(
 }
 
 pub(super) async fn replace(
-    State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Actor>,
-    Path(name): Path<String>,
-    if_match: IfMatch,
+    change: NamedChange,
     JsonBody(new): JsonBody<api::ServerNew>,
 ) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let Server { id, revision, .. } = plane.replica.read(|state| find(state, &name).cloned())?;
-    let held_to = if_match.check(revision)?;
+    let target = change.target(|state, name| {
+        find(state, name).map(|server| ((server.id, server.revision), server.revision))
+    });
+    let ((id, revision), held_to) = target.await?;
     // The revision goes along: what changed since is a conflict, wherever it was changed.
-    let server = put(&plane, admin, id, new, revision, held_to).await?;
+    let server = put(&change.plane, change.actor, id, new, revision, held_to).await?;
     respond::object(StatusCode::OK, &server, Some(server.revision))
 }
 
-pub(super) async fn remove(
-    State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Actor>,
-    Path(name): Path<String>,
-    if_match: IfMatch,
-) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
-    let found = plane
-        .replica
-        .read(|state| find(state, &name).map(|server| (server.id, shown(&plane, state, server))));
-    let (id, server) = found?;
-    let held_to = if_match.check(server.revision)?;
+pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal> {
+    let target = change.target(|state, name| {
+        let server = find(state, name)?;
+        Ok((
+            (server.id, shown(&change.plane, state, server)),
+            server.revision,
+        ))
+    });
+    let ((id, server), held_to) = target.await?;
     let remove = Command::ServerRemove {
-        actor: admin.0,
+        actor: change.actor.0.clone(),
         server: id,
         expected: held_to,
     };
-    let result = plane.replica.commit(&remove).await?;
-    problem::put(result, &name, unknown, held_to)?;
+    change.commit(&remove, unknown, held_to).await?;
     respond::object(StatusCode::OK, &server, None)
 }
 

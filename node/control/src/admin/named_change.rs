@@ -1,0 +1,74 @@
+//! What the changes of a grant, a policy and a server have in common: who asks, for which name, and
+//! under which `If-Match`.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, FromRequestParts, Path};
+use axum::response::Response;
+use http::request::Parts;
+
+use tollbook_state::State;
+use tollbook_state::command::Command;
+
+use super::Plane;
+use super::guard::Actor;
+use super::problem::{self, AdminRefusal};
+use super::respond::{self, IfMatch};
+
+/// A request to change the object that its path names.
+pub(super) struct NamedChange {
+    pub(super) plane: Arc<Plane>,
+    pub(super) actor: Actor,
+    pub(super) name: String,
+    if_match: IfMatch,
+}
+
+impl FromRequestParts<Arc<Plane>> for NamedChange {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, plane: &Arc<Plane>) -> Result<Self, Response> {
+        let (Extension(actor), Path(name), if_match) =
+            <(Extension<Actor>, Path<String>, IfMatch)>::from_request_parts(parts, plane).await?;
+        Ok(Self {
+            plane: Arc::clone(plane),
+            actor,
+            name,
+            if_match,
+        })
+    }
+}
+
+impl NamedChange {
+    /// A change of whatever revision the object has.
+    pub(super) fn unconditional(plane: Arc<Plane>, actor: Actor, name: String) -> Self {
+        Self {
+            plane,
+            actor,
+            name,
+            if_match: IfMatch::Absent,
+        }
+    }
+
+    /// The object as the whole cluster has it now, and the revision that `If-Match` holds the
+    /// change to. `find` gives the object of a name, and its revision.
+    pub(super) async fn target<T>(
+        &self,
+        find: impl FnOnce(&State, &str) -> Result<(T, u64), AdminRefusal>,
+    ) -> Result<(T, Option<u64>), AdminRefusal> {
+        respond::catch_up(&self.plane).await?;
+        let (object, revision) = self.plane.replica.read(|state| find(state, &self.name))?;
+        Ok((object, self.if_match.check(revision)?))
+    }
+
+    /// Commits the change, and gives the object's new revision.
+    pub(super) async fn commit(
+        &self,
+        command: &Command,
+        unknown: fn(String) -> AdminRefusal,
+        held_to: Option<u64>,
+    ) -> Result<u64, AdminRefusal> {
+        let result = self.plane.replica.commit(command).await?;
+        let (revision, _) = problem::put(result, &self.name, unknown, held_to)?;
+        Ok(revision)
+    }
+}

@@ -1,0 +1,23 @@
+//! Takes the next connection of a listener, for every listener that the program has.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+
+/// After a failure, before the listener is asked again.
+const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The next connection, and where it comes from. Dropping the future loses none.
+pub async fn next_connection(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok(accepted) => return accepted,
+            Err(error) => {
+                // Out of file descriptors, most likely: others must close before we accept more.
+                tracing::warn!(%error, "cannot accept a connection");
+                tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
+            }
+        }
+    }
+}
