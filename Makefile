@@ -57,7 +57,8 @@ bench: build ## Figures beside nginx, etcd, mcp-proxy and the build before, and 
 	bash .ci/mcp-proxy
 	.ci/install valgrind valgrind
 	before=$$(bash .ci/upgrade/previous) && $(PROGRAMS) && \
-		$(BIN)/loadtest targets --before "$$before" --svg docs/figures/load.svg
+		$(BIN)/loadtest targets --before "$$before" --svg docs/figures/load.svg && \
+		bench/instructions --before "$$before"
 	$(BIN)/loadtest speed curves --figures docs/figures
 	bench/instructions
 	$(BIN)/decision
