@@ -114,7 +114,10 @@ async fn an_answer_that_the_client_missed_passes_again_and_no_other_does() {
             String::new()
         };
         assert_eq!(told, format!("{news}id: 6\ndata: {FINAL}\n\n"));
-        assert_eq!(broken.gate.size(), size, "it is on record");
+        // The book is sealed by the clock, whatever the client does.
+        let mut since = broken.gate.records_from(size);
+        since.retain(|record| !["seal", "state"].contains(&record["k"].as_str().unwrap()));
+        assert!(since.is_empty(), "it is on record already: {since:?}");
         broken.gate.stop().await;
     }
 }
