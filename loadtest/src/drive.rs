@@ -217,6 +217,41 @@ pub(crate) fn closed_loop(targets: &[Target], connections: usize, time: Duration
     total
 }
 
+/// A closed loop whose connections stay while they call one target after the other, each for
+/// `turn`. All targets have one address. How many calls began in each turn after its first
+/// `settled_after`, in which calls of the turn before are still on their way.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a load generator reads the clock"
+)]
+pub(crate) fn in_turns(
+    targets: &[&Target],
+    connections: usize,
+    (turn, settled_after): (Duration, Duration),
+) -> std::io::Result<Vec<u64>> {
+    let begin = std::time::Instant::now();
+    let calls: Vec<AtomicU64> = targets.iter().map(|_| AtomicU64::new(0)).collect();
+    let caller = || {
+        let mut line = None;
+        for (number, (target, calls)) in (0..).zip(targets.iter().zip(&calls)) {
+            let counts_from = turn * number + settled_after;
+            while begin.elapsed() < turn * (number + 1) {
+                calls.fetch_add(u64::from(begin.elapsed() >= counts_from), Ordering::Relaxed);
+                one_call(&mut line, target)?;
+            }
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let callers: Vec<_> = (0..connections).map(|_| scope.spawn(caller)).collect();
+        let panicked = |_| Err(std::io::Error::other("a caller panicked"));
+        callers
+            .into_iter()
+            .try_for_each(|caller| caller.join().unwrap_or_else(panicked))
+    })?;
+    Ok(calls.into_iter().map(AtomicU64::into_inner).collect())
+}
+
 /// Calls that are due one `every` so long, whatever becomes of the ones before, on as many
 /// connections. A call's time runs from when it was due.
 #[expect(

@@ -170,22 +170,12 @@ impl Gate {
         std::thread::spawn(move || stderr.read_to_end(&mut Vec::new()));
         let url = format!("http://{}/mcp", upstream.address);
         tollbook(&["server", "add", "sample", "--url", &url, "--dir", &at])?;
-        apply(dir.path(), POLICY)?;
-        let made = tollbook(&[
-            "grant", "create", "load", "--server", "sample", "--policy", "refunds", "--output",
-            "json", "--dir", &at,
-        ])?;
-        let made: serde_json::Value =
-            serde_json::from_str(&made).map_err(|error| PeerError(error.to_string()))?;
-        let text = |key: &str| {
-            let text = made.get(key).and_then(serde_json::Value::as_str);
-            text.unwrap_or_default().to_owned()
-        };
+        let (endpoint, token) = grant(dir.path(), ("load", "refunds"), POLICY)?;
         Ok(Self {
             child,
             dir,
-            endpoint: text("endpoint"),
-            token: text("token"),
+            endpoint,
+            token,
             answers: Arc::default(),
         })
     }
@@ -198,16 +188,26 @@ impl Gate {
 
     /// Puts another policy in force.
     pub(crate) fn apply(&self, policy: &str) -> Result<(), PeerError> {
-        apply(self.dir.path(), policy)
+        apply(self.dir.path(), "refunds", policy)
+    }
+
+    /// Calls by another grant, under a policy of its own.
+    pub(crate) fn target_under(&self, name: &str, policy: &str) -> Result<Target, PeerError> {
+        let (_, token) = grant(self.dir.path(), (name, name), policy)?;
+        Ok(self.target_with(&token))
     }
 
     pub(crate) fn target(&self) -> Target {
+        self.target_with(&self.token)
+    }
+
+    fn target_with(&self, token: &str) -> Target {
         let rest = self
             .endpoint
             .strip_prefix("http://")
             .unwrap_or(&self.endpoint);
         let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let mut target = Target::new(address, &format!("/{path}"), Some(&self.token));
+        let mut target = Target::new(address, &format!("/{path}"), Some(token));
         target.answers = Some(Arc::clone(&self.answers));
         target
     }
@@ -245,8 +245,24 @@ impl Drop for Gate {
     }
 }
 
+/// Applies a policy and makes a grant under it, each of its name. The grant's endpoint and token.
+fn grant(home: &Path, names: (&str, &str), policy: &str) -> Result<(String, String), PeerError> {
+    apply(home, names.1, policy)?;
+    let node = home.join("node").to_string_lossy().into_owned();
+    let made = tollbook(&[
+        "grant", "create", names.0, "--server", "sample", "--policy", names.1, "--output", "json",
+        "--dir", &node,
+    ])?;
+    let made: serde_json::Value = serde_json::from_str(&made).map_err(PeerError::of)?;
+    let text = |key: &str| {
+        let text = made.get(key).and_then(serde_json::Value::as_str);
+        text.unwrap_or_default().to_owned()
+    };
+    Ok((text("endpoint"), text("token")))
+}
+
 /// To the node of this home.
-fn apply(home: &Path, policy: &str) -> Result<(), PeerError> {
+fn apply(home: &Path, name: &str, policy: &str) -> Result<(), PeerError> {
     let (file, node) = (home.join("policy.json"), home.join("node"));
     #[expect(
         clippy::disallowed_methods,
@@ -254,7 +270,7 @@ fn apply(home: &Path, policy: &str) -> Result<(), PeerError> {
     )]
     std::fs::write(&file, policy)?;
     let [file, node] = [file, node].map(|path| path.to_string_lossy().into_owned());
-    tollbook(&["policy", "apply", "refunds", &file, "--dir", &node]).map(drop)
+    tollbook(&["policy", "apply", name, &file, "--dir", &node]).map(drop)
 }
 
 /// Runs the sample server until its parent ends it. For each tool's name on stdin it prints how

@@ -8,38 +8,47 @@ use tollbook_state::command::OnChange;
 
 use super::machine;
 use super::table::{Row, ratio};
-use super::targets::median;
 use crate::drive;
 use crate::peers::{Gate, POLICY, PeerError, Upstream};
 
 const OWNERS: usize = 100_000;
-/// A difference of a few percent shows only in many short turns.
-const TURNS: usize = 31;
-const TURN: Duration = Duration::from_millis(500);
+/// A machine that others share changes its speed within seconds, so a difference of a few percent
+/// shows only in many short turns. Four of them are a round.
+const ROUNDS: usize = 181;
+/// No whole number of rounds makes a second: what a node does once a second meets both policies.
+const TURN: Duration = Duration::from_millis(170);
+/// About two calls' time.
+const SETTLED_AFTER: Duration = Duration::from_millis(25);
 const CONTROL: &str = r#""tools": { "*": { "schema": "match", "labels": ["public"], "deny_if": [
   { "conditions": [ { "path": "seen.public", "op": "gt", "value": 9000000000000 } ] } ] },"#;
 const LABELLED: &str = r#"{ "version": "1", "tools": {
   "read": { "labels": ["public", "private", "customers", "source"] } } }"#;
 
-/// One gate under two policies in turns; the median of the pairs' ratios counts.
+/// One gate with two grants, each under one of the policies, which the same connections use in
+/// turns. The median of the rounds' ratios counts.
 pub(super) fn rate(connections: usize) -> Result<Row, PeerError> {
+    println!("one gate: {ROUNDS} rounds with tool control and without, two minutes");
     let upstream = Upstream::start()?;
     let gate = Gate::start(&upstream)?;
-    let under = |policy: &str| {
-        gate.apply(policy)?;
-        let figures = drive::closed_loop(&[gate.target()], connections, TURN);
-        match figures.errors {
-            0 => Ok(figures.per_second()),
-            errors => Err(PeerError::new(format!("{errors} calls failed"))),
-        }
-    };
     let controlled = POLICY.replace(r#""tools": {"#, CONTROL);
-    // In this order, what a node does once a second does not always meet the same policy.
-    let turn = |_| {
-        let [first, second, third, fourth] = [&controlled, POLICY, POLICY, &controlled].map(under);
-        Ok((first? + fourth?) * 1000 / (second? + third?).max(1))
+    // Names of one length, so that the records differ by tool control alone.
+    let with = gate.target_under("with", &controlled)?;
+    let without = gate.target_under("none", POLICY)?;
+    // In this order, a machine that grows faster or slower favours neither.
+    let turns = [&with, &without, &without, &with].repeat(ROUNDS);
+    let calls = drive::in_turns(&turns, connections, (TURN, SETTLED_AFTER))?;
+    let round = |[first, second, third, fourth]: &[u64; 4]| {
+        (first + fourth) * 1000 / (second + third).max(1)
     };
-    let thousandths = median((0..TURNS).map(turn).collect::<Result<_, PeerError>>()?);
+    let mut rounds: Vec<u64> = calls.as_chunks().0.iter().map(round).collect();
+    rounds.sort_unstable();
+    let quartile = |which: usize| rounds.get(ROUNDS * which / 4).copied().unwrap_or_default();
+    let thousandths = quartile(2);
+    println!(
+        "  in thousandths: {thousandths}; half of the rounds between {} and {}",
+        quartile(1),
+        quartile(3)
+    );
     gate.stop_and_verify(&upstream)?;
     Ok(Row::aimed(
         "calls a second with schema, labels and `seen`, beside none",
