@@ -1,27 +1,36 @@
 //! The rules and labels that judge one call's messages, and what they have found so far.
 
+use std::cell::RefCell;
 use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use smol_str::SmolStr;
 
 use tollbook_mcp::{reply, with_meta};
-use tollbook_policy::{Delivery, Examined, LABELS_KEY, LabelsPlace, Policy};
-use tollbook_state::command::{Inspected, Removal};
+use tollbook_policy::{
+    Delivery, Examined, LABELS_KEY, LabelsPlace, Policy, SpareResult, write_labels,
+};
+use tollbook_state::command::{Inspected, Label, Labels, Removal};
 
 use crate::answer::refusal::Asker;
 
 /// A longer message is judged on another thread, since consensus shares this one.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 
+thread_local! {
+    /// For the messages that are judged in place, which bounds its size.
+    static SPARE: RefCell<SpareResult> = RefCell::default();
+}
+
 /// See the module. It keeps the policy that admitted the call.
 #[derive(Debug)]
 pub(crate) struct Inspector {
     pub(crate) policy: Arc<Policy>,
     /// Whose rules hold beside those of `*`.
-    pub(crate) tool: Option<String>,
-    pub(crate) labels: Vec<String>,
+    pub(crate) tool: Option<SmolStr>,
+    pub(crate) labels: Labels,
     asker: Asker,
     /// A withheld answer becomes a tool's result, not an error.
     pub(crate) answers_tool: bool,
@@ -35,8 +44,8 @@ impl Inspector {
         let inspection = policy.inspection(tool);
         (!inspection.is_empty()).then(|| Self {
             policy: Arc::clone(policy),
-            tool: tool.map(str::to_owned),
-            labels: inspection.labels(),
+            tool: tool.map(SmolStr::new),
+            labels: inspection.labels().map(Label::new).collect(),
             asker,
             answers_tool: false,
             found: Mutex::default(),
@@ -50,10 +59,8 @@ impl Inspector {
 
     async fn judge(&self, message: Bytes) -> (Delivery, Option<LabelsPlace>) {
         let examined = if message.len() <= INLINE_BYTES_MAX {
-            Ok(self
-                .policy
-                .inspection(self.tool.as_deref())
-                .examine(&message))
+            let inspection = self.policy.inspection(self.tool.as_deref());
+            Ok(SPARE.with_borrow_mut(|spare| inspection.examine_in(&message, spare)))
         } else {
             let (policy, tool) = (Arc::clone(&self.policy), self.tool.clone());
             tokio::task::spawn_blocking(move || {
@@ -100,11 +107,13 @@ impl Inspector {
         if self.labels.is_empty() {
             return (given, removal);
         }
-        // Labels have no character that needs an escape.
-        let labels = ["[\"", &self.labels.join("\",\""), "\"]"].concat();
         let labelled = match place {
-            Some(place) => place.insert(&given, &labels),
-            None => with_meta(&given, LABELS_KEY, &labels),
+            Some(place) => place.insert(&given, &self.labels),
+            None => {
+                let mut labels = String::new();
+                write_labels(&self.labels, |piece| labels.push_str(piece));
+                with_meta(&given, LABELS_KEY, &labels)
+            }
         };
         (labelled.map_or(given, Bytes::from), removal)
     }

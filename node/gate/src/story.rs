@@ -11,8 +11,8 @@ use tollbook_policy::json::{ProfileLimits, Value, parse};
 use tollbook_policy::{Delivery, Inspection, Policy, call_digest};
 use tollbook_state::command::{
     Batch, BatchId, CallId, Command, Element, ExactCall, Genesis, GrantId, GrantPut, Inspected,
-    Intent, Micros, OnChange, Outcome, SPEAKS, ServerId, ServerPut, Staff, StaffRole, Status,
-    TokenHash, ToolCommand, Upstream,
+    Intent, Label, Micros, OnChange, Outcome, SPEAKS, ServerId, ServerPut, Staff, StaffRole,
+    Status, TokenHash, ToolCommand, Upstream,
 };
 use tollbook_state::{
     CommandResult, Denial, ElementResult, EntryMeta, Member, MemberRole, Membership, NotDecided,
@@ -280,7 +280,8 @@ impl Stage {
         };
         let mut ruled = Ruled::of_tool(&policy, tool, arguments, &pinned);
         let (inspection, mut controls) = (policy.inspection(Some(tool)), ruled.controls().clone());
-        (controls.labels, controls.exact) = (inspection.labels(), exact(arguments));
+        controls.labels = inspection.labels().map(Label::new).collect();
+        controls.exact = exact(arguments);
         let call = CallId(u128::from(self.entries).to_be_bytes());
         let element = Element {
             call,
@@ -332,7 +333,7 @@ impl Stage {
             result_commitment: None,
         };
         let inspected = Box::new(Inspected {
-            labels: inspection.labels(),
+            labels: inspection.labels().map(Label::new).collect(),
             text_bytes: examined.text_bytes,
             ..Inspected::default()
         });

@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
@@ -100,6 +101,8 @@ pub(crate) struct RulePlan {
     /// Row of the first condition; the others follow it.
     pub(crate) row: u32,
     pub(crate) conditions: Vec<Condition>,
+    /// What those that read `seen` ask for, as [`crate::Deferred::seen`] has it.
+    pub(crate) seen: Arc<[(String, u64)]>,
     pub(crate) ask: Option<Ask>,
 }
 
@@ -380,8 +383,10 @@ impl RowTables {
                 let pointer = format!("{pointer}/{index}/conditions/{place}");
                 self.rule((rule, pointer), on_deny.clone());
             }
+            let seen = conditions.iter().filter_map(Condition::seen);
             plans.push(RulePlan {
                 row,
+                seen: seen.map(|(label, least)| (label.into(), least)).collect(),
                 conditions,
                 ask,
             });

@@ -66,7 +66,7 @@ impl Counters {
         self.charge(policy, &permit)
             .map_err(|(limit, cause)| policy.explain_limit(limit, cause))?;
         for label in policy.inspection(Some(tool)).labels() {
-            self.add_seen(label, 1);
+            self.add_seen(label.into(), 1);
         }
         Ok(())
     }

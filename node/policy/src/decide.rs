@@ -2,6 +2,8 @@
 
 use core::ops::ControlFlow;
 
+use alloc::sync::Arc;
+
 use regex_automata::util::lazy::Lazy;
 
 use crate::compile::{LimitPlan, OnlyPlan, Plan, Policy, RulePlan};
@@ -140,11 +142,10 @@ fn left_open(plan: &RulePlan, arguments: Option<Value<'_>>) -> Option<Deferred> 
     else {
         return None;
     };
-    let seen = plan.conditions.iter().filter_map(Condition::seen);
     Some(Deferred {
         rule,
         indeterminate,
-        seen: seen.map(|(label, least)| (label.into(), least)).collect(),
+        seen: Arc::clone(&plan.seen),
         ask: plan.ask,
     })
 }

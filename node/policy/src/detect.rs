@@ -10,8 +10,10 @@ use core::ops::Range;
 use regex_automata::MatchKind;
 use regex_automata::util::lazy::Lazy;
 use regex_automata::util::prefilter::Prefilter;
+use wide::u8x32;
 
 use crate::json::Value;
+use crate::scan;
 
 static SCHEME_END: Lazy<Literals> = Lazy::new(|| Literals::new(&["://"]));
 static AT_SIGN: Lazy<Literals> = Lazy::new(|| Literals::new(&["@"]));
@@ -71,24 +73,20 @@ fn is_hidden(c: char) -> bool {
 }
 
 fn hidden(text: &str, show: &mut dyn FnMut(Range<usize>)) {
-    const CHUNK_BYTES: usize = 128;
-    // It has no branches, so the compiler tests many bytes at once.
-    let may_begin = |b: u8| {
-        let is_control = (b < 0x20) & (b != b'\t') & (b != b'\n') & (b != b'\r');
-        is_control | (b == 0x7f) | (b == 0xc2) | (b == 0xe2) | (b >= 0xef)
+    // Controls, and what the others begin with in UTF-8: 0xc2, 0xe2, 0xef or 0xf3.
+    let may_begin = |block: u8x32| {
+        let is = |byte| scan::equal(block, byte);
+        let spaces = is(b'\t') | is(b'\n') | is(b'\r');
+        (scan::controls(block) ^ spaces)
+            | is(0x7f)
+            | scan::equal(block | u8x32::splat(0x20), 0xe2)
+            | is(0xef)
+            | is(0xf3)
     };
-    for (index, chunk) in text.as_bytes().chunks(CHUNK_BYTES).enumerate() {
-        if !chunk.iter().fold(false, |any, byte| any | may_begin(*byte)) {
-            continue;
-        }
-        for (at, _) in (index * CHUNK_BYTES..)
-            .zip(chunk)
-            .filter(|(_, byte)| may_begin(**byte))
-        {
-            let next = text.get(at..).and_then(|rest| rest.chars().next());
-            if let Some(c) = next.filter(|c| is_hidden(*c)) {
-                show(at..at + c.len_utf8());
-            }
+    for at in scan::places(text.as_bytes(), may_begin) {
+        let next = text.get(at..).and_then(|rest| rest.chars().next());
+        if let Some(c) = next.filter(|c| is_hidden(*c)) {
+            show(at..at + c.len_utf8());
         }
     }
 }
@@ -144,4 +142,20 @@ fn run_end(text: &[u8], from: usize, class: impl Fn(u8) -> bool) -> usize {
 fn run_start(text: &[u8], within: Range<usize>, class: impl Fn(u8) -> bool) -> usize {
     let bytes = text.get(within.clone()).unwrap_or_default().iter();
     within.end - bytes.rev().take_while(|b| class(**b)).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::String;
+    use alloc::vec::Vec;
+
+    use super::*;
+
+    #[test]
+    fn of_all_characters_exactly_the_hidden_ones_are_found() {
+        let all: String = ('\0'..=char::MAX).collect();
+        let mut found = Vec::new();
+        hidden(&all, &mut |place| found.push(all.get(place).unwrap()));
+        assert_eq!(found, all.matches(is_hidden).collect::<Vec<_>>());
+    }
 }

@@ -29,6 +29,7 @@ mod number;
 mod path;
 mod place;
 mod results;
+mod scan;
 mod schema;
 mod stand_in;
 mod subschemas;
@@ -49,7 +50,9 @@ pub use self::fold::{folded, folds_to};
 pub use self::layout::layout;
 pub use self::methods::{MethodVerdict, method_without_policy};
 pub use self::model::{Ask, AuditLevel, DefaultAction, Scope, Window};
-pub use self::results::{Delivery, Examined, Inspection, LABELS_KEY, LabelsPlace};
+pub use self::results::{
+    Delivery, Examined, Inspection, LABELS_KEY, LabelsPlace, SpareResult, write_labels,
+};
 pub use self::schema::{Misfit, Schema, Unusable};
 pub use self::trace::{
     ElementReadings, IndeterminateReason, Trace, TraceStep, TracedCondition, TracedLimit,

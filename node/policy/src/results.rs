@@ -7,7 +7,7 @@ mod texts;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-pub use self::labels::{LABELS_KEY, LabelsPlace};
+pub use self::labels::{LABELS_KEY, LabelsPlace, write_labels};
 use self::search::RuleSearch;
 use self::texts::Texts;
 use crate::compile::{Plan, Policy};
@@ -28,6 +28,20 @@ const UNREADABLE: &str = "The answer can be read in two ways, or has too many pa
 #[derive(Clone, Copy, Debug)]
 pub struct Inspection<'p> {
     plans: [Option<&'p Plan>; 2],
+}
+
+/// Memory of the message that was examined last, for the next one. It grows to the longest.
+#[derive(Default)]
+pub struct SpareResult {
+    text: String,
+    tape: Spare,
+}
+
+impl core::fmt::Debug for SpareResult {
+    /// Sizes only: what a result says is not for logs.
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        write!(f, "SpareResult({} bytes)", self.text.capacity())
+    }
 }
 
 /// What became of one message.
@@ -70,14 +84,14 @@ impl<'p> Inspection<'p> {
     }
 
     /// The labels, each once: the tool's own, then those of `*`.
-    pub fn labels(self) -> Vec<String> {
-        let mut labels: Vec<String> = Vec::new();
-        for label in self.plans().flat_map(|plan| &plan.labels) {
-            if !labels.contains(label) {
-                labels.push(label.clone());
-            }
-        }
-        labels
+    pub fn labels(self) -> impl Iterator<Item = &'p str> {
+        let all = move || self.plans().flat_map(|plan| &plan.labels);
+        let is_first =
+            move |(at, label): &(usize, &String)| !all().take(*at).any(|one| one == *label);
+        all()
+            .enumerate()
+            .filter(is_first)
+            .map(|(_, label)| &**label)
     }
 
     fn plans(self) -> impl Iterator<Item = &'p Plan> {
@@ -86,10 +100,18 @@ impl<'p> Inspection<'p> {
 
     /// Judges the `result`, `error` or `params` of one JSON-RPC message.
     pub fn examine(self, message: &[u8]) -> Examined {
+        self.examine_in(message, &mut SpareResult::default())
+    }
+
+    /// The same, in memory that is there already.
+    pub fn examine_in(self, message: &[u8], spare: &mut SpareResult) -> Examined {
         let rules = self.plans().flat_map(|plan| &plan.results);
         let mut searches: Vec<RuleSearch<'p>> = rules.map(RuleSearch::new).collect();
-        let json = read(message);
+        let json = read(message, spare);
         let (delivery, text_bytes) = match &json {
+            Some(json) if searches.is_empty() => {
+                (Delivery::Unchanged, Texts::bytes_of(json.root()))
+            }
             Some(json) => judge(json, &mut searches).unwrap_or_else(|rule| {
                 let reason = rule
                     .on_deny
@@ -102,9 +124,13 @@ impl<'p> Inspection<'p> {
             None => (Delivery::Withheld(UNREADABLE.into()), 0),
         };
         let finds = searches.iter().filter(|search| search.count > 0);
-        let unchanged = json.filter(|_| delivery == Delivery::Unchanged);
+        let unchanged = json.as_ref().filter(|_| delivery == Delivery::Unchanged);
+        let labels_place = unchanged.and_then(|json| LabelsPlace::of(json.root()));
+        if let Some(json) = json {
+            spare.text = spare.tape.recycle(json);
+        }
         Examined {
-            labels_place: unchanged.and_then(|json| LabelsPlace::of(json.root())),
+            labels_place,
             delivery,
             finds: finds
                 .map(|search| (search.rule.name.clone(), search.count))
@@ -115,9 +141,11 @@ impl<'p> Inspection<'p> {
 }
 
 /// Numbers decide nothing here, so any may stand.
-fn read(message: &[u8]) -> Option<Json> {
-    let text = simdutf8::basic::from_utf8(message).ok()?.into();
-    let read = json::read(text, &LIMITS, &mut Spare::for_short_document());
+fn read(message: &[u8], spare: &mut SpareResult) -> Option<Json> {
+    let mut text = core::mem::take(&mut spare.text);
+    text.clear();
+    text.push_str(simdutf8::basic::from_utf8(message).ok()?);
+    let read = json::read(text, &LIMITS, &mut spare.tape);
     read.or_else(|text| json::parse_any_numbers(text, &LIMITS))
         .ok()
 }
@@ -127,7 +155,7 @@ fn judge<'p>(
     json: &Json,
     searches: &mut [RuleSearch<'p>],
 ) -> Result<(Delivery, usize), &'p ResultRule> {
-    let texts = Texts::of(json.root(), !searches.is_empty());
+    let texts = Texts::of(json.root());
     for search in &mut *searches {
         search.count_reasons_to_withhold(&texts);
     }

@@ -1,6 +1,7 @@
 //! What a decision comes to, on a call or on another message.
 
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::model::Ask;
@@ -96,7 +97,7 @@ pub struct Deferred {
     /// It could not judge the arguments.
     pub indeterminate: bool,
     /// It matches if the owner has received at least so much under each of these labels.
-    pub seen: Vec<(String, u64)>,
+    pub seen: Arc<[(String, u64)]>,
     /// Whom it asks.
     pub ask: Option<Ask>,
 }

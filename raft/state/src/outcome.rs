@@ -3,6 +3,8 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use smallvec::SmallVec;
+
 use crate::State;
 use crate::admit::reservations;
 use crate::book::{BatchProposer, Entry};
@@ -196,7 +198,7 @@ impl State {
 
     fn ending(&mut self, entry: &mut Entry, ending: &OutcomeToRecord<'_>) -> CommandResult {
         let gs = self.next_gs(entry, &ending.grant);
-        let (mut finds, mut seen) = (Vec::new(), Vec::new());
+        let (mut finds, mut seen) = (Vec::new(), SmallVec::<[_; 2]>::new());
         if let Some(of) = ending.inspected {
             if !planted::is(Bug::DropSeenBytes) {
                 self.add_seen(entry, &ending.grant, &of.labels, of.text_bytes);

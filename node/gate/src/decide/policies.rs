@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 use tollbook_mcp::ToolCall;
 use tollbook_policy::{Cause, MethodVerdict, Policy};
@@ -28,7 +29,7 @@ const COMPILED_MAX: usize = 2 * tollbook_state::limits::POLICIES;
 pub(crate) struct Decided {
     pub(crate) rulings: Vec<Ruled>,
     /// What judges each call's answer; empty if nothing does for any.
-    pub(crate) inspectors: Vec<Option<Arc<Inspector>>>,
+    pub(crate) inspectors: SmallVec<[Option<Arc<Inspector>>; 1]>,
     kept: Vec<WantedEvidence>,
     policy: Option<PolicyDigest>,
 }
@@ -102,7 +103,7 @@ impl Policies {
         let policy = in_force.as_ref().map(|(_, policy)| policy);
         let mut decided = Decided {
             rulings: Vec::with_capacity(calls.len()),
-            inspectors: Vec::new(),
+            inspectors: SmallVec::new(),
             kept: Vec::with_capacity(calls.len()),
             policy: in_force.as_ref().map(|(digest, _)| *digest),
         };

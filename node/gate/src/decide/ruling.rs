@@ -50,10 +50,14 @@ impl Ruled {
             charges: charges.collect(),
         });
         for rule in permit.deferred() {
+            let seen = rule
+                .seen
+                .iter()
+                .map(|(label, least)| (label.into(), *least));
             ruled.controls().open.push(OpenRule {
                 rule: rule.rule,
                 indeterminate: rule.indeterminate,
-                seen: rule.seen.clone(),
+                seen: seen.collect(),
                 ask: rule.ask.map(|ask| (ask.seconds, ask.people)),
             });
         }

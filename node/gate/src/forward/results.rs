@@ -49,14 +49,7 @@ impl Forwarded {
             }
         };
         let (key, position) = (admitted.reply_key(), admitted.position());
-        let delivered = Box::pin(deliver(
-            gate,
-            inspector,
-            came,
-            key.as_ref(),
-            position.as_ref(),
-        ))
-        .await;
+        let delivered = deliver(gate, inspector, came, key.as_ref(), position.as_ref()).await;
         self.outcome.commitment = delivered.commitment;
         if delivered.is_withheld {
             self.outcome.handed = Handed::default();

@@ -233,6 +233,8 @@ impl Ledger {
             calls.first().copied(),
         );
         let mut commit = self.replica.commit(&command);
+        // It is encoded. Freed now, its memory is still in the cache, and serves the next call.
+        drop(command);
         let left = admit_by.left(self.clock.moment());
         let Ok(result) = tokio::time::timeout(left, &mut commit).await else {
             // It may still commit. Then nothing was sent, and the quota goes back.

@@ -2,7 +2,7 @@
 //!
 //! Grammar, escapes, numbers, keys and limits are checked while the tape is made, and a document
 //! that is not right in every respect is refused without a word: [`super::parse`] says what is
-//! wrong and where, and is the other opinion that tests hold this one against. Eight bytes of a
+//! wrong and where, and is the other opinion that tests hold this one against. Many bytes of a
 //! string are looked at together.
 
 use alloc::borrow::Cow;
@@ -14,6 +14,7 @@ use super::letters::{self, mark};
 use super::profile::number_fault;
 use super::unescape::{Unescaped, escape_len};
 use super::{Json, Kind, ProfileLimits, TapeNode};
+use crate::scan;
 
 /// Keys of one object that are compared with each other as they come; when there are more, all
 /// are sorted at its end.
@@ -38,15 +39,6 @@ impl core::fmt::Debug for Spare {
 }
 
 impl Spare {
-    /// Room that a short document does not outgrow, for a reader that keeps no memory.
-    pub(crate) fn for_short_document() -> Self {
-        Self {
-            nodes: Vec::with_capacity(48),
-            open: Vec::with_capacity(8),
-            keys: Vec::with_capacity(16),
-        }
-    }
-
     /// Takes a document's memory over and gives its text back.
     pub fn recycle(&mut self, json: Json) -> String {
         if self.nodes.capacity() < json.nodes.capacity() {
@@ -332,19 +324,18 @@ impl<'t> TextCursor<'t> {
     /// Where the string ends that has gone up to a letter that is not plain, and whether it has
     /// escapes.
     #[inline(never)]
-    fn rest_of_string(mut self) -> Option<(u32, bool)> {
-        let mut escaped = false;
-        loop {
-            self.at += letters::count_unescaped(self.rest()?);
-            match self.byte()? {
-                b'"' => return Some((self.at, escaped)),
-                b'\\' => {
-                    escaped = true;
-                    self.at += escape_len(self.text.get(self.at as usize..)?)?;
-                }
+    fn rest_of_string(self) -> Option<(u32, bool)> {
+        let rest = self.text.get(self.at as usize..)?;
+        let mut escape_end = 0;
+        for at in scan::places(rest.as_bytes(), scan::needing_escape) {
+            match rest.as_bytes().get(at)? {
+                _ if at < escape_end => {}
+                b'"' => return Some((self.at + u32::try_from(at).ok()?, escape_end > 0)),
+                b'\\' => escape_end = at + escape_len(rest.get(at..)?)? as usize,
                 _ => return None,
             }
         }
+        None
     }
 
     /// Goes behind a number; what follows it decides whether it was whole.

@@ -22,7 +22,28 @@ pub(super) struct Letters {
 /// How many plain bytes `text` begins with: printable ASCII that needs no escape.
 #[inline(always)]
 pub(super) fn count_plain(text: &[u8]) -> u32 {
-    count_until::<true>(text, odd, is_plain)
+    let mut rest = text;
+    let mut count = 0;
+    // By whole words as long as there are some, and by blocks once the run is long.
+    while let Some((word, after)) = rest.split_first_chunk() {
+        let odd = odd(u64::from_le_bytes(*word)) & HIGH_BITS;
+        if odd != 0 {
+            return count + odd.trailing_zeros() / 8;
+        }
+        count += 8;
+        rest = after;
+        if count == LONG {
+            count += count_plain_blocks(rest);
+            rest = text.get(count as usize..).unwrap_or_default();
+        }
+    }
+    for byte in rest {
+        if !is_plain(*byte) {
+            break;
+        }
+        count += 1;
+    }
+    count
 }
 
 #[inline(always)]
@@ -45,44 +66,6 @@ fn count_plain_blocks(text: &[u8]) -> u32 {
     u32::try_from(plain * BLOCK).unwrap_or(0)
 }
 
-/// How many bytes `text` begins with that a string may have as they are.
-#[inline(always)]
-pub(super) fn count_unescaped(text: &[u8]) -> u32 {
-    let is_unescaped = |byte: u8| byte >= b' ' && byte != b'"' && byte != b'\\';
-    count_until::<false>(text, special_or_control, is_unescaped)
-}
-
-/// By whole words as long as there are some: `odd` has the high bit of the first byte that does
-/// not belong, and none below it. `BLOCKS`: a long run of plain bytes goes on by blocks.
-#[inline(always)]
-fn count_until<const BLOCKS: bool>(
-    text: &[u8],
-    odd: impl Fn(u64) -> u64,
-    belongs: impl Fn(u8) -> bool,
-) -> u32 {
-    let mut rest = text;
-    let mut count = 0;
-    while let Some((word, after)) = rest.split_first_chunk() {
-        let odd = odd(u64::from_le_bytes(*word)) & HIGH_BITS;
-        if odd != 0 {
-            return count + odd.trailing_zeros() / 8;
-        }
-        count += 8;
-        rest = after;
-        if BLOCKS && count == LONG {
-            count += count_plain_blocks(rest);
-            rest = text.get(count as usize..).unwrap_or_default();
-        }
-    }
-    for byte in rest {
-        if !belongs(*byte) {
-            break;
-        }
-        count += 1;
-    }
-    count
-}
-
 /// A number that is the same for the same first `len` bytes of `text`: those of two marks differ.
 /// None if `text` does not go that far.
 #[inline(always)]
@@ -102,14 +85,6 @@ fn odd(word: u64) -> u64 {
     let is_quote = (word ^ QUOTES).wrapping_sub(ONES);
     let is_backslash = (word ^ BACKSLASHES).wrapping_sub(ONES);
     is_control | is_beyond | is_quote | is_backslash
-}
-
-/// Has a high bit where any byte is a quote, a backslash or below U+0020, as [`odd`] does.
-#[inline(always)]
-fn special_or_control(word: u64) -> u64 {
-    let is_zero = |word: u64| word.wrapping_sub(ONES) & !word;
-    let is_control = word.wrapping_sub(SPACES) & !word;
-    is_control | is_zero(word ^ QUOTES) | is_zero(word ^ BACKSLASHES)
 }
 
 impl Letters {
@@ -204,14 +179,12 @@ mod tests {
                 assert_eq!(letters.has_beyond(), byte >= 0x7f);
                 let any = letters.has_special() || letters.has_control();
                 let count = |stops| u32::try_from(if stops { at } else { len }).unwrap();
-                assert_eq!(count_unescaped(&text), count(any), "{byte} {len} {at}");
                 let odd = any || letters.has_beyond();
                 assert_eq!(count_plain(&text), count(odd), "{byte} {len} {at}");
                 // What follows the first one is of no account.
                 text[at + 1..].fill(b'"');
                 let next = (at + 1).min(len);
                 let count = |stops| u32::try_from(if stops { at } else { next }).unwrap();
-                assert_eq!(count_unescaped(&text), count(any), "{byte} {len} {at}");
                 assert_eq!(count_plain(&text), count(odd), "{byte} {len} {at}");
             }
         }

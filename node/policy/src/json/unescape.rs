@@ -3,6 +3,8 @@
 use alloc::string::String;
 use core::str::Chars;
 
+use crate::scan;
+
 /// Characters of a string's inner text. An escape that means no character (a lone surrogate, a
 /// malformed one) yields U+FFFD; the parser and the profile refuse those before anyone reads.
 #[derive(Clone, Debug)]
@@ -17,20 +19,40 @@ impl<'d> Unescaped<'d> {
         }
     }
 
-    /// Appends all characters. What stands between two escapes is copied in one piece.
-    pub(crate) fn append_to(mut self, text: &mut String) {
+    /// Appends all characters.
+    pub(crate) fn append_to(self, text: &mut String) {
         text.reserve(self.source_left());
-        let source = self.rest.as_str();
-        for at in memchr::memchr_iter(b'\\', source.as_bytes()) {
+        self.each_piece(|plain, escaped| {
+            text.push_str(plain);
+            if let Some(escaped) = escaped {
+                text.push(escaped);
+            }
+        });
+    }
+
+    /// Bytes of all characters as UTF-8.
+    pub(crate) fn utf8_bytes(self) -> usize {
+        let mut bytes = 0;
+        self.each_piece(|plain, escaped| bytes += plain.len() + escaped.map_or(0, char::len_utf8));
+        bytes
+    }
+
+    /// Shows what stands before each escape in one piece, with the escape's character; then the
+    /// rest, without one.
+    #[inline]
+    fn each_piece(self, mut show: impl FnMut(&str, Option<char>)) {
+        let (source, mut from) = (self.rest.as_str(), 0);
+        for at in scan::places(source.as_bytes(), |block| scan::equal(block, b'\\')) {
             // The escape before may have had this backslash in it.
-            let Some(plain) = source.get(source.len() - self.source_left()..at) else {
+            let Some(plain) = source.get(from..at) else {
                 continue;
             };
-            text.push_str(plain);
-            self.rest = source.split_at(at + 1).1.chars();
-            text.push(escape(&mut self.rest).unwrap_or(char::REPLACEMENT_CHARACTER));
+            let mut rest = source.split_at(at + 1).1.chars();
+            let escaped = escape(&mut rest).unwrap_or(char::REPLACEMENT_CHARACTER);
+            from = source.len() - rest.as_str().len();
+            show(plain, Some(escaped));
         }
-        text.push_str(self.rest.as_str());
+        show(source.split_at(from).1, None);
     }
 
     /// Bytes of the source that were not read yet, escapes as written.
@@ -55,6 +77,7 @@ impl Iterator for Unescaped<'_> {
 }
 
 /// The character of the escape whose backslash was just read.
+#[inline(always)]
 fn escape(rest: &mut Chars<'_>) -> Result<char, EscapeFault> {
     match rest.next() {
         Some(same @ ('"' | '\\' | '/')) => Ok(same),
@@ -63,25 +86,28 @@ fn escape(rest: &mut Chars<'_>) -> Result<char, EscapeFault> {
         Some('n') => Ok('\n'),
         Some('r') => Ok('\r'),
         Some('t') => Ok('\t'),
-        Some('u') => {
-            let first = hex4(rest)?;
-            if !(0xD800..=0xDBFF).contains(&first) {
-                return char::from_u32(first).ok_or(EscapeFault::LoneSurrogate);
-            }
-            let mut ahead = rest.clone();
-            if (ahead.next(), ahead.next()) != (Some('\\'), Some('u')) {
-                return Err(EscapeFault::LoneSurrogate);
-            }
-            let second = hex4(&mut ahead)?;
-            if !(0xDC00..=0xDFFF).contains(&second) {
-                return Err(EscapeFault::LoneSurrogate);
-            }
-            *rest = ahead;
-            let code = 0x10000 + ((first - 0xD800) << 10) + (second - 0xDC00);
-            char::from_u32(code).ok_or(EscapeFault::LoneSurrogate)
-        }
+        Some('u') => unicode_escape(rest),
         Some(_) | None => Err(EscapeFault::Malformed),
     }
+}
+
+/// The character of a `\u` that was just read, or of the pair that it begins.
+fn unicode_escape(rest: &mut Chars<'_>) -> Result<char, EscapeFault> {
+    let first = hex4(rest)?;
+    if !(0xD800..=0xDBFF).contains(&first) {
+        return char::from_u32(first).ok_or(EscapeFault::LoneSurrogate);
+    }
+    let mut ahead = rest.clone();
+    if (ahead.next(), ahead.next()) != (Some('\\'), Some('u')) {
+        return Err(EscapeFault::LoneSurrogate);
+    }
+    let second = hex4(&mut ahead)?;
+    if !(0xDC00..=0xDFFF).contains(&second) {
+        return Err(EscapeFault::LoneSurrogate);
+    }
+    *rest = ahead;
+    let code = 0x10000 + ((first - 0xD800) << 10) + (second - 0xDC00);
+    char::from_u32(code).ok_or(EscapeFault::LoneSurrogate)
 }
 
 fn hex4(rest: &mut Chars<'_>) -> Result<u32, EscapeFault> {
@@ -131,38 +157,23 @@ pub(super) fn escape_fault(inner: &str) -> Option<(usize, EscapeFault)> {
     None
 }
 
-/// How many bytes at the beginning of a text stand for themselves in a JSON string.
-fn plain_length(text: &str) -> usize {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
-    let (words, tail) = text.as_bytes().as_chunks::<8>();
-    for (index, word) in words.iter().copied().map(u64::from_le_bytes).enumerate() {
-        // A byte's high bit is set where it falls below zero. A borrow only marks later bytes.
-        let is = |byte: u8| (word ^ (ONES * u64::from(byte))).wrapping_sub(ONES);
-        let marks = (is(b'"') | is(b'\\') | word.wrapping_sub(ONES * 0x20)) & !word & (ONES << 7);
-        if marks != 0 {
-            return index * 8 + marks.trailing_zeros() as usize / 8;
-        }
-    }
-    let is_plain = |byte: &&u8| !matches!(byte, 0..0x20 | b'"' | b'\\');
-    words.len() * 8 + tail.iter().take_while(is_plain).count()
-}
-
 /// Appends a text as a JSON string.
-pub(crate) fn push_quoted(json: &mut String, mut text: &str) {
+pub(crate) fn push_quoted(json: &mut String, text: &str) {
     json.push('"');
-    loop {
-        let (plain, rest) = text.split_at(plain_length(text));
-        json.push_str(plain);
-        let mut rest = rest.chars();
-        match rest.next() {
-            None => return json.push('"'),
-            Some('"') => json.push_str("\\\""),
-            Some('\\') => json.push_str("\\\\"),
-            Some('\n') => json.push_str("\\n"),
-            Some('\r') => json.push_str("\\r"),
-            Some('\t') => json.push_str("\\t"),
-            Some(c) => json.push_str(&alloc::format!("\\u{:04x}", u32::from(c))),
+    let mut from = 0;
+    for at in scan::places(text.as_bytes(), scan::needing_escape) {
+        json.push_str(text.get(from..at).unwrap_or_default());
+        from = at + 1;
+        match text.as_bytes().get(at) {
+            Some(b'"') => json.push_str("\\\""),
+            Some(b'\\') => json.push_str("\\\\"),
+            Some(b'\n') => json.push_str("\\n"),
+            Some(b'\r') => json.push_str("\\r"),
+            Some(b'\t') => json.push_str("\\t"),
+            Some(control) => json.push_str(&alloc::format!("\\u{control:04x}")),
+            None => {}
         }
-        text = rest.as_str();
     }
+    json.push_str(text.get(from..).unwrap_or_default());
+    json.push('"');
 }

@@ -6,6 +6,8 @@ use crate::json::Value;
 
 /// The member of a result's `_meta` that names its labels.
 pub const LABELS_KEY: &str = "tollbook/labels";
+/// Room for the key and a few labels.
+const USUAL_ADDED_BYTES: usize = 96;
 
 /// The closing brace of a result's `_meta`, or of a result that has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,15 +29,32 @@ impl LabelsPlace {
         })
     }
 
-    /// The message that was examined, with `labels`, which is JSON.
-    pub fn insert(self, message: &[u8], labels: &str) -> Option<Vec<u8>> {
+    /// The message that was examined, with these labels.
+    pub fn insert(self, message: &[u8], labels: &[impl AsRef<str>]) -> Option<Vec<u8>> {
         let (before, after) = message.split_at_checked(self.brace)?;
         let (open, close) = if self.has_meta {
             (",\"", "")
         } else {
             (",\"_meta\":{\"", "}")
         };
-        let [open, key, labels, close] = [open, LABELS_KEY, labels, close].map(str::as_bytes);
-        Some([before, open, key, b"\":", labels, close, after].concat())
+        let mut labelled = Vec::with_capacity(message.len() + USUAL_ADDED_BYTES);
+        labelled.extend_from_slice(before);
+        let mut push = |piece: &str| labelled.extend_from_slice(piece.as_bytes());
+        [open, LABELS_KEY, "\":"].into_iter().for_each(&mut push);
+        write_labels(labels, &mut push);
+        push(close);
+        labelled.extend_from_slice(after);
+        Some(labelled)
     }
+}
+
+/// Writes labels as a JSON array, piece by piece. They have no character that needs an escape.
+pub fn write_labels(labels: &[impl AsRef<str>], mut push: impl FnMut(&str)) {
+    push("[");
+    for (at, label) in labels.iter().enumerate() {
+        push(if at == 0 { "\"" } else { ",\"" });
+        push(label.as_ref());
+        push("\"");
+    }
+    push("]");
 }

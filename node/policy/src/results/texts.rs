@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::fold::folds_to;
-use crate::json::Value;
+use crate::json::{Kind, Unescaped, Value};
 
 /// The longest `type` or `resultType` that is taken for a word of the protocol.
 const WORD_BYTES_MAX: usize = 16;
@@ -16,7 +16,13 @@ pub(super) struct Texts<'d> {
     pub(super) strings: Vec<(Range<usize>, Cow<'d, str>)>,
     /// Each with whether it stands below `structuredContent`.
     pub(super) keys: Vec<(Cow<'d, str>, bool)>,
-    with_keys: bool,
+}
+
+/// A piece of a message that rules look at.
+enum MessageText<'d> {
+    /// With whether it stands below `structuredContent`.
+    Key(Value<'d>, bool),
+    String(Value<'d>),
 }
 
 /// What a value is to the protocol.
@@ -30,49 +36,64 @@ enum Within {
 }
 
 impl<'d> Texts<'d> {
-    pub(super) fn of(message: Value<'d>, with_keys: bool) -> Self {
-        let mut texts = Self {
-            strings: Vec::new(),
-            keys: Vec::new(),
-            with_keys,
-        };
-        for (key, value) in message.entries() {
-            if !["jsonrpc", "id", "method"]
-                .iter()
-                .any(|name| key.is_str(name))
-            {
-                texts.add(value, Within::Result);
+    pub(super) fn of(message: Value<'d>) -> Self {
+        let (mut strings, mut keys) = (Vec::new(), Vec::new());
+        visit_message(message, &mut |text| match text {
+            MessageText::Key(key, is_data) => keys.extend(key.as_str().map(|key| (key, is_data))),
+            MessageText::String(value) => {
+                strings.extend(value.as_str().map(|text| (value.span(), text)));
             }
-        }
-        texts
+        });
+        Self { strings, keys }
     }
 
-    /// The depth of a message bounds the recursion.
-    fn add(&mut self, value: Value<'d>, within: Within) {
-        self.strings
-            .extend(value.as_str().map(|text| (value.span(), text)));
-        for element in value.elements() {
-            self.add(element, within);
-        }
-        for (key, member) in value.entries() {
-            let name = key.as_str().unwrap_or_default();
-            let inner = match (within, &*name) {
-                (Within::Result, "resultType") | (Within::Content, "type") if is_word(member) => {
-                    continue;
-                }
-                (Within::Structured, _) => Within::Structured,
-                // A task holds the result of its call.
-                (Within::Result, "result") => Within::Result,
-                (Within::Result, "messages") => Within::Messages,
-                (Within::Result | Within::Messages, "content") => Within::Content,
-                _ if folds_to(key, "structuredcontent") => Within::Structured,
-                _ => Within::Other,
-            };
-            if self.with_keys {
-                self.keys.push((name, within == Within::Structured));
+    /// Bytes of a message's strings, without a copy of any.
+    pub(super) fn bytes_of(message: Value<'_>) -> usize {
+        let mut bytes = 0;
+        visit_message(message, &mut |text| {
+            if let MessageText::String(value) = text {
+                let unescaped = || value.chars().map_or(0, Unescaped::utf8_bytes);
+                bytes += value.as_plain_str().map_or_else(unescaped, str::len);
             }
-            self.add(member, inner);
+        });
+        bytes
+    }
+}
+
+fn visit_message<'d>(message: Value<'d>, show: &mut impl FnMut(MessageText<'d>)) {
+    for (key, value) in message.entries() {
+        if !["jsonrpc", "id", "method"]
+            .iter()
+            .any(|name| key.is_str(name))
+        {
+            visit(value, Within::Result, show);
         }
+    }
+}
+
+/// The depth of a message bounds the recursion.
+fn visit<'d>(value: Value<'d>, within: Within, show: &mut impl FnMut(MessageText<'d>)) {
+    if value.kind() == Kind::String {
+        return show(MessageText::String(value));
+    }
+    for element in value.elements() {
+        visit(element, within, show);
+    }
+    for (key, member) in value.entries() {
+        let inner = match (within, &*key.as_str().unwrap_or_default()) {
+            (Within::Result, "resultType") | (Within::Content, "type") if is_word(member) => {
+                continue;
+            }
+            (Within::Structured, _) => Within::Structured,
+            // A task holds the result of its call.
+            (Within::Result, "result") => Within::Result,
+            (Within::Result, "messages") => Within::Messages,
+            (Within::Result | Within::Messages, "content") => Within::Content,
+            _ if folds_to(key, "structuredcontent") => Within::Structured,
+            _ => Within::Other,
+        };
+        show(MessageText::Key(key, within == Within::Structured));
+        visit(member, inner, show);
     }
 }
 

@@ -236,7 +236,7 @@ fn labels_are_inserted_only_where_nothing_has_to_be_replaced() {
         ("[1]", None),
     ] {
         let place = examine(&policy, &result).labels_place;
-        let labelled = place.and_then(|at| at.insert(message(result).as_bytes(), r#"["x"]"#));
+        let labelled = place.and_then(|at| at.insert(message(result).as_bytes(), &["x"]));
         assert_eq!(
             labelled,
             expected.map(|text| message(text).into_bytes()),

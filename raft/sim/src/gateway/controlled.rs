@@ -22,13 +22,14 @@ impl Gateway {
             if self.cluster.read(State::version) < TOOL_CONTROL {
                 continue;
             }
-            let rule = |seen, ask| {
-                vec![OpenRule {
+            let rule = |seen: Vec<_>, ask| {
+                [OpenRule {
                     rule: 0,
                     indeterminate: false,
-                    seen,
+                    seen: seen.into(),
                     ask,
                 }]
+                .into()
             };
             let mut controls = Controls::default();
             let tool = match rng.below(10) {

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::{JudgedElement, Parties, Ruling, cause_ruling, judge, row};
 use crate::applying::within;
 use crate::command::{
-    Cause, Controls, Decision, Element, ExactCall, GrantId, Micros, OpenRule, ServerId,
+    Cause, Controls, Decision, Element, ExactCall, GrantId, Label, Micros, OpenRule, ServerId,
 };
 use crate::effects::{CommandResult, Rejection};
 use crate::quota::Tally;
@@ -38,12 +38,9 @@ impl State {
         let Some(grant) = self.grant(grant).filter(|_| !open.is_empty()) else {
             return Vec::new();
         };
-        let seen = self.seen_by(&grant.account(), self.now());
-        let has_seen = |(label, least): &(String, u64)| {
-            let sum = seen
-                .iter()
-                .find(|(known, _)| known == label)
-                .map_or(0, |(_, sum)| *sum);
+        let account = grant.account();
+        let has_seen = |(label, least): &(Label, u64)| {
+            let sum = self.seen_under(&account, label);
             let pending = earlier.iter().filter(|of| of.labels.contains(label));
             pending.fold(sum, |sum, _| sum.saturating_add(1)) >= *least
         };
@@ -74,7 +71,7 @@ impl State {
             };
             within(
                 "labels",
-                own.labels.iter().map(String::len).sum(),
+                own.labels.iter().map(Label::len).sum(),
                 limits::LABELS_BYTES,
             )?;
             let matching = self.matching_rules(&parties.grant.id, &own.open, earlier);

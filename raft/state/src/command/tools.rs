@@ -4,6 +4,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+use smol_str::SmolStr;
 
 use super::{Account, GrantId, Handle, Micros, PolicyDigest, ServerId, ServerPut, TokenHash};
 use crate::times::{micros, micros_option};
@@ -209,13 +211,21 @@ pub struct Staff {
     pub expires: Micros,
 }
 
+/// The name of a label. Like the lists that hold it, it needs no memory of its own while it is as
+/// short as most are: every labelled call makes, encodes and decodes several. All of them are
+/// written as a `String` and a `Vec` would be.
+pub type Label = SmolStr;
+
+/// The labels of one call.
+pub type Labels = SmallVec<[Label; 2]>;
+
 /// What admission must know of one call beside its element.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Controls {
     /// The labels of its result.
-    pub labels: Vec<String>,
+    pub labels: Labels,
     /// The rules that its arguments leave open, in their order.
-    pub open: Vec<OpenRule>,
+    pub open: SmallVec<[OpenRule; 1]>,
     /// None: the proposer expects that no rule asks.
     pub exact: Option<ExactCall>,
     /// What a denial by pin or schema says.
@@ -230,7 +240,7 @@ pub struct OpenRule {
     /// It could not judge the arguments.
     pub indeterminate: bool,
     /// Labels, each with the least sum at which the rule matches.
-    pub seen: Vec<(String, u64)>,
+    pub seen: SmallVec<[(Label, u64); 1]>,
     /// The seconds and the number of people, if it asks.
     pub ask: Option<(u32, u8)>,
 }
@@ -256,7 +266,7 @@ pub enum ExactCall {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inspected {
     /// The labels that it was admitted with.
-    pub labels: Vec<String>,
+    pub labels: Labels,
     /// Bytes of text that its client is given.
     pub text_bytes: u64,
     /// The most that was done to it.

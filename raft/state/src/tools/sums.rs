@@ -1,25 +1,24 @@
 //! How much text each owner has received under each label, by the hour.
 
+mod in_place;
+
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use self::in_place::{HOURS, hour_of, hours_between};
 use super::{ToolTables, is_same_person};
 use crate::applying::{Applying, DONE, within};
 use crate::book::Entry;
 use crate::codec::CodecError;
-use crate::command::{Account, Controls, GrantId, Micros};
+use crate::command::{Account, Controls, GrantId, Label, Micros};
 use crate::effects::{Bound, CommandResult, NotDecided, Rejection};
 use crate::grants::AdminChange;
 use crate::rows::tools::ToolRow;
 use crate::rows::{Grant, OpenCall, Row};
 use crate::{State, limits, text};
-
-/// The hours that count: the present one and the 24 before.
-const HOURS: usize = 25;
 
 /// What one owner has received under one label.
 #[derive(Debug, Serialize, Deserialize)]
@@ -50,15 +49,6 @@ impl Sum<'_> {
             *newest = newest.saturating_add(bytes);
         }
     }
-}
-
-fn hour_of(time: Micros) -> u64 {
-    time.0 / 3_600_000_000
-}
-
-/// At most [`HOURS`].
-fn hours_between(earlier: u64, later: u64) -> usize {
-    usize::try_from(later.saturating_sub(earlier)).map_or(HOURS, |hours| hours.min(HOURS))
 }
 
 fn unpack(packed: &[u8]) -> Result<Vec<Sum<'_>>, CodecError> {
@@ -140,6 +130,14 @@ impl State {
             .collect()
     }
 
+    /// What an owner has received under one label, as of the log's time.
+    pub(crate) fn seen_under(&self, account: &Account, label: &str) -> u64 {
+        let packed = self.tools.sums.get(account);
+        packed.map_or(0, |packed| {
+            in_place::total(packed, label, hour_of(self.now()))
+        })
+    }
+
     /// The owner of this name; else the grant without an owner that has this name or id.
     #[must_use]
     pub fn account_named(&self, name: &str) -> Option<Account> {
@@ -166,12 +164,16 @@ impl State {
     pub(crate) fn sums_bound(&self, grant: &Grant, controls: &[Controls]) -> Option<Bound> {
         let mut labels = controls.iter().flat_map(|of| &of.labels).peekable();
         labels.peek()?;
-        let seen = self.seen_by(&grant.account(), self.now());
-        let is_new = |label: &String| seen.iter().all(|(known, _)| known != label);
+        let account = grant.account();
+        let is_new = |label: &Label| self.seen_under(&account, label) == 0;
+        if !labels.any(is_new) {
+            return None;
+        }
+        let seen = self.seen_by(&account, self.now());
         if seen.is_empty() && self.tools.sums.len() >= limits::GRANTS {
             return Some(Bound::OwnersWithSums);
         }
-        (seen.len() >= limits::OWNER_LABELS && labels.any(is_new)).then_some(Bound::OwnerLabels)
+        (seen.len() >= limits::OWNER_LABELS).then_some(Bound::OwnerLabels)
     }
 
     /// Adds to the sums of a grant's owner, before the record that tells of it is written.
@@ -179,7 +181,7 @@ impl State {
         &mut self,
         entry: &mut Entry,
         grant: &GrantId,
-        labels: &[String],
+        labels: &[Label],
         bytes: u64,
     ) {
         let Some(grant) = self
@@ -190,6 +192,11 @@ impl State {
             return;
         };
         let (since, hour) = (self.next_index(entry), hour_of(entry.t));
+        let account = grant.account();
+        let packed = self.tools.sums.get_mut(&account);
+        if packed.is_some_and(|packed| in_place::add(packed, labels, hour, bytes).is_some()) {
+            return entry.touch(Row::Tools(ToolRow::Sums(account)));
+        }
         let fresh = labels.iter().map(|label| Sum {
             label,
             since,
@@ -197,7 +204,7 @@ impl State {
             bytes: Vec::new(),
         });
         self.tools
-            .change_sums(entry, grant.account(), fresh.collect(), |sum| {
+            .change_sums(entry, account, fresh.collect(), |sum| {
                 if labels.iter().any(|label| label == sum.label) {
                     sum.add(hour, bytes);
                 }
@@ -205,7 +212,7 @@ impl State {
     }
 
     /// Takes back the 1 of a call that was never sent, unless a review has done so.
-    pub(crate) fn refund_seen(&mut self, entry: &mut Entry, open: &OpenCall, labels: &[String]) {
+    pub(crate) fn refund_seen(&mut self, entry: &mut Entry, open: &OpenCall, labels: &[Label]) {
         let Some(grant) = self.grants.get(&open.grant).filter(|_| !labels.is_empty()) else {
             return;
         };
@@ -289,5 +296,87 @@ impl State {
         for (_, account) in past.cloned().collect::<Vec<_>>() {
             self.tools.change_sums(entry, account, Vec::new(), |_| {});
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const LABELS: [&str; 3] = ["public", "private", "x"];
+    const NOW: u64 = 500_000;
+
+    /// Often at the edge of a varint's length.
+    fn amount() -> impl Strategy<Value = u64> {
+        prop_oneof![
+            0..3_u64,
+            120..135_u64,
+            16_380..16_390_u64,
+            Just(u64::MAX - 1),
+            any::<u64>()
+        ]
+    }
+
+    fn sums() -> impl Strategy<Value = Vec<Sum<'static>>> {
+        let age = prop_oneof![4 => Just(0), 1 => 0..30_u64];
+        vec(
+            (any::<u64>(), age, vec(amount(), 0..=HOURS)),
+            1..=LABELS.len(),
+        )
+        .prop_map(|all| {
+            let sum = |(label, (since, age, bytes)): (_, (_, u64, _))| Sum {
+                label,
+                since,
+                hour: NOW.saturating_sub(age),
+                bytes,
+            };
+            LABELS.into_iter().zip(all).map(sum).collect()
+        })
+    }
+
+    proptest! {
+        /// Replicas of two versions must store the same bytes.
+        #[test]
+        fn in_place_comes_to_what_unpacking_does(
+            mut sums in sums(),
+            labels in vec(prop::sample::select(&LABELS[..]).prop_map(Label::new), 1..3),
+            bytes in amount(),
+        ) {
+            let (_, before) = pack(&sums).unwrap();
+            for label in LABELS {
+                let sum = sums.iter().find(|sum| sum.label == label);
+                let total = sum.map_or(0, |sum| sum.total(NOW));
+                prop_assert_eq!(in_place::total(&before, label, NOW), total);
+            }
+            let mut packed = before.clone();
+            if in_place::add(&mut packed, &labels, NOW, bytes).is_none() {
+                prop_assert_eq!(packed, before);
+                return Ok(());
+            }
+            for label in &labels {
+                prop_assert!(sums.iter().any(|sum| sum.label == label));
+            }
+            for sum in sums.iter_mut().filter(|sum| labels.iter().any(|one| one == sum.label)) {
+                sum.add(NOW, bytes);
+            }
+            sums.retain(|sum| sum.total(NOW) > 0);
+            prop_assert_eq!(pack(&sums), Some((NOW, packed)));
+        }
+    }
+
+    #[test]
+    fn the_usual_addition_is_made_in_place() {
+        let sum = |newest| Sum {
+            label: "public",
+            since: 7,
+            hour: NOW,
+            bytes: alloc::vec![newest, 9],
+        };
+        let (_, mut packed) = pack(&[sum(200)]).unwrap();
+        assert!(in_place::add(&mut packed, &["public".into()], NOW, 50).is_some());
+        assert_eq!(pack(&[sum(250)]), Some((NOW, packed)));
     }
 }

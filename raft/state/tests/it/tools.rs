@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use smallvec::smallvec;
+
 use tollbook_state::command::{
     Account, Cause, Command, Controls, Definition, Element, ExactCall, Handle, Inspected,
     Inventory, Listing, Micros, OnChange, OpenRule, Outcome, Removal, Staff, StaffRole, Status,
@@ -47,17 +49,17 @@ fn one(id: u8, controls: Controls) -> Command {
 
 fn labelled() -> Controls {
     Controls {
-        labels: vec!["public".into()],
+        labels: smallvec!["public".into()],
         ..Controls::default()
     }
 }
 
 fn after_reading(ask: Option<(u32, u8)>, digest: Option<u8>) -> Controls {
     Controls {
-        open: vec![OpenRule {
+        open: smallvec![OpenRule {
             rule: 0,
             indeterminate: false,
-            seen: vec![("public".into(), 1)],
+            seen: smallvec![("public".into(), 1)],
             ask,
         }],
         exact: digest.map(|byte| ExactCall::Sealed {
@@ -308,4 +310,19 @@ fn a_grant_has_32_requests_waiting_and_they_go_when_their_time_is_over() {
     world.wait(2 * HOUR);
     world.one(Command::Seal);
     assert_eq!(world.state.requests().count(), 0);
+}
+
+/// Entries of earlier programs stand in logs, and nodes of two versions read each other's.
+#[test]
+fn labels_and_open_rules_keep_their_bytes() {
+    let long = "a-label-of-thirty-two-characters";
+    let controls = Controls {
+        labels: smallvec!["a".into(), "b".into(), long.into()],
+        ..after_reading(Some((60, 2)), None)
+    };
+    let labels = [b"\x03\x01a\x01b\x20", long.as_bytes()].concat();
+    let open = b"\x01\x00\x00\x01\x06public\x01\x01\x3c\x02";
+    let bytes = [&labels[..], open, b"\x00\x00"].concat();
+    assert_eq!(postcard::to_allocvec(&controls).unwrap(), bytes);
+    assert_eq!(postcard::from_bytes(&bytes), Ok(controls));
 }

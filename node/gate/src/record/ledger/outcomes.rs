@@ -124,7 +124,7 @@ impl Ledger {
         let origin = TaskOrigin {
             grant: grant.id,
             handle,
-            tool: inspector.tool.clone(),
+            tool: inspector.tool.as_deref().map(str::to_owned),
             policy: PolicyDigest(inspector.policy.digest()),
         };
         let (is_known, has_text) = self.replica.read(|state| {

@@ -1,0 +1,107 @@
+//! Reads an owner's sums, and adds to them, in the bytes that they are stored as. Each labelled
+//! call does that four times on the thread of consensus, so nothing here allocates.
+//!
+//! The bytes are postcard's of a list of sums: their number, then for each its label, `since`, its
+//! hour, the number of its amounts, and those. All numbers are varints.
+
+use core::ops::Range;
+
+use postcard::take_from_bytes;
+
+use crate::command::{Label, Micros};
+
+/// The hours that count: the present one and the 24 before.
+pub(super) const HOURS: usize = 25;
+/// Bytes of the longest varint.
+const VARINT_BYTES_MAX: usize = 10;
+
+pub(super) fn hour_of(time: Micros) -> u64 {
+    time.0 / 3_600_000_000
+}
+
+/// At most [`HOURS`].
+pub(super) fn hours_between(earlier: u64, later: u64) -> usize {
+    usize::try_from(later.saturating_sub(earlier)).map_or(HOURS, |hours| hours.min(HOURS))
+}
+
+/// One sum as of some hour.
+struct StoredSum<'p> {
+    label: &'p [u8],
+    total: u64,
+    /// The amount of that very hour and its place, if it has one.
+    present: Option<(u64, Range<usize>)>,
+    /// Where the next sum begins.
+    end: usize,
+}
+
+/// Where the first sum begins.
+fn first(packed: &[u8]) -> usize {
+    let rest = take_from_bytes::<usize>(packed).map_or(0, |(_count, rest)| rest.len());
+    packed.len().saturating_sub(rest)
+}
+
+/// The sum that begins at this place; none at the end.
+fn sum_at(packed: &[u8], at: usize, now: u64) -> Option<StoredSum<'_>> {
+    let place = |rest: &[u8]| packed.len().saturating_sub(rest.len());
+    let rest = packed.get(at..).filter(|rest| !rest.is_empty())?;
+    let ((label, _since, hour, count), mut rest) =
+        take_from_bytes::<(&[u8], u64, u64, usize)>(rest).ok()?;
+    let counted = HOURS.saturating_sub(hours_between(hour, now));
+    let (mut total, mut present) = (0_u64, None);
+    for age in 0..count {
+        let (amount, after) = take_from_bytes::<u64>(rest).ok()?;
+        if age < counted {
+            total = total.saturating_add(amount);
+        }
+        if age == 0 && hour == now && count <= HOURS {
+            present = Some((amount, place(rest)..place(after)));
+        }
+        rest = after;
+    }
+    Some(StoredSum {
+        label,
+        total,
+        present,
+        end: place(rest),
+    })
+}
+
+fn sums(packed: &[u8], now: u64) -> impl Iterator<Item = StoredSum<'_>> {
+    let first = sum_at(packed, first(packed), now);
+    core::iter::successors(first, move |sum| sum_at(packed, sum.end, now))
+}
+
+/// What was received under a label, as of an hour.
+pub(super) fn total(packed: &[u8], label: &str, now: u64) -> u64 {
+    let mut sums = sums(packed, now);
+    sums.find(|sum| sum.label == label.as_bytes())
+        .map_or(0, |sum| sum.total)
+}
+
+/// Adds to this hour's amount of each label. None, and nothing has changed, where the bytes would
+/// have to move: a label or an hour is new, an amount grows longer, or a sum has run out.
+pub(super) fn add(packed: &mut [u8], labels: &[Label], now: u64, bytes: u64) -> Option<()> {
+    let is_meant = |sum: &StoredSum<'_>| labels.iter().any(|label| label.as_bytes() == sum.label);
+    let mut meant = 0_usize;
+    for sum in sums(packed, now) {
+        (sum.total > 0).then_some(())?;
+        if is_meant(&sum) {
+            let (amount, place) = sum.present?;
+            let mut varint = [0; VARINT_BYTES_MAX];
+            let varint = postcard::to_slice(&amount.saturating_add(bytes), &mut varint).ok()?;
+            (varint.len() == place.len()).then_some(())?;
+            meant = meant.saturating_add(1);
+        }
+    }
+    (meant == labels.len()).then_some(())?;
+    let mut at = first(packed);
+    while let Some(sum) = sum_at(packed, at, now) {
+        at = sum.end;
+        if let (true, Some((amount, place))) = (is_meant(&sum), sum.present) {
+            let place = packed.get_mut(place).unwrap_or_default();
+            postcard::to_slice(&amount.saturating_add(bytes), place)
+                .expect("it is as long as the amount before");
+        }
+    }
+    Some(())
+}
