@@ -45,7 +45,7 @@ pub enum DemoError {
 pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), DemoError> {
     match nodes {
         1 => {}
-        3 => return Box::pin(cluster::run(show)).await,
+        3 => return cluster::run(show).await,
         _ => return Err(DemoError::Nodes),
     }
     let home = TempDir::with_prefix("tollbook-demo-")?;

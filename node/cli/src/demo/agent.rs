@@ -56,7 +56,7 @@ impl Agent {
             .header("mcp-protocol-version", VERSION)
             .header("mcp-method", "tools/call")
             .header("mcp-name", tool);
-        let answered = client::exchange(&self.endpoint, request, body).await;
+        let answered = Box::pin(client::exchange(&self.endpoint, request, body)).await;
         let (status, body) = answered.map_err(failed)?;
         Ok(seen(status, &body))
     }
