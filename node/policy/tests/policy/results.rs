@@ -5,7 +5,7 @@ use proptest::test_runner::{Config, RngSeed};
 use regex_automata::meta::Regex;
 use serde_json::{Value, json};
 
-use tollbook_policy::{Delivery, Examined, Policy, check};
+use tollbook_policy::{Delivery, Examined, Policy, SpareResult, check};
 
 use crate::control::document;
 
@@ -242,5 +242,26 @@ fn labels_are_inserted_only_where_nothing_has_to_be_replaced() {
             expected.map(|text| message(text).into_bytes()),
             "{result}"
         );
+    }
+}
+
+/// Labels alone are counted without a copy of the text, in memory that served other messages.
+#[test]
+fn labels_alone_count_the_text_that_rules_would_see() {
+    let labelled = check(&document(&json!({"labels": ["public"]}))).unwrap();
+    let (ruled, mut spare) = (policy(&[redact("emails")]), SpareResult::default());
+    let long = format!(r#""{}""#, r#"\"Gr\u00f6\u00dfe\"\\\n"#.repeat(100));
+    for (result, bytes) in [
+        (&*long, 1100),
+        (r#"{"content":[{"type":"text","text":"\ud83d\ude00ä"}]}"#, 6),
+        (r#"{"structuredContent":{"type":"a\\"},"n":1e999}"#, 2),
+        (r#"{"resultType":"complete"}"#, 0),
+        (&*long, 1100),
+    ] {
+        let message = format!(r#"{{"id":"1","result":{result}}}"#);
+        let inspection = labelled.inspection(Some("t"));
+        let counted = inspection.examine_in(message.as_bytes(), &mut spare);
+        assert_eq!(counted.text_bytes, bytes, "{result}");
+        assert_eq!(counted, examine(&ruled, &result), "{result}");
     }
 }
