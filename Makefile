@@ -31,7 +31,7 @@ verifier: setup ## For an auditor's laptop: `tollbook-verify` as one static file
 
 demo: setup ## An agent's calls through the gate, their verdicts, and the book verified
 	@echo 'building the gate: about 5 minutes on two cores the first time, then seconds'
-	$(CARGO) build --locked --workspace --bin tollbook --profile test
+	$(CARGO) build --locked --workspace --bin tollbook --profile test --config .cargo/demo.toml
 	$(BIN)/tollbook demo
 
 test: setup ## All tests that need no other program
