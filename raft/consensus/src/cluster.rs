@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
-use tokio::runtime::{Builder, Handle};
-use tokio::sync::{oneshot, watch};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -46,7 +46,7 @@ use crate::types::NodeId;
 use crate::waiters::Waiters;
 use crate::wanted::WantedCheckpoints;
 use crate::wire::{ChangeError, MemberChange};
-use crate::workers::{self, Away, Workers};
+use crate::workers::{Away, Workers};
 
 /// Between two looks at whether the consensus core still runs.
 const LOOK_FOR_FAILURE_EVERY: Duration = Duration::from_millis(100);
@@ -99,11 +99,14 @@ impl Cluster {
 
     #[cfg(feature = "rocksdb")]
     async fn start_on<E: Engine>(options: ClusterOptions, engine: E) -> Result<Self, StartError> {
-        let (started, start) = oneshot::channel();
+        let (started, start) = tokio::sync::oneshot::channel();
         let (ended_sender, ended) = watch::channel(false);
         let raft = move || {
             // The core, batching and apply share one thread: less waking up on few cores.
-            let runtime = match Builder::new_current_thread().enable_all().build() {
+            let runtime = match tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+            {
                 Ok(runtime) => runtime,
                 Err(source) => return drop(started.send(Err(StartError::Thread { source }))),
             };
@@ -126,7 +129,7 @@ impl Cluster {
             }
             ended_sender.send_replace(true);
         };
-        workers::spawn("raft", raft)?;
+        crate::workers::spawn("raft", raft)?;
         let ended = || StartError::Consensus {
             source: "the consensus thread ended".into(),
         };

@@ -62,6 +62,7 @@ impl Workers {
         }
     }
 
+    #[cfg(feature = "rocksdb")]
     pub(crate) fn on_threads() -> Self {
         Self {
             tasks: TaskTracker::new(),
@@ -110,6 +111,7 @@ impl Workers {
     }
 
     /// Waits for the threads.
+    #[cfg(feature = "rocksdb")]
     pub(crate) fn join(self) {
         for thread in self.threads.into_iter().flatten() {
             if thread.join().is_err() {

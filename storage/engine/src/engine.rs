@@ -19,6 +19,7 @@ use crate::incoming::{Incoming, Missing};
 pub const FORMAT: u32 = 11;
 
 /// From this format on the log stands in files of its own.
+#[cfg(feature = "rocksdb")]
 pub(crate) const LOG_IN_FILES: u32 = 7;
 
 /// Rows beside the log, in its own durability order.
