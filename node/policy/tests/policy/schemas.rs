@@ -25,6 +25,25 @@ fn verdict(schema: &str, data: &str) -> String {
     }
 }
 
+/// Whether a case of the suite has one of the documented reasons not to judge it.
+fn may_stay_unjudged(verdict: &str, schema: &str) -> bool {
+    let has_any = |texts: &[&str]| texts.iter().any(|text| schema.contains(text));
+    match verdict {
+        // The suite's own server, and the schemas of the dialects.
+        "$ref" => has_any(&[
+            "localhost:1234",
+            r#""$ref": "http://json-schema.org/"#,
+            r#""$ref": "https://json-schema.org/"#,
+        ]),
+        "$schema" => has_any(&[r#""$schema": "http://localhost:1234"#]),
+        // Keys that no call may have either.
+        "inputSchema" => has_any(&["__proto__", r"foo\nbar", r"foo\tbar"]),
+        // Numbers beyond 2^53.
+        "indeterminate" => has_any(&["9007199254740992", "multipleOf"]),
+        keyword => EXCLUDED.contains(&keyword),
+    }
+}
+
 /// The suite is by Julian Berman and others (MIT). `make test` fetches it and sets the variable.
 #[test]
 fn no_verdict_is_opposite_to_the_public_suite() {
@@ -57,6 +76,11 @@ fn no_verdict_is_opposite_to_the_public_suite() {
                         if is_valid { "invalid" } else { "valid" },
                         "{schema} {}",
                         case.raw()
+                    );
+                    let is_judged = got == "valid" || got == "invalid";
+                    assert!(
+                        is_judged || may_stay_unjudged(&got, &schema),
+                        "{got}: {schema}"
                     );
                     *counts.entry(got).or_default() += 1;
                 }
