@@ -78,9 +78,8 @@ impl Policy {
         let charges = limits.map(|limit| charge(limit, arguments)).collect();
         let mut permit = Permit::new(charges);
         if self.controls_tools() {
-            permit
-                .deferred
-                .extend(deferred(plans).filter_map(|rule| left_open(rule, arguments)));
+            // `for_each` makes plain loops of the chain, which `extend` does not.
+            deferred(plans).for_each(|rule| permit.deferred.extend(left_open(rule, arguments)));
         }
         Verdict::Allow(permit)
     }

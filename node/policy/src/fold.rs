@@ -5,7 +5,7 @@ use alloc::string::String;
 use caseless::Caseless as _;
 use unicode_normalization::UnicodeNormalization as _;
 
-use crate::json::Value;
+use crate::json::{Unescaped, Value};
 
 /// A key as careless servers see it: NFKC, then full Unicode case folding.
 pub fn folded(key: &str) -> String {
@@ -13,6 +13,7 @@ pub fn folded(key: &str) -> String {
 }
 
 /// Whether the key `key` folds to `folded`, which [`folded`] made.
+#[inline]
 pub fn folds_to(key: Value<'_>, folded: &str) -> bool {
     if key.is_simple() {
         // ASCII folds to its own lower case: no need to ask the tables of Unicode.
@@ -22,7 +23,12 @@ pub fn folds_to(key: Value<'_>, folded: &str) -> bool {
                 .is_some_and(|plain| plain.eq_ignore_ascii_case(folded));
     }
     key.chars()
-        .is_some_and(|chars| chars.nfkc().default_case_fold().eq(folded.chars()))
+        .is_some_and(|chars| chars_fold_to(chars, folded))
+}
+
+#[cold]
+fn chars_fold_to(chars: Unescaped<'_>, folded: &str) -> bool {
+    chars.nfkc().default_case_fold().eq(folded.chars())
 }
 
 #[cfg(test)]

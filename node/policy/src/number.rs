@@ -28,7 +28,12 @@ pub(crate) enum NumberReading {
 
 impl NumberReading {
     /// Reads a number as JSON writes it.
+    #[inline]
     pub(crate) fn of(text: &str) -> Self {
+        Decimal::of_digits(text).map_or_else(|| Self::of_any(text), Self::Exact)
+    }
+
+    fn of_any(text: &str) -> Self {
         let (negative, unsigned) = match text.strip_prefix('-') {
             Some(rest) => (true, rest),
             None => (false, text),
@@ -109,6 +114,25 @@ fn exponent(text: &str) -> i64 {
 }
 
 impl Decimal {
+    /// The usual number: nothing but digits, and too few of them to pass [`INTEGER_MAX`].
+    #[inline]
+    fn of_digits(text: &str) -> Option<Self> {
+        (text.len() <= INTEGER_MAX.ilog10() as usize).then_some(())?;
+        let mut coefficient = text.bytes().try_fold(0, |whole: u64, byte| {
+            byte.is_ascii_digit()
+                .then(|| whole * 10 + u64::from(byte - b'0'))
+        })?;
+        let mut exponent = 0;
+        while coefficient > 0 && coefficient.is_multiple_of(10) {
+            (coefficient, exponent) = (coefficient / 10, exponent + 1);
+        }
+        Some(Self {
+            negative: false,
+            coefficient,
+            exponent,
+        })
+    }
+
     /// The value as a whole number from 0 to 2^53−1, if it is one.
     pub(crate) fn as_whole(self) -> Option<u64> {
         if self.negative {
@@ -292,6 +316,22 @@ mod tests {
             "12.50",
         ] {
             assert!(NumberReading::of(text).exact().is_some(), "{text}");
+        }
+    }
+
+    #[test]
+    fn digits_alone_are_read_as_any_number_is() {
+        let powers = (0..20).map(|power| 10_u64.pow(power));
+        let near = powers
+            .chain([INTEGER_MAX])
+            .flat_map(|at| [at - 1, at, at + 1]);
+        for whole in near.chain(0..2_000) {
+            let text = alloc::format!("{whole}");
+            assert_eq!(
+                NumberReading::of(&text),
+                NumberReading::of_any(&text),
+                "{text}"
+            );
         }
     }
 

@@ -142,7 +142,7 @@ impl<'d> Value<'d> {
     #[inline]
     pub fn is_str(self, wanted: &str) -> bool {
         if self.node.escaped {
-            return self.chars().is_some_and(|chars| chars.eq(wanted.chars()));
+            return is_written_as(wanted, self.text, self.node);
         }
         // By bytes, lengths first: this is asked of every key of a call.
         self.node.kind == Kind::String
@@ -299,6 +299,13 @@ impl<'d> Value<'d> {
     pub fn element(self, index: usize) -> Option<Self> {
         self.elements().nth(index)
     }
+}
+
+/// Whether a string with escapes means `wanted`. Apart, so that [`Value::is_str`] is inlined.
+#[cold]
+fn is_written_as(wanted: &str, text: &str, string: &TapeNode) -> bool {
+    let inner = text.get(string.start as usize + 1..string.end as usize - 1);
+    inner.is_some_and(|inner| Unescaped::new(inner).eq(wanted.chars()))
 }
 
 /// See [`Value::elements`].

@@ -33,6 +33,7 @@ pub(super) fn equal(one: Value<'_>, two: Value<'_>, steps: &mut usize) -> Option
 }
 
 /// Whether no two elements are equal.
+#[inline(never)]
 pub(super) fn is_unique(list: Value<'_>, steps: &mut usize) -> Option<bool> {
     if list.len() > PAIRWISE_MAX {
         let mut seen = BTreeSet::new();

@@ -98,11 +98,21 @@ impl Validation<'_> {
             .get(index)
             .filter(|_| self.depth < SCHEMA_DEPTH);
         let checks = checks.ok_or_else(|| doubt(under, value))?;
-        let each = value.number_text().map_or(1, str::len);
+        let each = if value.kind() == Kind::Number {
+            value.span().len()
+        } else {
+            1
+        };
         self.spend(1 + checks.len() * each)
             .ok_or_else(|| doubt(under, value))?;
+        // Whether a number has a type depends on its digits.
+        let plain_type = u8::from(value.kind() != Kind::Number) << value.kind() as u8;
         self.depth += 1;
         let judged = checks.iter().try_for_each(|(keyword, check)| {
+            // The commonest check by far, so it is spared the call.
+            if matches!(check, KeywordCheck::Type(bits) if bits & plain_type != 0) {
+                return Ok(());
+            }
             let is_false = matches!(check, KeywordCheck::Never);
             self.check(if is_false { under } else { keyword }, check, value)
         });
@@ -200,6 +210,7 @@ impl Validation<'_> {
             (KeywordCheck::Length(Kind::String, wanted), Kind::String) => {
                 self.spend(value.span().len() / 2)?;
                 let length = match value.as_plain_str() {
+                    Some(ascii) if value.is_simple() => ascii.len(),
                     Some(plain) => plain.chars().count(),
                     None => value.chars()?.count(),
                 };
@@ -218,6 +229,7 @@ impl Validation<'_> {
     }
 
     /// Whether as many of the values fit their schemas as are wanted.
+    #[inline(never)]
     fn count<'d>(
         &mut self,
         keyword: &'static str,
@@ -247,6 +259,7 @@ impl Validation<'_> {
         (!folds).then_some(false)
     }
 
+    #[inline(never)]
     fn matches(&mut self, pattern: usize, text: Value<'_>) -> Option<bool> {
         self.spend(text.span().len())?;
         let finder = self
@@ -263,14 +276,20 @@ impl Validation<'_> {
         finder.is_match(&plain, &mut self.steps).ok()
     }
 
+    // Apart, so that the other checks need not make room for it.
+    #[inline(never)]
     fn properties(&mut self, properties: &Properties, object: Value<'_>) -> Result<(), Misfit> {
         let (named, mut judged) = (&properties.named, Ok(()));
+        // Members mostly come in the order of the schema, so that one is tried first.
+        let mut in_order = named.iter();
         // After a misfit the other keys are still looked at: a server may read one in its place.
         for (key, member) in object.entries() {
             let in_doubt = || doubt("properties", member);
             self.spend(1 + named.len() * key_cost(key) / 4)
                 .ok_or_else(in_doubt)?;
-            let own = named.iter().find(|(name, _)| key.is_str(&name.exact));
+            let is_own = |(name, _): &&(PropertyName, NodeIndex)| key.is_str(&name.exact);
+            let own = in_order.next().filter(is_own);
+            let own = own.or_else(|| named.iter().find(is_own));
             if own.is_none() && named.iter().any(|(name, _)| folds_to(key, &name.folded)) {
                 return Err(in_doubt());
             }
