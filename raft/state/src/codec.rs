@@ -14,6 +14,9 @@ use crate::command::{Batch, BatchId, Command};
 /// Version of every encoding in this crate.
 pub const VERSION: u8 = 1;
 
+/// Room for the intent of a usual call, so that encoding it allocates once.
+const USUAL_COMMAND_BYTES: usize = 512;
+
 /// Why bytes are not what they should be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum CodecError {
@@ -49,7 +52,8 @@ pub fn encode_batch(batch: &Batch) -> Vec<u8> {
 /// Never: plain data of known length always encodes.
 #[must_use]
 pub fn encode_command(command: &Command) -> Vec<u8> {
-    postcard::to_allocvec(command).expect("plain data of known length always encodes")
+    postcard::to_extend(command, Vec::with_capacity(USUAL_COMMAND_BYTES))
+        .expect("plain data of known length always encodes")
 }
 
 /// The same bytes as `encode_batch`, from commands that are encoded already: a proposer encodes

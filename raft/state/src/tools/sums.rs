@@ -165,6 +165,11 @@ impl State {
         let mut labels = controls.iter().flat_map(|of| &of.labels).peekable();
         labels.peek()?;
         let account = grant.account();
+        let stored = self.tools.sums.get(&account);
+        let count = stored.map_or(0, |packed| in_place::count(packed));
+        if count < limits::OWNER_LABELS && self.tools.sums.len() < limits::GRANTS {
+            return None;
+        }
         let is_new = |label: &Label| self.seen_under(&account, label) == 0;
         if !labels.any(is_new) {
             return None;

@@ -1,5 +1,5 @@
 //! Reads an owner's sums, and adds to them, in the bytes that they are stored as. Each labelled
-//! call does that four times on the thread of consensus, so nothing here allocates.
+//! call does that several times on the thread of consensus, so a usual one allocates nothing.
 //!
 //! The bytes are postcard's of a list of sums: their number, then for each its label, `since`, its
 //! hour, the number of its amounts, and those. All numbers are varints.
@@ -7,6 +7,7 @@
 use core::ops::Range;
 
 use postcard::take_from_bytes;
+use smallvec::SmallVec;
 
 use crate::command::{Label, Micros};
 
@@ -32,6 +33,11 @@ struct StoredSum<'p> {
     present: Option<(u64, Range<usize>)>,
     /// Where the next sum begins.
     end: usize,
+}
+
+/// How many sums there are, with those that have run out.
+pub(super) fn count(packed: &[u8]) -> usize {
+    take_from_bytes(packed).map_or(0, |(count, _rest)| count)
 }
 
 /// Where the first sum begins.
@@ -81,26 +87,22 @@ pub(super) fn total(packed: &[u8], label: &str, now: u64) -> u64 {
 /// Adds to this hour's amount of each label. None, and nothing has changed, where the bytes would
 /// have to move: a label or an hour is new, an amount grows longer, or a sum has run out.
 pub(super) fn add(packed: &mut [u8], labels: &[Label], now: u64, bytes: u64) -> Option<()> {
-    let is_meant = |sum: &StoredSum<'_>| labels.iter().any(|label| label.as_bytes() == sum.label);
-    let mut meant = 0_usize;
+    let mut raised = SmallVec::<[_; 2]>::new();
     for sum in sums(packed, now) {
         (sum.total > 0).then_some(())?;
-        if is_meant(&sum) {
+        if labels.iter().any(|label| label.as_bytes() == sum.label) {
             let (amount, place) = sum.present?;
             let mut varint = [0; VARINT_BYTES_MAX];
-            let varint = postcard::to_slice(&amount.saturating_add(bytes), &mut varint).ok()?;
-            (varint.len() == place.len()).then_some(())?;
-            meant = meant.saturating_add(1);
+            let written = postcard::to_slice(&amount.saturating_add(bytes), &mut varint).ok()?;
+            (written.len() == place.len()).then_some(())?;
+            raised.push((place, varint));
         }
     }
-    (meant == labels.len()).then_some(())?;
-    let mut at = first(packed);
-    while let Some(sum) = sum_at(packed, at, now) {
-        at = sum.end;
-        if let (true, Some((amount, place))) = (is_meant(&sum), sum.present) {
-            let place = packed.get_mut(place).unwrap_or_default();
-            postcard::to_slice(&amount.saturating_add(bytes), place)
-                .expect("it is as long as the amount before");
+    (raised.len() == labels.len()).then_some(())?;
+    for (place, varint) in &raised {
+        let stored = packed.get_mut(place.clone()).unwrap_or_default();
+        for (stored, byte) in stored.iter_mut().zip(varint) {
+            *stored = *byte;
         }
     }
     Some(())
