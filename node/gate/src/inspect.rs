@@ -8,9 +8,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use smol_str::SmolStr;
 
+use tollbook_mcp::inspect::{ServerMessage, inspect, usual_response};
 use tollbook_mcp::{reply, with_meta};
 use tollbook_policy::{
-    Delivery, Examined, LABELS_KEY, LabelsPlace, Policy, SpareResult, write_labels,
+    Delivery, Examined, LABELS_KEY, LabelsPlace, Policy, ResultReader, write_labels,
 };
 use tollbook_state::command::{Inspected, Label, Labels, Removal};
 
@@ -21,7 +22,16 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 
 thread_local! {
     /// For the messages that are judged in place, which bounds its size.
-    static SPARE: RefCell<SpareResult> = RefCell::default();
+    static READER: RefCell<ResultReader> = RefCell::default();
+}
+
+/// What a whole reply is. If it is inspected next, it is not read again.
+pub(crate) fn read_reply(body: &[u8]) -> ServerMessage {
+    let usual = (body.len() <= INLINE_BYTES_MAX)
+        .then(|| READER.with_borrow_mut(|reader| reader.read(body).and_then(usual_response)));
+    usual
+        .flatten()
+        .map_or_else(|| inspect(body), ServerMessage::Response)
 }
 
 /// See the module. It keeps the policy that admitted the call.
@@ -42,10 +52,14 @@ impl Inspector {
     /// None where there are no rules or labels.
     pub(crate) fn new(policy: &Arc<Policy>, tool: Option<&str>, asker: Asker) -> Option<Self> {
         let inspection = policy.inspection(tool);
+        let mut labels = Labels::new();
+        inspection
+            .labels()
+            .for_each(|label| labels.push(Label::new(label)));
         (!inspection.is_empty()).then(|| Self {
             policy: Arc::clone(policy),
             tool: tool.map(SmolStr::new),
-            labels: inspection.labels().map(Label::new).collect(),
+            labels,
             asker,
             answers_tool: false,
             found: Mutex::default(),
@@ -54,15 +68,16 @@ impl Inspector {
 
     /// Judges a message, and counts it for the outcome.
     pub(crate) async fn examine(&self, message: Bytes) -> Delivery {
-        self.judge(message).await.0
+        self.judge(&message).await.0
     }
 
-    async fn judge(&self, message: Bytes) -> (Delivery, Option<LabelsPlace>) {
+    async fn judge(&self, message: &Bytes) -> (Delivery, Option<LabelsPlace>) {
         let examined = if message.len() <= INLINE_BYTES_MAX {
             let inspection = self.policy.inspection(self.tool.as_deref());
-            Ok(SPARE.with_borrow_mut(|spare| inspection.examine_in(&message, spare)))
+            Ok(READER.with_borrow_mut(|reader| inspection.examine_in(message, reader)))
         } else {
             let (policy, tool) = (Arc::clone(&self.policy), self.tool.clone());
+            let message = message.clone();
             tokio::task::spawn_blocking(move || {
                 policy.inspection(tool.as_deref()).examine(&message)
             })
@@ -92,30 +107,36 @@ impl Inspector {
         (delivery, labels_place)
     }
 
-    /// What the client gets for the message that answers its call, and what that lacks.
-    pub(crate) async fn answer(&self, came: Bytes) -> (Bytes, Option<Removal>) {
-        let (delivery, place) = self.judge(came.clone()).await;
-        let (given, removal) = match delivery {
-            Delivery::Unchanged => (came, None),
-            Delivery::Redacted(rest) => (rest.into(), Some(Removal::Redacted)),
+    /// What the client gets in place of the message that answers its call, and what that lacks.
+    /// None: it gets that very message.
+    pub(crate) async fn answer(&self, came: &Bytes) -> (Option<Vec<u8>>, Option<Removal>) {
+        let (delivery, place) = self.judge(came).await;
+        match delivery {
+            Delivery::Unchanged => (self.labelled(came, place), None),
+            Delivery::Redacted(rest) => {
+                let labelled = self.labelled(rest.as_bytes(), None);
+                let given = labelled.unwrap_or_else(|| rest.into_bytes());
+                (Some(given), Some(Removal::Redacted))
+            }
             Delivery::Withheld(reason) => {
                 let Asker { id, era, .. } = &self.asker;
                 let told = reply::withheld(self.answers_tool.then_some(*era), id.as_ref(), &reason);
-                return (told.body.into(), Some(Removal::Withheld));
+                (Some(told.body), Some(Removal::Withheld))
             }
-        };
-        if self.labels.is_empty() {
-            return (given, removal);
         }
-        let labelled = match place {
-            Some(place) => place.insert(&given, &self.labels),
-            None => {
-                let mut labels = String::new();
-                write_labels(&self.labels, |piece| labels.push_str(piece));
-                with_meta(&given, LABELS_KEY, &labels)
-            }
-        };
-        (labelled.map_or(given, Bytes::from), removal)
+    }
+
+    /// None where there are no labels, or the message has no result.
+    fn labelled(&self, message: &[u8], place: Option<LabelsPlace>) -> Option<Vec<u8>> {
+        if self.labels.is_empty() {
+            return None;
+        }
+        if let Some(place) = place {
+            return place.insert(message, &self.labels);
+        }
+        let mut labels = String::new();
+        write_labels(&self.labels, |piece| labels.push_str(piece));
+        with_meta(message, LABELS_KEY, &labels)
     }
 
     /// Notes what the answer lacks, and the commitment to what is delivered in its place.
@@ -125,10 +146,10 @@ impl Inspector {
     }
 
     /// What was found since the last outcome.
-    pub(crate) fn take_found(&self) -> Box<Inspected> {
-        Box::new(Inspected {
+    pub(crate) fn take_found(&self) -> Inspected {
+        Inspected {
             labels: self.labels.clone(),
             ..mem::take(&mut *self.found.lock())
-        })
+        }
     }
 }

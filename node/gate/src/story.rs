@@ -306,7 +306,7 @@ impl Stage {
             elements: vec![element],
         };
         match self.commit(Command::IntentControlled(
-            Box::new(intent.into()),
+            intent.into(),
             None,
             vec![controls],
         )) {
@@ -332,11 +332,11 @@ impl Stage {
             duration_us: 0,
             result_commitment: None,
         };
-        let inspected = Box::new(Inspected {
+        let inspected = Inspected {
             labels: inspection.labels().map(Label::new).collect(),
             text_bytes: examined.text_bytes,
             ..Inspected::default()
-        });
+        };
         self.commit(Command::OutcomeInspected {
             outcome,
             cause: None,

@@ -16,6 +16,8 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
+use tollbook_policy::json::Value;
+
 use crate::fold::{ENVELOPE, RESULT, mistaken_for};
 use crate::id::Id;
 use crate::limits::{INPUT_REQUESTS_MAX, REPLY_MEMBERS_MAX};
@@ -105,6 +107,35 @@ impl RpcResponse {
 /// Looks at one message of an upstream's: a JSON body, or the data of an event.
 pub fn inspect(message: &[u8]) -> ServerMessage {
     read(message).unwrap_or_else(ServerMessage::Rubbish)
+}
+
+/// What [`inspect`] says of a message that the strict reader has read, if that is a result with
+/// none but the usual members. Those hand nothing over and ask for nothing.
+pub fn usual_response(message: Value<'_>) -> Option<RpcResponse> {
+    let (mut id, mut result) = (None, None);
+    for (key, value) in message.entries() {
+        match key.as_plain_str()? {
+            "id" => id = Some(value),
+            "jsonrpc" if value.raw() == r#""2.0""# => {}
+            "result" => result = Some(value),
+            _ => return None,
+        }
+    }
+    let mut class = ResponseClass::Ok;
+    for (key, value) in result?.entries() {
+        match key.as_plain_str()? {
+            "isError" if value.as_bool() == Some(true) => class = ResponseClass::ToolError,
+            "resultType" if value.is_str("complete") => {}
+            "_meta" | "content" | "isError" | "structuredContent" => {}
+            _ => return None,
+        }
+    }
+    Some(RpcResponse {
+        id: Some(Id::of_value(id?)?),
+        class,
+        handed: Vec::new(),
+        asks: Vec::new(),
+    })
 }
 
 /// Looks at a notification that holds a task ([`crate::methods::is_task_news`]).

@@ -9,10 +9,11 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use tollbook_mcp::inspect::inspect;
+use tollbook_mcp::inspect::{ServerMessage, inspect, usual_response};
 use tollbook_mcp::list::{ListReply, filter};
 use tollbook_mcp::sse::{Event, Splitter, SseError, frame, with_data};
 use tollbook_mcp::{Era, MessageLimits, Parser, Reader};
+use tollbook_policy::ResultReader;
 use tollbook_policy::json::{Json, Kind, Value, parse};
 
 /// Texts whose mutations are likely to be where parsers differ.
@@ -436,4 +437,65 @@ fn depth_and_nodes_are_bounded_alike() {
             "{elements}"
         );
     }
+}
+
+/// Every choice of up to three of these members, in every order, and with repeats.
+fn objects(members: &[&str]) -> Vec<String> {
+    let mut lists = vec![Vec::new()];
+    for length in 0..3 {
+        let shorter = lists.iter().filter(|list| list.len() == length);
+        let longer =
+            shorter.flat_map(|list| members.iter().map(|one| [list, &[*one][..]].concat()));
+        lists.extend(Vec::from_iter(longer));
+    }
+    let object = |list: &Vec<&str>| format!("{{{}}}", list.join(","));
+    lists.iter().map(object).collect()
+}
+
+#[test]
+fn a_usual_response_is_what_the_full_reading_says() {
+    let results = objects(&[
+        r#""_meta":{"taskId":"t"}"#,
+        r#""content":[]"#,
+        r#""structuredContent":{"isError":true}"#,
+        r#""isError":true"#,
+        r#""isError":"true""#,
+        r#""IsError":true"#,
+        r#""is\u0045rror":true"#,
+        r#""resultType":"complete""#,
+        r#""resultType":"input_required""#,
+        r#""inputRequests":{"a":{"method":"roots/list"}}"#,
+        r#""requestState":"s""#,
+        r#""taskId":"t""#,
+        r#""task":{"taskId":"t"}"#,
+        r#""result":{"inputRequests":{"a":{"method":"roots/list"}}}"#,
+        r#""error":{"code":-32042}"#,
+    ]);
+    let envelopes = objects(&[
+        r#""id":1"#,
+        r#""id":"\u0061""#,
+        r#""id":1.0"#,
+        r#""id":null"#,
+        r#""ID":2"#,
+        r#""jsonrpc":"2.0""#,
+        r#""jsonrpc":"2.\u0030""#,
+        r#""jsonrpc":2.0"#,
+        r#""result":{}"#,
+        r#""result":null"#,
+        r#""result":[{"isError":true}]"#,
+        r#""error":{"code":1}"#,
+        r#""method":"ping""#,
+    ]);
+    let answers = results
+        .iter()
+        .map(|result| format!(r#"{{"id":1,"result":{result}}}"#));
+    let (mut reader, mut usual) = (ResultReader::default(), 0);
+    for message in answers.chain(envelopes) {
+        if let Some(response) = reader.read(message.as_bytes()).and_then(usual_response) {
+            let seen = inspect(message.as_bytes());
+            assert_eq!(ServerMessage::Response(response), seen, "{message}");
+            usual += 1;
+        }
+    }
+    assert!(usual > 100, "{usual}");
 }

@@ -51,7 +51,7 @@ pub use self::layout::layout;
 pub use self::methods::{MethodVerdict, method_without_policy};
 pub use self::model::{Ask, AuditLevel, DefaultAction, Scope, Window};
 pub use self::results::{
-    Delivery, Examined, Inspection, LABELS_KEY, LabelsPlace, SpareResult, write_labels,
+    Delivery, Examined, Inspection, LABELS_KEY, LabelsPlace, ResultReader, write_labels,
 };
 pub use self::schema::{Misfit, Schema, Unusable};
 pub use self::trace::{

@@ -1,6 +1,7 @@
 //! What a policy says of a server's message: what is removed from it, or that it is withheld.
 
 mod labels;
+mod reader;
 mod search;
 mod texts;
 
@@ -8,40 +9,20 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use self::labels::{LABELS_KEY, LabelsPlace, write_labels};
+pub use self::reader::ResultReader;
 use self::search::RuleSearch;
 use self::texts::Texts;
 use crate::compile::{Plan, Policy};
-use crate::json::{self, Json, ProfileLimits, Spare, push_quoted};
-use crate::limits::{REDACTION_GROWTH_BYTES, RESULT_DEPTH, RESULT_NODES};
+use crate::json::{Json, push_quoted};
+use crate::limits::REDACTION_GROWTH_BYTES;
 use crate::model::ResultRule;
 
-const LIMITS: ProfileLimits = ProfileLimits {
-    document_bytes: usize::MAX,
-    depth: RESULT_DEPTH,
-    nodes: RESULT_NODES,
-    object_keys: RESULT_NODES,
-    ..ProfileLimits::CALL
-};
 const UNREADABLE: &str = "The answer can be read in two ways, or has too many parts to inspect.";
 
 /// The rules and labels that one call's messages meet.
 #[derive(Clone, Copy, Debug)]
 pub struct Inspection<'p> {
     plans: [Option<&'p Plan>; 2],
-}
-
-/// Memory of the message that was examined last, for the next one. It grows to the longest.
-#[derive(Default)]
-pub struct SpareResult {
-    text: String,
-    tape: Spare,
-}
-
-impl core::fmt::Debug for SpareResult {
-    /// Sizes only: what a result says is not for logs.
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "SpareResult({} bytes)", self.text.capacity())
-    }
 }
 
 /// What became of one message.
@@ -70,6 +51,7 @@ pub enum Delivery {
 
 impl Policy {
     /// What the answers of a tool meet; without a tool, what stands under `*`.
+    #[inline]
     pub fn inspection(&self, tool: Option<&str>) -> Inspection<'_> {
         Inspection {
             plans: [tool.and_then(|tool| self.plan(tool)), Some(&self.star)],
@@ -85,13 +67,11 @@ impl<'p> Inspection<'p> {
 
     /// The labels, each once: the tool's own, then those of `*`.
     pub fn labels(self) -> impl Iterator<Item = &'p str> {
-        let all = move || self.plans().flat_map(|plan| &plan.labels);
-        let is_first =
-            move |(at, label): &(usize, &String)| !all().take(*at).any(|one| one == *label);
-        all()
-            .enumerate()
-            .filter(is_first)
-            .map(|(_, label)| &**label)
+        let [own, star] = self
+            .plans
+            .map(|plan| plan.map_or(&[][..], |plan| &plan.labels));
+        let others = star.iter().filter(|label| !own.contains(label));
+        own.iter().chain(others).map(String::as_str)
     }
 
     fn plans(self) -> impl Iterator<Item = &'p Plan> {
@@ -100,18 +80,29 @@ impl<'p> Inspection<'p> {
 
     /// Judges the `result`, `error` or `params` of one JSON-RPC message.
     pub fn examine(self, message: &[u8]) -> Examined {
-        self.examine_in(message, &mut SpareResult::default())
+        self.examine_in(message, &mut ResultReader::default())
     }
 
-    /// The same, in memory that is there already.
-    pub fn examine_in(self, message: &[u8], spare: &mut SpareResult) -> Examined {
+    /// The same, by a reader that may have read the message already.
+    pub fn examine_in(self, message: &[u8], reader: &mut ResultReader) -> Examined {
+        let json = reader.inspected(message);
+        if self.plans().any(|plan| !plan.results.is_empty()) {
+            return self.by_rules(json);
+        }
+        let root = json.map(Json::root);
+        Examined {
+            delivery: Delivery::Unchanged,
+            finds: Vec::new(),
+            // No reading of it has more text than it has bytes.
+            text_bytes: root.map_or(message.len(), Texts::bytes_of) as u64,
+            labels_place: root.and_then(LabelsPlace::of),
+        }
+    }
+
+    fn by_rules(self, json: Option<&Json>) -> Examined {
         let rules = self.plans().flat_map(|plan| &plan.results);
         let mut searches: Vec<RuleSearch<'p>> = rules.map(RuleSearch::new).collect();
-        let json = read(message, spare);
-        let (delivery, text_bytes) = match &json {
-            Some(json) if searches.is_empty() => {
-                (Delivery::Unchanged, Texts::bytes_of(json.root()))
-            }
+        let (delivery, text_bytes) = match json {
             Some(json) => judge(json, &mut searches).unwrap_or_else(|rule| {
                 let reason = rule
                     .on_deny
@@ -119,18 +110,12 @@ impl<'p> Inspection<'p> {
                     .filter(|text| !text.trim().is_empty());
                 (Delivery::Withheld(reason.unwrap_or(&rule.name).into()), 0)
             }),
-            // No reading of it has more text than it has bytes.
-            None if searches.is_empty() => (Delivery::Unchanged, message.len()),
             None => (Delivery::Withheld(UNREADABLE.into()), 0),
         };
         let finds = searches.iter().filter(|search| search.count > 0);
-        let unchanged = json.as_ref().filter(|_| delivery == Delivery::Unchanged);
-        let labels_place = unchanged.and_then(|json| LabelsPlace::of(json.root()));
-        if let Some(json) = json {
-            spare.text = spare.tape.recycle(json);
-        }
+        let unchanged = json.filter(|_| delivery == Delivery::Unchanged);
         Examined {
-            labels_place,
+            labels_place: unchanged.and_then(|json| LabelsPlace::of(json.root())),
             delivery,
             finds: finds
                 .map(|search| (search.rule.name.clone(), search.count))
@@ -138,16 +123,6 @@ impl<'p> Inspection<'p> {
             text_bytes: text_bytes as u64,
         }
     }
-}
-
-/// Numbers decide nothing here, so any may stand.
-fn read(message: &[u8], spare: &mut SpareResult) -> Option<Json> {
-    let mut text = core::mem::take(&mut spare.text);
-    text.clear();
-    text.push_str(simdutf8::basic::from_utf8(message).ok()?);
-    let read = json::read(text, &LIMITS, &mut spare.tape);
-    read.or_else(|text| json::parse_any_numbers(text, &LIMITS))
-        .ok()
 }
 
 /// What is delivered and its bytes of text, or the rule that withholds it.

@@ -362,7 +362,7 @@ pub(crate) fn controlled_intent(
         )
     }];
     Some(Command::IntentControlled(
-        Box::new(intent.into()),
+        intent.into(),
         None,
         vec![controls],
     ))

@@ -325,7 +325,7 @@ pub enum Command {
     /// Changes inventories, roles, sums and requests.
     Tools(Box<ToolCommand>),
     /// As `IntentFrom` and `IntentSignedIn`, with the controls of each element.
-    IntentControlled(Box<IntentFrom>, Option<SignedIn>, Vec<Controls>),
+    IntentControlled(IntentFrom, Option<SignedIn>, Vec<Controls>),
     /// As `OutcomeSent`, of a call whose result has rules or labels.
     OutcomeInspected {
         /// The outcome.
@@ -337,7 +337,7 @@ pub enum Command {
         /// Name and version of each credential that was sent.
         credentials: Vec<(String, u64)>,
         /// What the policy made of the result.
-        inspected: Box<Inspected>,
+        inspected: Inspected,
     },
     /// See [`ConsoleCommand`].
     Console(Box<ConsoleCommand>),

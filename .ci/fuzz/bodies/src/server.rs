@@ -4,8 +4,9 @@ use std::str::from_utf8;
 
 use serde_json::Value;
 
-use tollbook_mcp::inspect::{RpcResponse, ServerMessage, inspect};
+use tollbook_mcp::inspect::{RpcResponse, ServerMessage, inspect, usual_response};
 use tollbook_mcp::sse::{Event, Splitter, frame, one_reading};
+use tollbook_policy::ResultReader;
 
 /// Bytes of one event.
 const EVENT_BYTES_MAX: usize = 1000;
@@ -125,6 +126,9 @@ fn passes(event: Event) {
 
 fn message(bytes: &[u8]) {
     let seen = inspect(bytes);
+    if let Some(usual) = ResultReader::default().read(bytes).and_then(usual_response) {
+        assert_eq!(ServerMessage::Response(usual), seen);
+    }
     if let ServerMessage::Rubbish(_) = seen {
         return;
     }

@@ -28,7 +28,7 @@ const COMPILED_MAX: usize = 2 * tollbook_state::limits::POLICIES;
 #[derive(Debug)]
 pub(crate) struct Decided {
     pub(crate) rulings: Vec<Ruled>,
-    /// What judges each call's answer; empty if nothing does for any.
+    /// What judges each call's answer. Nothing does for the calls beyond its end.
     pub(crate) inspectors: SmallVec<[Option<Arc<Inspector>>; 1]>,
     kept: Vec<WantedEvidence>,
     policy: Option<PolicyDigest>,
@@ -107,24 +107,22 @@ impl Policies {
             kept: Vec::with_capacity(calls.len()),
             policy: in_force.as_ref().map(|(digest, _)| *digest),
         };
-        for call in calls {
-            let (tool, policy) = (call.tool(), policy.map(Arc::as_ref));
-            decided.kept.push(WantedEvidence::by(policy, tool.as_ref()));
-            let Some(tool) = tool else {
-                decided.rulings.push(judge_method(policy, call)?);
-                continue;
-            };
-            let needs_schema = policy.is_some_and(|policy| policy.needs_schema(&tool.name));
-            let pinned = self
-                .tools
-                .pinned(&self.replica, grant.server, &tool.name, needs_schema);
-            decided
-                .rulings
-                .push(judge_tool(policy, call, &tool, &pinned.await?)?);
-        }
-        if let Some(policy) = policy.filter(|policy| policy.controls_tools()) {
-            for (at, call) in calls.iter().enumerate() {
-                decided.inspect(at, inspector(policy, call));
+        for (at, call) in calls.iter().enumerate() {
+            let (tool, rules) = (call.tool(), policy.map(Arc::as_ref));
+            decided.kept.push(WantedEvidence::by(rules, tool.as_ref()));
+            decided.rulings.push(match &tool {
+                None => judge_method(rules, call)?,
+                Some(tool) => {
+                    let needs_schema = rules.is_some_and(|rules| rules.needs_schema(&tool.name));
+                    let pinned =
+                        self.tools
+                            .pinned(&self.replica, grant.server, &tool.name, needs_schema);
+                    judge_tool(rules, call, tool, &pinned.await?)?
+                }
+            });
+            if let Some(policy) = policy.filter(|policy| policy.controls_tools()) {
+                let tool = tool.as_ref().map(|tool| &*tool.name);
+                decided.inspect(at, inspector(policy, call, tool));
             }
         }
         Ok(decided)
@@ -274,12 +272,11 @@ fn judge_tool(
 }
 
 /// The rules and labels of `*` also hold for resources and prompts.
-fn inspector(policy: &Arc<Policy>, call: &Call) -> Option<Inspector> {
-    let tool = call.tool().map(|tool| tool.name);
+fn inspector(policy: &Arc<Policy>, call: &Call, tool: Option<&str>) -> Option<Inspector> {
     if tool.is_none() && !matches!(call.method(), "resources/read" | "prompts/get") {
         return None;
     }
-    let mut inspector = Inspector::new(policy, tool.as_deref(), call.asker())?;
+    let mut inspector = Inspector::new(policy, tool, call.asker())?;
     inspector.answers_tool = tool.is_some();
     Some(inspector)
 }

@@ -1,5 +1,7 @@
 //! A policy's verdict in the words of the replicated state, which has the last word.
 
+use smallvec::SmallVec;
+
 use tollbook_policy::json::Value;
 use tollbook_policy::{self as policy, Permit, Policy, Verdict};
 use tollbook_state::command::{Cause, Charge, Controls, Decision, OpenRule};
@@ -50,14 +52,14 @@ impl Ruled {
             charges: charges.collect(),
         });
         for rule in permit.deferred() {
-            let seen = rule
-                .seen
-                .iter()
-                .map(|(label, least)| (label.into(), *least));
+            let mut seen = SmallVec::new();
+            for (label, least) in &*rule.seen {
+                seen.push((label.into(), *least));
+            }
             ruled.controls().open.push(OpenRule {
                 rule: rule.rule,
                 indeterminate: rule.indeterminate,
-                seen: seen.collect(),
+                seen,
                 ask: rule.ask.map(|ask| (ask.seconds, ask.people)),
             });
         }

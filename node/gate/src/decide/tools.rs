@@ -1,6 +1,6 @@
 //! What a call is held to by its tool's accepted definition.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -37,7 +37,7 @@ pub(crate) struct CompiledTool {
 /// The definitions that this node has compiled, by hash.
 #[derive(Debug, Default)]
 pub(crate) struct CompiledTools {
-    known: Mutex<HashMap<[u8; 32], Arc<CompiledTool>>>,
+    known: Mutex<BTreeMap<[u8; 32], Arc<CompiledTool>>>,
     /// Held while one is compiled. Counts the bytes of all.
     compiling: tokio::sync::Mutex<usize>,
 }

@@ -19,6 +19,7 @@ use crate::answer::refusal::Refusal;
 use crate::answer::reply::{JSON, Reply};
 use crate::answer::trouble::{self, Trouble};
 use crate::call::handle;
+use crate::inspect::read_reply;
 use crate::record::ledger::Handed;
 
 /// What an answer is that has not the id of the request.
@@ -100,7 +101,7 @@ pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &[u8]) -> 
     if !head.status.is_success() {
         return judge_refused(exchange, id, head, body);
     }
-    let what = match inspect(body) {
+    let what = match read_reply(body) {
         ServerMessage::Response(response) if exchange.answers(&response) => {
             let told = exchange.position.as_ref().and_then(|at| at.tell(body));
             let body = told.unwrap_or_else(|| body.to_vec());

@@ -41,7 +41,7 @@ impl Forwarded {
             answer.begun() || reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
         let event = is_event.then(|| only_event(&reply.body));
         let came = match &event {
-            None => reply.body.clone(),
+            None => std::mem::take(&mut reply.body),
             Some(Some(event)) => event.data.clone().unwrap_or_default().into(),
             Some(None) => {
                 return self.reply =
@@ -68,18 +68,18 @@ pub(super) async fn deliver(
     key: Option<&ReplyKey>,
     position: Option<&Position>,
 ) -> Delivered {
-    let (given, removal) = inspector.answer(came.clone()).await;
-    let message = position
-        .and_then(|at| at.tell(&given))
-        .map_or(given, Bytes::from);
+    let (given, removal) = inspector.answer(&came).await;
+    let told = position.and_then(|at| at.tell(given.as_deref().unwrap_or(&came)));
+    let given = told.or(given);
+    let message = given.as_deref().unwrap_or(&came);
     if let Some(removal) = removal {
         gate.metrics.removed(removal);
-        inspector.note_removal(removal, key.map(|key| key.commit_delivered(&message)));
+        inspector.note_removal(removal, key.map(|key| key.commit_delivered(message)));
     }
     Delivered {
-        commitment: key.map(|key| key.commit(removal.map_or(&message, |_| &came))),
+        commitment: key.map(|key| key.commit(removal.map_or(message, |_| &came))),
         is_withheld: removal == Some(Removal::Withheld),
-        message,
+        message: given.map_or(came, Bytes::from),
     }
 }
 

@@ -332,7 +332,7 @@ impl Ledger {
             };
             if !controls.is_empty() {
                 let under = grant.sign_in().map(|(under, _)| under);
-                return Command::IntentControlled(Box::new(intent), under, controls);
+                return Command::IntentControlled(intent, under, controls);
             }
             return match grant.sign_in() {
                 Some((under, _)) => Command::IntentSignedIn(intent, under),
@@ -470,12 +470,8 @@ fn intent_of(
 ) -> (Intent, Vec<Controls>) {
     let mut controls = Vec::new();
     if decided.rulings.iter().any(|ruled| ruled.controls.is_some()) {
-        controls.extend(
-            decided
-                .rulings
-                .iter_mut()
-                .map(|ruled| std::mem::take(ruled.controls())),
-        );
+        let all = decided.rulings.iter_mut();
+        controls = all.map(|ruled| std::mem::take(ruled.controls())).collect();
     }
     let element = |((call, committer), ruled): ((&&Call, &Option<Committer>), Ruled)| {
         let committer = committer.as_ref();

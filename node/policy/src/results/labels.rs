@@ -6,8 +6,6 @@ use crate::json::Value;
 
 /// The member of a result's `_meta` that names its labels.
 pub const LABELS_KEY: &str = "tollbook/labels";
-/// Room for the key and a few labels.
-const USUAL_ADDED_BYTES: usize = 96;
 
 /// The closing brace of a result's `_meta`, or of a result that has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +35,10 @@ impl LabelsPlace {
         } else {
             (",\"_meta\":{\"", "}")
         };
-        let mut labelled = Vec::with_capacity(message.len() + USUAL_ADDED_BYTES);
+        // No room is left over, so that sharing the bytes later allocates nothing.
+        let mut bytes = message.len() + open.len() + LABELS_KEY.len() + "\":".len() + close.len();
+        write_labels(labels, |piece| bytes += piece.len());
+        let mut labelled = Vec::with_capacity(bytes);
         labelled.extend_from_slice(before);
         let mut push = |piece: &str| labelled.extend_from_slice(piece.as_bytes());
         [open, LABELS_KEY, "\":"].into_iter().for_each(&mut push);

@@ -51,10 +51,14 @@ impl<'d> Texts<'d> {
     pub(super) fn bytes_of(message: Value<'_>) -> usize {
         let mut bytes = 0;
         visit_message(message, &mut |text| {
-            if let MessageText::String(value) = text {
-                let unescaped = || value.chars().map_or(0, Unescaped::utf8_bytes);
-                bytes += value.as_plain_str().map_or_else(unescaped, str::len);
-            }
+            bytes += match text {
+                MessageText::Key(..) => 0,
+                MessageText::String(value) if value.is_escaped() => {
+                    value.chars().map_or(0, Unescaped::utf8_bytes)
+                }
+                // Less its quotes.
+                MessageText::String(value) => value.span().len() - 2,
+            };
         });
         bytes
     }
@@ -66,34 +70,48 @@ fn visit_message<'d>(message: Value<'d>, show: &mut impl FnMut(MessageText<'d>))
             .iter()
             .any(|name| key.is_str(name))
         {
-            visit(value, Within::Result, show);
+            visit_any(value, Within::Result, show);
         }
     }
 }
 
 /// The depth of a message bounds the recursion.
-fn visit<'d>(value: Value<'d>, within: Within, show: &mut impl FnMut(MessageText<'d>)) {
-    if value.kind() == Kind::String {
-        return show(MessageText::String(value));
-    }
+fn visit_parts<'d>(value: Value<'d>, within: Within, show: &mut impl FnMut(MessageText<'d>)) {
     for element in value.elements() {
-        visit(element, within, show);
+        visit_any(element, within, show);
     }
     for (key, member) in value.entries() {
-        let inner = match (within, &*key.as_str().unwrap_or_default()) {
-            (Within::Result, "resultType") | (Within::Content, "type") if is_word(member) => {
-                continue;
-            }
-            (Within::Structured, _) => Within::Structured,
+        if let Some(inner) = within.below(key, member) {
+            show(MessageText::Key(key, within == Within::Structured));
+            visit_any(member, inner, show);
+        }
+    }
+}
+
+#[inline(always)]
+fn visit_any<'d>(value: Value<'d>, within: Within, show: &mut impl FnMut(MessageText<'d>)) {
+    if value.kind() == Kind::String {
+        show(MessageText::String(value));
+    } else if !value.is_empty() {
+        visit_parts(value, within, show);
+    }
+}
+
+impl Within {
+    /// What a member is to the protocol; none where it is one of the protocol's words.
+    #[inline(always)]
+    fn below(self, key: Value<'_>, member: Value<'_>) -> Option<Self> {
+        Some(match self {
+            Self::Result if key.is_str("resultType") && is_word(member) => return None,
+            Self::Content if key.is_str("type") && is_word(member) => return None,
+            Self::Structured => Self::Structured,
             // A task holds the result of its call.
-            (Within::Result, "result") => Within::Result,
-            (Within::Result, "messages") => Within::Messages,
-            (Within::Result | Within::Messages, "content") => Within::Content,
-            _ if folds_to(key, "structuredcontent") => Within::Structured,
-            _ => Within::Other,
-        };
-        show(MessageText::Key(key, within == Within::Structured));
-        visit(member, inner, show);
+            Self::Result if key.is_str("result") => Self::Result,
+            Self::Result if key.is_str("messages") => Self::Messages,
+            Self::Result | Self::Messages if key.is_str("content") => Self::Content,
+            _ if folds_to(key, "structuredcontent") => Self::Structured,
+            Self::Content | Self::Messages | Self::Other | Self::Result => Self::Other,
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use proptest::test_runner::{Config, RngSeed};
 use regex_automata::meta::Regex;
 use serde_json::{Value, json};
 
-use tollbook_policy::{Delivery, Examined, Policy, SpareResult, check};
+use tollbook_policy::{Delivery, Examined, Policy, ResultReader, check};
 
 use crate::control::document;
 
@@ -249,7 +249,7 @@ fn labels_are_inserted_only_where_nothing_has_to_be_replaced() {
 #[test]
 fn labels_alone_count_the_text_that_rules_would_see() {
     let labelled = check(&document(&json!({"labels": ["public"]}))).unwrap();
-    let (ruled, mut spare) = (policy(&[redact("emails")]), SpareResult::default());
+    let (ruled, mut spare) = (policy(&[redact("emails")]), ResultReader::default());
     let long = format!(r#""{}""#, r#"\"Gr\u00f6\u00dfe\"\\\n"#.repeat(100));
     for (result, bytes) in [
         (&*long, 1100),
@@ -263,5 +263,27 @@ fn labels_alone_count_the_text_that_rules_would_see() {
         let counted = inspection.examine_in(message.as_bytes(), &mut spare);
         assert_eq!(counted.text_bytes, bytes, "{result}");
         assert_eq!(counted, examine(&ruled, &result), "{result}");
+    }
+}
+
+#[test]
+fn a_message_is_never_judged_by_the_one_that_was_read_before() {
+    let policy = policy(&[redact("emails")]);
+    let inspection = policy.inspection(Some("t"));
+    let messages: [&[u8]; 6] = [
+        br#"{"result":"ann@example.com"}"#,
+        br#"{"result":"ann example.com"}"#,
+        br#"{"result":["a@b.example",1e999]}"#,
+        br#"{"result":"","result":"a@b.example"}"#,
+        b"{\"result\":\"\xff\"}",
+        b"",
+    ];
+    let mut reader = ResultReader::default();
+    for before in messages {
+        for message in messages {
+            reader.read(before);
+            let examined = inspection.examine_in(message, &mut reader);
+            assert_eq!(examined, inspection.examine(message), "{message:?}");
+        }
     }
 }

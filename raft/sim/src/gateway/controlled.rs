@@ -76,11 +76,11 @@ impl Gateway {
             } else {
                 rng.between(1, SEEN_LIMIT)
             };
-            let inspected = Box::new(Inspected {
+            let inspected = Inspected {
                 labels,
                 text_bytes,
                 ..Inspected::default()
-            });
+            };
             let outcome = Command::OutcomeInspected {
                 outcome,
                 cause: None,

@@ -40,7 +40,7 @@ fn hold() -> Command {
 }
 
 fn controlled(elements: Vec<Element>, controls: Vec<Controls>) -> Command {
-    Command::IntentControlled(Box::new(intent(elements).into()), None, controls)
+    Command::IntentControlled(intent(elements).into(), None, controls)
 }
 
 fn one(id: u8, controls: Controls) -> Command {
@@ -86,7 +86,7 @@ fn brought(id: u8, status: Status, text_bytes: u64) -> Command {
         cause: None,
         asks: None,
         credentials: Vec::new(),
-        inspected: Box::new(inspected),
+        inspected,
     }
 }
 

@@ -1,0 +1,59 @@
+//! Reads servers' messages in memory that serves one after the other.
+
+use alloc::string::String;
+
+use crate::json::{self, Json, ProfileLimits, Spare, Value};
+use crate::limits::{RESULT_DEPTH, RESULT_NODES};
+
+const LIMITS: ProfileLimits = ProfileLimits {
+    document_bytes: usize::MAX,
+    depth: RESULT_DEPTH,
+    nodes: RESULT_NODES,
+    object_keys: RESULT_NODES,
+    ..ProfileLimits::CALL
+};
+
+/// Keeps the message that it read last, so that inspecting an answer does not read it a second
+/// time. Its memory grows to the longest message.
+#[derive(Default)]
+pub struct ResultReader {
+    last: Option<Json>,
+    tape: Spare,
+}
+
+impl core::fmt::Debug for ResultReader {
+    /// Sizes only: what a result says is not for logs.
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        let bytes = self.last.as_ref().map_or(0, |last| last.text().len());
+        write!(f, "ResultReader({bytes} bytes)")
+    }
+}
+
+impl ResultReader {
+    /// None unless the message keeps to the strict profile.
+    pub fn read(&mut self, message: &[u8]) -> Option<Value<'_>> {
+        self.last = self.strictly(message).and_then(Result::ok);
+        self.last.as_ref().map(Json::root)
+    }
+
+    /// A message that is to be inspected. Numbers decide nothing there, so any may stand.
+    pub(super) fn inspected(&mut self, message: &[u8]) -> Option<&Json> {
+        let last = self.last.as_ref();
+        if last.is_none_or(|last| last.text().as_bytes() != message) {
+            let read = self.strictly(message)?;
+            let read = read.or_else(|text| json::parse_any_numbers(text, &LIMITS));
+            self.last = read.ok();
+        }
+        self.last.as_ref()
+    }
+
+    /// None where the message is no UTF-8; its text where the profile refuses it.
+    fn strictly(&mut self, message: &[u8]) -> Option<Result<Json, String>> {
+        let message = simdutf8::basic::from_utf8(message).ok()?;
+        let last = self.last.take();
+        let mut text = last.map_or_else(String::new, |last| self.tape.recycle(last));
+        text.clear();
+        text.push_str(message);
+        Some(json::read(text, &LIMITS, &mut self.tape))
+    }
+}
