@@ -1,6 +1,7 @@
 //! Tool control where stories do not reach: races, refunds, bounds, and the stored bytes.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use smallvec::smallvec;
 
@@ -9,7 +10,7 @@ use tollbook_state::command::{
     Inventory, Listing, Micros, OnChange, OpenRule, Outcome, Removal, Staff, StaffRole, Status,
     TOOL_CONTROL, TaskOrigin, TokenHash, ToolCommand,
 };
-use tollbook_state::{CommandResult, ToolState, limits};
+use tollbook_state::{Bound, CommandResult, ToolState, limits};
 
 use crate::world::{
     DIGEST, GRANT, HOUR, SERVER, START, World, allow, call, deny, ended, intent, server_put,
@@ -277,6 +278,36 @@ fn a_call_that_was_never_sent_gives_back_its_own_1_and_no_other() {
     world.wait(25 * HOUR);
     world.one(Command::Seal);
     assert_eq!(world.state.stored_sums().count(), 0);
+}
+
+#[test]
+fn an_owner_with_256_labels_gets_no_further_one_until_they_run_out() {
+    let mut world = World::of_version(TOOL_CONTROL);
+    let under = |id, labels: Range<usize>| {
+        let labels = labels.map(|number| format!("l{number}").into()).collect();
+        one(
+            id,
+            Controls {
+                labels,
+                ..Controls::default()
+            },
+        )
+    };
+    let is_admitted = |result| matches!(result, CommandResult::Admitted(_));
+    for (id, first) in (1..).zip((0..248).step_by(8)) {
+        assert!(is_admitted(world.one(under(id, first..first + 8))));
+    }
+    assert!(is_admitted(world.one(under(40, 248..255))));
+    assert!(is_admitted(world.one(under(41, 255..256))));
+    assert_eq!(
+        world.one(under(42, 256..257)),
+        CommandResult::Full(Bound::OwnerLabels)
+    );
+    assert!(is_admitted(world.one(under(43, 0..1))));
+    assert_eq!(world.seen(), 257);
+    world.wait(26 * HOUR);
+    assert!(is_admitted(world.one(under(44, 256..257))));
+    assert_eq!(world.seen(), 1);
 }
 
 #[test]
