@@ -1,7 +1,7 @@
-//! Files of ten clients that are no part of this tree, with what must become of each.
+//! The sample files of ten clients in `tests/samples`, and the expected import of each.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::Path;
 
 use serde_json::Value;
 
@@ -9,15 +9,9 @@ use tollbook_clients::{Client, read};
 
 use crate::common::{GATE, said};
 
-/// The folder with the files and `EXPECTED.json`.
-const FOLDER: &str = "TOLLBOOK_CLIENT_SAMPLES";
-
 #[test]
 fn each_sample_becomes_what_is_expected_byte_for_byte() {
-    let Some(folder) = std::env::var_os(FOLDER).map(PathBuf::from) else {
-        println!("{FOLDER} is not set, so there is no sample to read");
-        return;
-    };
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/samples");
     let expected = fs::read_to_string(folder.join("EXPECTED.json")).expect("it is there");
     let expected: Value = serde_json::from_str(&expected).expect("it is JSON");
     for (name, wanted) in expected.as_object().expect("it names files") {

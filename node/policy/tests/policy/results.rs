@@ -1,7 +1,7 @@
 //! `results`: each find against the pattern that defines it, and which strings are text.
 
 use proptest::prelude::*;
-use proptest::test_runner::{Config, RngSeed};
+use proptest::test_runner::Config;
 use regex_automata::meta::Regex;
 use serde_json::{Value, json};
 
@@ -77,10 +77,9 @@ fn replaced(regex: &Regex, text: &str, with: impl Fn(&str) -> String) -> String 
     rest
 }
 
-fn seeded(cases: u32) -> Config {
+fn of_cases(cases: u32) -> Config {
     Config {
         cases,
-        rng_seed: RngSeed::Fixed(21),
         failure_persistence: None,
         ..Config::default()
     }
@@ -118,14 +117,14 @@ fn each_find_is_what_its_pattern_matches() {
             prop_assert_eq!(given(&policy, &text), Some(replaced(&regex, &text, mark)));
             Ok(())
         };
-        prop::test_runner::TestRunner::new(seeded(4_000))
+        prop::test_runner::TestRunner::new(of_cases(4_000))
             .run(&pieces, agrees)
             .unwrap();
     }
 }
 
 proptest! {
-    #![proptest_config(seeded(1_500))]
+    #![proptest_config(of_cases(1_500))]
     #[test]
     fn a_pattern_redacts_what_another_engine_finds(
         value in r"(\\b|\^)?((a|b|é|\.|\(a\|ab\))([*+?]\??)?\|?){1,4}(\\b|\$)?",

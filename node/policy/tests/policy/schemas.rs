@@ -46,10 +46,9 @@ fn may_stay_unjudged(verdict: &str, schema: &str) -> bool {
 
 /// The suite is by Julian Berman and others (MIT). `make test` fetches it and sets the variable.
 #[test]
+#[ignore = "needs TOLLBOOK_SCHEMA_SUITE; `make test` runs it"]
 fn no_verdict_is_opposite_to_the_public_suite() {
-    let Some(suite) = std::env::var_os("TOLLBOOK_SCHEMA_SUITE") else {
-        return println!("not run: TOLLBOOK_SCHEMA_SUITE is not set");
-    };
+    let suite = std::env::var_os("TOLLBOOK_SCHEMA_SUITE").expect("the suite's folder is named");
     for (draft, dialect) in [
         ("draft2020-12", "{"),
         (
