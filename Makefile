@@ -4,23 +4,37 @@ SHELL := /bin/bash
 # Outside the clone, so that a second clone does not compile RocksDB again.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/tollbook/target
 CARGO ?= cargo
-BIN := $(CARGO_TARGET_DIR)/debug
-# `dev` is for use and for figures. `test` compiles faster, and its
-# programs are as correct, but slower.
-export PROFILE ?= dev
-PROGRAMS = $(CARGO) build --locked --workspace --bins --profile $(PROFILE)
+export PREFIX ?= /usr/local
 
-.PHONY: help setup build demo test lint peers bench comparison instructions fuzz sim planted \
-	chaos crashes speed upgrade nightly verifier console
+# Cargo with the fully optimised RocksDB, for release builds.
+RELEASE = rocksdb=$$(.ci/rocksdb --release) && \
+	env $${rocksdb:+ROCKSDB_LIB_DIR="$$rocksdb" ROCKSDB_STATIC=1} $(CARGO)
+# The long suites run release binaries. With PROFILE=test they reuse what `make test` compiled.
+PROFILE ?= release
+export PROGRAMS := $(CARGO_TARGET_DIR)/$(if $(filter release,$(PROFILE)),release,debug)
+BUILD = $(if $(filter release,$(PROFILE)),$(RELEASE),$(CARGO)) build --locked --profile $(PROFILE)
+ALL_PROGRAMS = $(BUILD) --workspace --bins
+# The end-to-end tests start this binary in place of the debug build.
+END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --workspace
 
-help: ## What can be made
-	@grep -E '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 12
+.PHONY: help setup build install packages demo test lint peers bench comparison instructions \
+	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
+	deploy-test
+
+help: ## List the targets
+	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
 
 setup: ## Install what a build needs and this machine lacks
 	@bash .ci/setup
 
-build: setup ## Build all programs
-	$(PROGRAMS)
+build: setup ## Release builds of `tollbook` and `tollbook-verify`
+	$(RELEASE) build --locked --release -p tollbook -p tollbook-audit --bins
+
+install: build ## Install both binaries, man pages and completions under PREFIX (/usr/local)
+	bash deploy/packages/install $(CARGO_TARGET_DIR)/release
+
+packages: setup ## Fill dist/: Debian package, tarball, OCI image, verifiers, SBOM, checksums
+	bash deploy/packages/build
 
 verifier: setup ## For an auditor's laptop: `tollbook-verify` as one static file, and `verify.html`
 	mkdir -p $(CARGO_TARGET_DIR) && bash node/control/console/verify.sh > $(CARGO_TARGET_DIR)/verify.html
@@ -29,82 +43,104 @@ verifier: setup ## For an auditor's laptop: `tollbook-verify` as one static file
 		-p tollbook-audit --bin tollbook-verify --target "$$host" && \
 	ls -l "$(CARGO_TARGET_DIR)/$$host/verifier/tollbook-verify" $(CARGO_TARGET_DIR)/verify.html
 
-demo: setup ## An agent's calls through the gate, their verdicts, and the book verified
-	@echo 'building the gate: about 5 minutes on two cores the first time, then seconds'
-	$(CARGO) build --locked --workspace --bin tollbook --profile test --config .cargo/demo.toml
-	$(BIN)/tollbook demo
+# The demo makes 21 calls, so it is built for the shortest compile time.
+demo: setup ## An agent's calls through the gateway, each decision, and the audit log verified
+	@echo 'building Tollbook: a few minutes the first time, then seconds'
+	CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 $(CARGO) build --locked --workspace --bin tollbook
+	$(CARGO_TARGET_DIR)/debug/tollbook demo
 
 test: setup ## All tests that need no other program
-	@echo 'building and running all tests: about 18 minutes on two cores the first time, then 11'
-	suite=$$(bash .ci/schema-suite) && \
-		TOLLBOOK_SCHEMA_SUITE="$$suite" $(CARGO) test --locked --workspace --all-targets
+	@echo 'building and running all tests: 10 to 20 minutes on two cores'
+	$(CARGO) test --locked --workspace --all-targets
+	suite=$$(bash .ci/schema-suite) && TOLLBOOK_SCHEMA_SUITE="$$suite" \
+		$(CARGO) test --locked --workspace --test policy -- --ignored public_suite
 
-lint: setup ## Formatting and lints
+lint: setup ## Formatting, lints, dependency licences, scripts and workflows
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+	bash .ci/lint-deps
+	bash .ci/deploy/lint
 
-peers: setup ## Real MCP clients and servers through the gate (installs them first)
-	$(PROGRAMS) --examples
+end-to-end: setup ## The tests that start `tollbook`, against the release binary
+	$(ALL_PROGRAMS)
+	$(END_TO_END) --test 'cli*' --test demo --test docs --test durable
+
+deploy-test: packages ## Install and run what is in dist/: systemd, image, Helm chart; needs root
+	bash .ci/deploy/run
+
+peers: setup ## Real MCP clients and servers through the gateway (installs them first)
+	$(ALL_PROGRAMS) --examples
 	bash .ci/peers/run
 
-console: setup ## The console in Chromium, and its verifier beside `tollbook-verify`
-	$(PROGRAMS)
+console: setup ## The console in Chromium, and its verifier compared with `tollbook-verify`
+	$(ALL_PROGRAMS)
 	bash .ci/console/run
 
-bench: build ## Figures beside nginx, etcd, mcp-proxy and the build before, and their pictures
+bench: setup ## Figures compared with nginx, etcd, mcp-proxy and the previous release, with charts
 	bash .ci/unpack nginx nginx
 	bash .ci/unpack etcd-server etcd
 	bash .ci/mcp-proxy
 	.ci/install valgrind valgrind
-	before=$$(bash .ci/upgrade/previous) && $(PROGRAMS) && \
-		$(BIN)/loadtest targets --before "$$before" --svg docs/figures/load.svg && \
+	$(ALL_PROGRAMS)
+	before=$$(bash .ci/upgrade/previous) && \
+		$(PROGRAMS)/loadtest targets --before "$$before" --svg docs/figures/load.svg && \
 		bench/instructions --before "$$before"
-	$(BIN)/loadtest speed curves --figures docs/figures
+	$(PROGRAMS)/loadtest speed curves --figures docs/figures
 	bench/instructions
-	$(BIN)/decision
-	$(BIN)/tools
-	$(BIN)/allocations
-	$(BIN)/book
+	$(PROGRAMS)/decision
+	$(PROGRAMS)/tools
+	$(PROGRAMS)/allocations
+	$(PROGRAMS)/book
 
 # Cedar has a target folder of its own: it builds some of the same crates with other features.
-comparison: setup ## A decision's cost beside serde_json's and Cedar's (builds Cedar first)
+comparison: setup ## A decision's cost compared with serde_json's and Cedar's (builds Cedar first)
 	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/comparison \
-		$(CARGO) run --locked
+		$(CARGO) run --locked --release
 
 instructions: setup ## Instructions of one decision and one call, by valgrind; fails if they rise
 	.ci/install valgrind valgrind
-	$(PROGRAMS)
-	bench/instructions $(if $(filter test,$(PROFILE)),--decisions)
+	$(RELEASE) build --locked --release --workspace --bins
+	bench/instructions
 
-fuzz: setup ## Bytes that break a reader, looked for FUZZ_SECONDS (60) for each of the targets
+decisions: setup ## The same for decisions only, which needs no release build of the gateway
+	.ci/install valgrind valgrind
+	$(CARGO) build --locked --release -p tollbook-bench --bin decision
+	bench/instructions --decisions
+
+fuzz: setup ## Fuzz each parser for FUZZ_SECONDS (60)
 	bash .ci/fuzz/run
 
 sim: setup ## Simulated clusters under faults, of SEEDS (0..600)
-	$(PROGRAMS)
-	$(BIN)/tollbook-sim --seeds $(or $(SEEDS),0..600)
+	$(ALL_PROGRAMS)
+	$(PROGRAMS)/tollbook-sim --seeds $(or $(SEEDS),0..600)
 
 planted: setup ## Bugs planted one at a time, and the seeds that find each
-	$(CARGO) run --locked -p tollbook-sim --features planted -- --planted
+	$(CARGO) run --locked --release -p tollbook-sim --features planted -- --planted
 
 chaos: setup ## Three real nodes under the faults of SEED (1), for CHAOS_SECONDS (60)
-	$(PROGRAMS)
-	$(BIN)/loadtest chaos --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
-	$(BIN)/loadtest credentials --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
-	TOLLBOOK_CHAOS=1 $(CARGO) test --locked --workspace --test cli_cluster ::chaos -- \
-		--nocapture --test-threads 1
+	$(ALL_PROGRAMS)
+	$(PROGRAMS)/loadtest chaos --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
+	$(PROGRAMS)/loadtest credentials --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
+	TOLLBOOK_CHAOS=1 $(END_TO_END) --test cli_cluster ::chaos -- --nocapture --test-threads 1
 
 crashes: setup ## A real node killed at every kind of write it makes, KILLS (50) times; needs root
-	$(PROGRAMS)
-	python3 .ci/crashes/run.py $(BIN) --kills $(or $(KILLS),50)
+	$(ALL_PROGRAMS)
+	python3 .ci/crashes/run.py $(PROGRAMS) --kills $(or $(KILLS),50)
 
-upgrade: setup ## Three nodes of the build before this one, upgraded one by one under load
-	bash .ci/upgrade/run
+upgrade: setup ## Three nodes of the previous release, upgraded one by one under load
+	previous=$$(PROFILE=$(PROFILE) bash .ci/upgrade/previous) && $(ALL_PROGRAMS) && \
+		$(PROGRAMS)/loadtest upgrade --from "$$previous"
 
-speed: setup ## Three nodes' times under load, and beside etcd: half an hour, or what SPEED says
+speed: setup ## Three nodes' times under load, compared with etcd: half an hour, or what SPEED says
 	bash .ci/unpack etcd-server etcd
-	$(PROGRAMS)
-	$(BIN)/loadtest speed $(or $(SPEED),--figures docs/figures)
+	$(ALL_PROGRAMS)
+	$(PROGRAMS)/loadtest speed $(or $(SPEED),--figures docs/figures)
 
-nightly: lint test console instructions sim planted upgrade peers fuzz crashes chaos ## Every suite, and a million decisions by two ways: hours
+nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
+nightly: seed lint test end-to-end console instructions sim planted upgrade peers fuzz crashes chaos deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 $(CARGO) test --locked --workspace --test policy \
 		oracle -- --nocapture
+
+.PHONY: seed
+seed:
+	@echo "to repeat the property tests: make test PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED"

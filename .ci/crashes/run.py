@@ -313,7 +313,7 @@ class Sweep:
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     target = os.environ.get("CARGO_TARGET_DIR", os.path.expanduser("~/.cache/tollbook/target"))
-    parser.add_argument("programs", nargs="?", type=pathlib.Path, default=f"{target}/debug")
+    parser.add_argument("programs", nargs="?", type=pathlib.Path, default=f"{target}/release")
     parser.add_argument("--kills", type=int, default=50, help="or errors")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     parser.add_argument("--eio", action="store_true", help="writes and syncs fail instead")

@@ -6,6 +6,9 @@ use std::process::ExitCode;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use serde_json::json;
+
+use tollbook_control::version::{COMMIT, SOFTWARE, VERSION, VERSION_AND_COMMIT};
 
 use crate::client::{AdminClient, NodeLocation};
 
@@ -41,7 +44,7 @@ pub use out::{note, warn};
 #[derive(Debug, Parser)]
 #[command(
     name = "tollbook",
-    version,
+    version = VERSION_AND_COMMIT,
     max_term_width = 100,
     subcommand_required = true
 )]
@@ -153,7 +156,7 @@ enum ProgramCommand {
     Load(load::Load),
     #[command(hide = true)]
     Confine(confine::ConfineArgs),
-    /// Print the version of this program
+    /// Print the version and the commit
     Version,
 }
 
@@ -237,11 +240,11 @@ fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failu
 }
 
 fn version(output: Output) -> Result<Exit, Failure> {
-    let version = env!("CARGO_PKG_VERSION");
     match output {
-        Output::Table => out::line(&format!("tollbook {version}"))?,
+        Output::Table => out::line(SOFTWARE)?,
         Output::Json | Output::Jsonl => {
-            out::json(&serde_json::json!({ "name": "tollbook", "version": version }))?;
+            let about = json!({ "name": "tollbook", "version": VERSION, "commit": COMMIT });
+            out::json(&about)?;
         }
     }
     Ok(Exit::Done)

@@ -1,5 +1,7 @@
 //! The demo, as `make demo` runs it.
 
+mod binary;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_shows_each_verdict_and_a_book_that_verifies() {
     let mut shown = String::new();
@@ -26,7 +28,7 @@ async fn the_demo_shows_each_verdict_and_a_book_that_verifies() {
 /// Three processes of the program itself.
 #[test]
 fn the_demo_of_three_nodes_ends_with_one_book() {
-    let done = std::process::Command::new(env!("CARGO_BIN_EXE_tollbook"))
+    let done = std::process::Command::new(binary::path())
         .args(["demo", "--nodes", "3"])
         .output()
         .unwrap();

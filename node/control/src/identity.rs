@@ -12,9 +12,6 @@ use tollbook_upstream::clock::Clock;
 use crate::config::Config;
 use crate::dir::Dir;
 
-/// Version of the program, as records tell it.
-pub(crate) const SOFTWARE: &str = concat!("tollbook ", env!("CARGO_PKG_VERSION"));
-
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Identity {

@@ -20,5 +20,6 @@ mod spare_time;
 mod tickets;
 pub mod times;
 mod vault;
+pub mod version;
 mod watchers;
 pub mod witness;

@@ -36,10 +36,11 @@ use crate::cluster::status::{self, Probe};
 use crate::config::Config;
 use crate::counts::{self, Counts};
 use crate::dir::{Dir, DirError, Lock, ServingAddresses, read_token};
-use crate::identity::{Identity, SOFTWARE};
+use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
 use crate::rehearsal::kept::{self, KeptArguments};
 use crate::vault::{self, Vault};
+use crate::version::SOFTWARE;
 use crate::watchers;
 
 mod begin;

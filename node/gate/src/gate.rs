@@ -23,6 +23,7 @@ use crate::decide::policies::Policies;
 use crate::door::Door;
 use crate::health::Health;
 use crate::limits::{Deadlines, Limits};
+pub use crate::metrics::Build;
 use crate::metrics::Metrics;
 use crate::readers::Readers;
 use crate::record::ledger::{Admitted, Ledger, Unadmitted};
@@ -82,6 +83,8 @@ pub struct Gate {
 /// What a gate is made of.
 #[derive(Debug)]
 pub struct GateParts {
+    /// Which binary runs.
+    pub build: Build,
     /// The state and the log.
     pub replica: Replica,
     /// The other nodes.
@@ -163,6 +166,7 @@ impl Gate {
     /// `admit`: see the field.
     pub(crate) fn new(parts: GateParts, admit: Admit) -> Self {
         let GateParts {
+            build,
             replica,
             members,
             health,
@@ -184,7 +188,7 @@ impl Gate {
             ledger: Ledger::new(replica.clone(), clock, &limits, of_ledger, keeper),
 
             readers: Readers::new(&limits),
-            metrics: Metrics::new(),
+            metrics: Metrics::new(build),
             places: CallSlots::new(limits.calls),
             replica,
             members,

@@ -31,6 +31,15 @@ struct StatusLabel {
     status: &'static str,
 }
 
+/// The version and the commit of the running binary: the labels of `tollbook_build_info`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct Build {
+    /// The semantic version.
+    pub version: &'static str,
+    /// The commit that was built.
+    pub commit: &'static str,
+}
+
 /// Everything that is counted.
 #[derive(Debug)]
 pub(crate) struct Metrics {
@@ -93,8 +102,11 @@ impl ToolMetrics {
 
 impl Metrics {
     /// All at zero.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(build: Build) -> Self {
         let mut registry = Registry::with_prefix("tollbook");
+        let builds: Family<Build, Gauge> = Family::default();
+        builds.get_or_create(&build).set(1);
+        registry.register("build_info", "Version and commit; always 1", builds);
         let refusals = Family::default();
         registry.register("refusals", "Requests refused, by reason", refusals.clone());
         let outcomes = Family::default();
@@ -207,12 +219,6 @@ impl Metrics {
             Ok(()) => text,
             Err(_cannot_format) => String::new(),
         }
-    }
-}
-
-impl Default for Metrics {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

@@ -34,7 +34,9 @@ use self::trace::Trace;
 use self::world::World;
 
 #[cfg(not(any(tokio_unstable, doc, doctest)))]
-compile_error!("a seeded tokio needs `--cfg tokio_unstable`: build inside the repository");
+compile_error!(
+    "the simulator needs `--cfg tokio_unstable`: unset RUSTFLAGS, or add the flag to it"
+);
 
 /// What a run came to.
 #[derive(Clone, Debug, PartialEq, Eq)]

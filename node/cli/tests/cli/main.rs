@@ -6,6 +6,8 @@
     reason = "a test that cannot set itself up must stop; its files need not last"
 )]
 
+#[path = "../binary/mod.rs"]
+mod binary;
 mod evaluating;
 
 use std::fs;
@@ -19,7 +21,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 fn tollbook() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tollbook"));
+    let mut command = Command::new(crate::binary::path());
     for variable in ["TOLLBOOK_DIR", "TOLLBOOK_ADDR", "TOLLBOOK_TOKEN_FILE"] {
         command.env_remove(variable);
     }
@@ -310,10 +312,13 @@ fn help_and_version_are_data() {
     }
     let json: Value =
         serde_json::from_slice(&run(&["version", "--output", "json"]).stdout).unwrap();
-    assert_eq!(
-        json,
-        json!({ "name": "tollbook", "version": env!("CARGO_PKG_VERSION") })
-    );
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), tollbook_control::version::COMMIT);
+    let expected = json!({ "name": "tollbook", "version": version, "commit": commit });
+    assert_eq!(json, expected);
+    for arguments in [["version"], ["--version"]] {
+        let expected = format!("tollbook {version} ({commit})\n");
+        assert_eq!(stdout(&run(&arguments)), expected);
+    }
 }
 
 #[test]

@@ -20,14 +20,9 @@ const KIBIBYTES: u64 = 1 << 20;
 fn bounded(file: &Path) -> (i32, String) {
     let script = format!("ulimit -v {KIBIBYTES}; exec timeout {SECONDS} \"$@\"");
     let output = Command::new("sh")
-        .args([
-            "-c",
-            &script,
-            "sh",
-            env!("CARGO_BIN_EXE_tollbook"),
-            "policy",
-            "check",
-        ])
+        .args(["-c", &script, "sh"])
+        .arg(crate::binary::path())
+        .args(["policy", "check"])
         .arg(file)
         .stdin(Stdio::null())
         .output()

@@ -6,6 +6,8 @@
     reason = "a test that cannot set itself up must stop; its files need not last"
 )]
 
+#[path = "../binary/mod.rs"]
+mod binary;
 mod golden;
 mod hostile;
 mod sarif;
@@ -15,7 +17,7 @@ use std::process::{Command, Output, Stdio};
 
 /// The program, for a folder that the files are named from.
 fn check(folder: &Path, arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_tollbook"))
+    Command::new(crate::binary::path())
         .args(["policy", "check"])
         .args(arguments)
         .current_dir(folder)

@@ -77,7 +77,7 @@ fn no_other_command_prints_sarif() {
         &["policy", "list", "--addr", "http://127.0.0.1:1"][..],
         &["version"],
     ] {
-        let output = std::process::Command::new(env!("CARGO_BIN_EXE_tollbook"))
+        let output = std::process::Command::new(crate::binary::path())
             .args(arguments)
             .args(["--output", "sarif"])
             .output()

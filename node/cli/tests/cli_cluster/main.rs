@@ -8,6 +8,8 @@
 
 #[cfg(test)]
 mod backups;
+#[path = "../binary/mod.rs"]
+mod binary;
 #[cfg(test)]
 mod canaries;
 #[cfg(test)]

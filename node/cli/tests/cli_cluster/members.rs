@@ -40,7 +40,7 @@ fn the_status_of_a_cluster_of_one_says_how_its_node_does() {
             .unwrap()
             .starts_with("http://127.0.0.1:")
     );
-    let version = format!("tollbook {}", env!("CARGO_PKG_VERSION"));
+    let version = tollbook_control::version::SOFTWARE;
     assert_eq!(one["version"], version);
     let sync = |name: &str| one["sync"][name].as_u64().unwrap();
     assert!(0 < sync("p50_us") && sync("p50_us") <= sync("p99_us"));

@@ -7,6 +7,8 @@
 )]
 
 mod admin;
+#[path = "../binary/mod.rs"]
+mod binary;
 #[cfg(test)]
 mod changes;
 #[cfg(test)]

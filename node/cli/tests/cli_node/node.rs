@@ -143,7 +143,7 @@ impl Drop for Node {
 }
 
 pub(crate) fn tollbook() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tollbook"));
+    let mut command = Command::new(crate::binary::path());
     for variable in ["TOLLBOOK_DIR", "TOLLBOOK_ADDR", "TOLLBOOK_TOKEN_FILE"] {
         command.env_remove(variable);
     }

@@ -318,9 +318,7 @@ fn where_the_nodes_directory_cannot_be_hidden_it_cannot_be_read_either() {
     };
     let script = "cat $0/other $0/inner/key $0/outer/key";
     let mut outer = tollbook();
-    outer
-        .args(confine("outer"))
-        .arg(env!("CARGO_BIN_EXE_tollbook"));
+    outer.args(confine("outer")).arg(crate::binary::path());
     outer
         .args(confine("inner"))
         .args(["sh", "-c", script])
@@ -404,7 +402,7 @@ fn a_program_that_fills_the_disk_of_the_book_is_ended() {
     let ended = std::process::Command::new("unshare")
         .args(["--map-root-user", "--mount", "sh", "-c", &script])
         .arg(space.path())
-        .arg(env!("CARGO_BIN_EXE_tollbook"))
+        .arg(crate::binary::path())
         .output()
         .unwrap();
     let said = String::from_utf8(ended.stderr).unwrap();

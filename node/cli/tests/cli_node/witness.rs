@@ -69,7 +69,7 @@ impl Drop for Witness {
 
 /// Programs stand beside one another.
 fn verifier() -> Command {
-    let program = Path::new(env!("CARGO_BIN_EXE_tollbook"));
+    let program = crate::binary::path();
     Command::new(program.with_file_name("tollbook-verify"))
 }
 

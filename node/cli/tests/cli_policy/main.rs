@@ -13,6 +13,8 @@ use std::process::{Command, Output, Stdio};
 
 #[cfg(test)]
 mod bad_input;
+#[path = "../binary/mod.rs"]
+mod binary;
 #[cfg(test)]
 mod fmt;
 #[cfg(test)]
@@ -21,7 +23,7 @@ mod schema;
 mod verdicts;
 
 fn tollbook(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tollbook"));
+    let mut command = Command::new(crate::binary::path());
     command.args(arguments).stdin(Stdio::null());
     command
 }

@@ -11,6 +11,8 @@ use tempfile::TempDir;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Counters, Policy, Verdict, check};
 
+#[path = "../binary/mod.rs"]
+mod binary;
 mod reference;
 
 /// For one page's commands; a hang is a failure.
@@ -74,7 +76,7 @@ fn shell(commands: &str, dir: &Path) -> Output {
     // What is still running when the shell ends would keep the test waiting for its output.
     let script =
         format!("set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{commands}");
-    let program = Path::new(env!("CARGO_BIN_EXE_tollbook"));
+    let program = crate::binary::path();
     let programs = program.parent().expect("a program stands in a directory");
     let path = std::env::var("PATH").unwrap_or_default();
     let mut shell = Command::new("timeout");
@@ -269,29 +271,11 @@ fn the_demo_shows_what_the_readme_says() {
     expect("README.md", &done, &lines);
 }
 
-/// Needs node and the npm packages that `make peers` installs; where they are not, it has nothing
-/// to run. `TOLLBOOK_PEERS` names where they are, and then they must be there.
 #[test]
+#[ignore = "needs Node.js and npm packages in TOLLBOOK_PEERS; `make peers` runs it"]
 fn the_quickstart_reaches_a_real_server_with_a_real_client() {
-    let named = std::env::var_os("TOLLBOOK_PEERS").map(PathBuf::from);
-    let target = Path::new(env!("CARGO_BIN_EXE_tollbook"))
-        .ancestors()
-        .nth(3)
-        .map(Path::to_owned);
-    let modules = named
-        .clone()
-        .or_else(|| target.map(|target| target.join("peers")));
-    let modules = modules.unwrap_or_default().join("node_modules");
-    let has_node = Command::new("node").arg("--version").output().is_ok();
-    let server = modules.join(".bin/mcp-server-everything");
-    if !has_node || !server.exists() || !modules.join("@modelcontextprotocol/sdk").exists() {
-        assert!(named.is_none(), "no packages in {}", modules.display());
-        println!(
-            "skipped: no node, or no packages in {}; see `make peers`",
-            modules.display()
-        );
-        return;
-    }
+    let peers = std::env::var_os("TOLLBOOK_PEERS").expect("the packages' folder is named");
+    let modules = PathBuf::from(peers).join("node_modules");
     let dir = TempDir::new().unwrap();
     symlink(&modules, dir.path().join("node_modules")).unwrap();
     let done = run("docs/quickstart.md", dir.path());

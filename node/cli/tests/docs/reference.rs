@@ -53,7 +53,7 @@ fn flags(text: &str) -> BTreeSet<String> {
 
 /// Each command below `path` that has none below itself, with the flags that its help lists.
 fn commands(path: &[String], found: &mut BTreeMap<String, BTreeSet<String>>) {
-    let help = Command::new(env!("CARGO_BIN_EXE_tollbook"))
+    let help = Command::new(crate::binary::path())
         .args(path)
         .arg("--help")
         .output()

@@ -104,7 +104,7 @@ struct Gate {
 
 impl Gate {
     fn start(dir: &Path, frames: &Path) -> Self {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_tollbook"))
+        let mut child = Command::new(crate::binary::path())
             .args(["serve", "--dir"])
             .arg(dir)
             .arg("--frames-to")
@@ -139,7 +139,7 @@ impl Gate {
 }
 
 fn tollbook(arguments: &[&str]) -> String {
-    let done = Command::new(env!("CARGO_BIN_EXE_tollbook"))
+    let done = Command::new(crate::binary::path())
         .args(arguments)
         .output()
         .unwrap();

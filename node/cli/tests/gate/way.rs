@@ -266,7 +266,8 @@ impl Place {
         if row.era == "modern" {
             result["resultType"] = json!("complete");
             if !is_error {
-                let info = json!({ "name": "tollbook-sample", "version": "0.1.0" });
+                let version = env!("CARGO_PKG_VERSION");
+                let info = json!({ "name": "tollbook-sample", "version": version });
                 result["_meta"] = json!({ "io.modelcontextprotocol/serverInfo": info });
             }
         }

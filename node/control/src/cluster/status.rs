@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 use tollbook_gate::gate::Gate;
 use tollbook_raft::{AskHook, Cluster, CommitError, NodeId, Stats};
 
-use crate::identity::{Identity, SOFTWARE};
+use crate::identity::Identity;
 use crate::times::time;
+use crate::version::SOFTWARE;
 
 /// First byte of these questions among all that nodes' programs ask each other.
 pub(crate) const ASK: u8 = 2;

@@ -8,7 +8,8 @@ use tollbook_state::{CommandResult, Rejection};
 
 use super::{NodeError, StartOptions};
 use crate::cluster::membership;
-use crate::identity::{Identity, SOFTWARE};
+use crate::identity::Identity;
+use crate::version::SOFTWARE;
 
 /// Between two words on what a start waits for.
 const SAID_EVERY: Duration = Duration::from_secs(5);

@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 
 use tollbook_audit::layout;
 use tollbook_gate::door::{Door, Tls};
-use tollbook_gate::gate::{Gate, GateParts};
+use tollbook_gate::gate::{Build, Gate, GateParts};
 use tollbook_gate::health::Health;
 use tollbook_gate::inbound::OwnNames;
 use tollbook_gate::listen::{self, Lane, PeopleDoor, Spread};
@@ -38,6 +38,7 @@ use crate::oauth::fetch::Fetcher;
 use crate::oauth::store::TokenStore;
 use crate::rehearsal::kept::KeptArguments;
 use crate::vault::Vault;
+use crate::version::{COMMIT, VERSION};
 
 /// Binds the address for peers. With port 0 it is another one at each start, and members are told.
 pub(super) async fn bind_peers(
@@ -223,6 +224,10 @@ pub(super) fn gate(
     };
     let told = config.http.record_in_answers;
     let gate = request::gate(GateParts {
+        build: Build {
+            version: VERSION,
+            commit: COMMIT,
+        },
         sealer: Arc::clone(vault) as _,
         keeper: config.rehearsal.keep.map(|_| Arc::clone(arguments) as _),
         replica,

@@ -20,10 +20,10 @@ use tollbook_upstream::vault::VaultError;
 
 use crate::config::Config;
 use crate::dir::{ClusterKeys, DirError, Making};
-use crate::identity::SOFTWARE;
 use crate::node::NodeError;
 use crate::offline::alone::{Alone, storage};
 use crate::offline::backup::Backup;
+use crate::version::SOFTWARE;
 
 mod credentials;
 

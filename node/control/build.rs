@@ -1,0 +1,36 @@
+//! Records the commit that is being built. `TOLLBOOK_COMMIT` names it where there is no git history.
+
+use std::path::Path;
+use std::process::Command;
+
+/// What git prints, if this source is tracked in a repository and git is installed.
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    output.status.success().then(|| text.trim().to_owned())
+}
+
+fn commit_from_git() -> Option<String> {
+    // An unpacked source archive may be inside another project's repository.
+    git(&["ls-files", "--error-unmatch", "build.rs"])?;
+    // `logs/HEAD` changes with every commit, also where the branch's reference is packed.
+    let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
+    for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
+        let path = git(&["rev-parse", "--git-path", name])?;
+        if Path::new(&path).exists() {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    git(&["rev-parse", "HEAD"])
+}
+
+fn main() {
+    println!("cargo::rerun-if-env-changed=TOLLBOOK_COMMIT");
+    let given = std::env::var("TOLLBOOK_COMMIT").ok();
+    let commit = given.filter(|given| !given.is_empty());
+    let commit = commit.or_else(commit_from_git);
+    let commit = commit.as_deref().unwrap_or("unknown");
+    let short = commit.chars().take_while(char::is_ascii_alphanumeric);
+    let short: String = short.take(12).collect();
+    println!("cargo::rustc-env=TOLLBOOK_BUILD_COMMIT={short}");
+}
