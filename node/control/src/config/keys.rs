@@ -416,7 +416,7 @@ impl Config {
                 // No wait may be nothing: every call would be past its deadline.
                 *slot(self) = text(given)
                     .and_then(read_duration)
-                    .filter(|time| !time.is_zero() && *time <= SETTING_DURATION_MAX)
+                    .filter(|time| (Duration::from_millis(1)..=SETTING_DURATION_MAX).contains(time))
                     .ok_or("a time from 1ms to 7d, such as `30s`")?;
             }
         }

@@ -131,7 +131,7 @@ const BAD: &[(&str, &str, &str)] = &[
         "give HOST:PORT",
     ),
     (
-        "[limits]\nbody_bytes = \"4MB\"\n",
+        "[limits]\nbody_bytes = \"4 megs\"\n",
         "TB-CONFIG-VALUE",
         "such as `4MiB`",
     ),

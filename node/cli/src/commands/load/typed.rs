@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use tollbook_audit::evidence::span;
 use tollbook_control::dir::read_value;
 use tollbook_gate::token::{self, TokenClass};
+use tollbook_gate::units;
 use tollbook_mcp::Version;
 use tollbook_upstream::saved::plain;
 
@@ -48,23 +48,13 @@ pub(super) fn read_length(
     text: &str,
     (least, most): (Duration, Duration),
 ) -> Result<Duration, Failure> {
-    let length = span(text).map(Duration::from_micros);
+    let length = units::read_duration(text);
     let length = length.filter(|length| (least..=most).contains(length));
     length.ok_or_else(|| argument(name, text, "a time, as `30s`, `5m` or `2h`"))
 }
 
-/// Bytes, or with a letter behind them kibibytes or mebibytes.
 pub(super) fn read_size(text: &str) -> Result<usize, Failure> {
-    let lower = text.trim().to_ascii_lowercase();
-    let (number, unit) = match lower.strip_suffix(['k', 'm']) {
-        Some(number) if lower.ends_with('k') => (number, 1 << 10),
-        Some(number) => (number, 1 << 20),
-        None => (lower.as_str(), 1),
-    };
-    let bytes = number
-        .parse()
-        .ok()
-        .and_then(|number: usize| number.checked_mul(unit));
+    let bytes = units::read_size(text).and_then(|bytes| usize::try_from(bytes).ok());
     let bytes = bytes.filter(|bytes| *bytes <= REQUEST_BYTES_MAX);
     bytes.ok_or_else(|| argument("--size", text, "up to 64 MiB, as `4096`, `64k` or `1m`"))
 }
