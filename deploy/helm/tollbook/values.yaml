@@ -1,0 +1,119 @@
+# 1, 3 or 5 nodes. Three tolerate one failure and five tolerate two. Changing the number later does
+# not change the cluster's membership; see docs/containers.md first.
+replicas: 3
+
+image:
+  # Copy the image archive to your registry and name it here.
+  repository: tollbook
+  # Empty means the chart's appVersion. A digest overrides the tag.
+  tag: ""
+  digest: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+cluster:
+  # The audit log's ID begins with this name, permanently. Empty means RELEASE.NAMESPACE.
+  origin: ""
+  # A Secret with the key `secret` (at least 32 characters) and, while you replace a node, the key
+  # `join-token`. If empty, Helm generates a Secret and keeps it across upgrades and uninstalls.
+  existingSecret: ""
+  # The DNS domain of the Kubernetes cluster.
+  domain: cluster.local
+
+tls:
+  # Turn this off only if a service mesh encrypts the traffic to the pods.
+  enabled: true
+  # A Secret of type kubernetes.io/tls. If empty, Helm generates a CA and a certificate for
+  # evaluation, which expire after 365 days and are not renewed.
+  existingSecret: ""
+
+# The address that clients use, such as https://mcp.example.com. Empty means the Service's address.
+publicUrl: ""
+
+# Further settings by section, as in docs/configuration.md. A change restarts the pods one by one.
+config:
+  log:
+    format: json
+
+# Use "[::]" in an IPv6 cluster.
+listenAddress: 0.0.0.0
+
+service:
+  type: ClusterIP
+  port: 7300
+  annotations: {}
+
+admin:
+  # Serve the admin API, the console and /metrics on port 7301 of the Service RELEASE-admin.
+  # Otherwise only `kubectl exec` and `kubectl port-forward` reach them.
+  expose: false
+
+sso:
+  # The public https address of the single sign-on listener. Setting it opens port 7303.
+  url: ""
+
+networkPolicy:
+  enabled: true
+  # Who may connect to the gateway and SSO ports. The default is pods in the same namespace.
+  clients:
+    - podSelector: {}
+  # Who may connect to the admin port if it is exposed. The default is nobody.
+  admins: []
+  # Where the nodes may connect, apart from each other and DNS. Add your upstream servers and your
+  # identity provider. The default is pods in the same namespace.
+  egress:
+    - to:
+        - podSelector: {}
+
+persistence:
+  # The audit log grows by about 1.5 KiB a call, on every node.
+  size: 20Gi
+  # Use block storage with fast fsync, not NFS. Empty means the default class.
+  storageClass: ""
+
+resources:
+  requests:
+    cpu: 500m
+    memory: 512Mi
+  limits:
+    memory: 2Gi
+
+# `required` never puts two nodes on one machine. Use `preferred` on a one-machine test cluster.
+podAntiAffinity: required
+podDisruptionBudget:
+  enabled: true
+
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  # Otherwise each mount makes the keys group-readable, and the node refuses to start.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+
+serviceAccount:
+  # An existing ServiceAccount. If empty, the chart creates one without permissions.
+  existing: ""
+  annotations: {}
+
+# Must exceed the drain timeout (30 s by default) plus 5 s for the endpoints to be updated.
+terminationGracePeriodSeconds: 90
+
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+# Sidecars. The volume `data` holds the data directory, in its subdirectory `data`.
+extraContainers: []
