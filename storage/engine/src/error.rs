@@ -108,7 +108,10 @@ pub enum EngineError {
     },
 
     /// The directory was written by a newer version of the program.
-    #[error("data directory has format {found}, this program knows {known}; use a newer version")]
+    #[error(
+        "the data directory has format {found}, and this version of Tollbook reads up to {known}; \
+         use a newer version, or restore a backup from before the upgrade"
+    )]
     NewerFormat {
         /// Format of the directory.
         found: u32,

@@ -6,6 +6,7 @@
 //! own, and below a version of the cluster in two more families, which go through the write-ahead
 //! log; a flush is atomic over all of them.
 
+mod format_file;
 mod log_rows;
 mod options;
 mod state;
@@ -119,6 +120,7 @@ impl Rocks {
     /// Opens or makes the directories. Refused while another process has them open, and when a
     /// newer version wrote them. What a power cut has left of writes that no sync covered is cut.
     pub fn open(paths: &Paths) -> Result<Self, EngineError> {
+        Self::check_not_newer(paths)?;
         let path = &paths.database;
         fs::create_dir_all(path)
             .map_err(|source| io_error("make directory", path.clone(), source))?;
@@ -159,6 +161,14 @@ impl Rocks {
         rocks.open_log()?;
         rocks.gate.lock().applied = rocks.applied()?.map(|applied| applied.index);
         Ok(rocks)
+    }
+
+    /// Refuses the directory of a newer version, without writing anything.
+    ///
+    /// # Errors
+    /// [`EngineError::NewerFormat`], or the directory cannot be read.
+    pub fn check_not_newer(paths: &Paths) -> Result<(), EngineError> {
+        format_file::check(&paths.database)
     }
 
     fn check_format(&self) -> Result<(), EngineError> {
@@ -345,6 +355,7 @@ impl Engine for Rocks {
     /// The format stands in the database however the log does: it says where that is.
     fn put_meta(&self, key: MetaKey, value: &[u8]) -> Result<(), EngineError> {
         if key == MetaKey::Format {
+            format_file::write(self.db.path(), value)?;
             return self.stamp(value);
         }
         match self.log_place() {
