@@ -292,6 +292,7 @@ mod tests {
             (3, member(3, false)),
         ]);
         let mut status = MemberStatus {
+            committed: None,
             node: 1,
             term: 1,
             leader: Some(1),

@@ -43,6 +43,8 @@ pub struct MemberStatus {
     pub leads: bool,
     /// Index of the last entry of the log.
     pub last_log: Option<u64>,
+    /// Index of the newest entry that this node has and knows to be committed.
+    pub committed: Option<u64>,
     /// Index of the newest applied entry.
     pub applied: Option<u64>,
     /// How long ago a quorum was heard: by the leader from its voters, by another node from the
@@ -156,6 +158,7 @@ impl Members {
             leader,
             leads,
             last_log: metrics.last_log_index,
+            committed: metrics.local_committed.map(|log_id| log_id.index),
             applied: metrics.last_applied.map(|log_id| log_id.index),
             quorum,
             members: members.collect(),

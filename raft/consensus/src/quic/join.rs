@@ -99,15 +99,19 @@ pub struct Joined {
 /// other end has shown a certificate of the authority with this fingerprint. Must be polled on a
 /// tokio runtime.
 ///
+/// Without a fingerprint any CA is accepted. The request must then hold no secret, and the caller
+/// must authenticate the answer and [`Joined::authority`] in another way.
+///
 /// # Errors
 /// [`JoinError`]; only after `Broken` and `Late` may the request have been carried out.
 pub async fn ask_to_join(
     address: &str,
-    fingerprint: Fingerprint,
+    fingerprint: impl Into<Option<Fingerprint>>,
     request: Bytes,
     clock: &WallClock,
     within: Duration,
 ) -> Result<Joined, JoinError> {
+    let fingerprint = fingerprint.into();
     if request.len() > JOIN_REQUEST_BYTES_LIMIT {
         let (bytes, limit) = (request.len(), JOIN_REQUEST_BYTES_LIMIT);
         return Err(JoinError::TooLong { bytes, limit });
@@ -169,7 +173,7 @@ async fn connect(
 async fn ask(
     connection: &Connection,
     address: &str,
-    fingerprint: Fingerprint,
+    fingerprint: Option<Fingerprint>,
     request: Bytes,
 ) -> Result<Joined, JoinError> {
     let broken = |lost: Lost| {
@@ -201,7 +205,7 @@ async fn ask(
 }
 
 fn config(
-    fingerprint: Fingerprint,
+    fingerprint: Option<Fingerprint>,
     clock: &WallClock,
 ) -> Result<quinn::ClientConfig, PeerTlsError> {
     let provider = Arc::new(default_provider());
@@ -220,16 +224,16 @@ fn config(
     Ok(config)
 }
 
-fn find(shown: &[CertificateDer<'_>], fingerprint: Fingerprint) -> Option<CaCertificate> {
+fn find(shown: &[CertificateDer<'_>], fingerprint: Option<Fingerprint>) -> Option<CaCertificate> {
     shown
         .iter()
         .filter_map(|der| CaCertificate::from_der(der).ok())
-        .find(|authority| authority.fingerprint() == fingerprint)
+        .find(|authority| fingerprint.is_none_or(|wanted| authority.fingerprint() == wanted))
 }
 
 /// Trusts the authority that a token's fingerprint is of, and whom it has signed as a node.
 fn judge(
-    fingerprint: Fingerprint,
+    fingerprint: Option<Fingerprint>,
     own: &CertificateDer<'_>,
     others: &[CertificateDer<'_>],
     now: UnixTime,

@@ -186,6 +186,12 @@ impl Quic {
         }))
     }
 
+    /// Answers requests to join and nothing else, for a node that is not a member yet. Must be
+    /// called on a tokio runtime, in place of [`PeerTransport::serve`].
+    pub fn serve_joins_only(&self) {
+        self.serve(Arc::new(NoPeers));
+    }
+
     /// Where it listens, with the port that the system has chosen.
     #[must_use]
     pub const fn local_address(&self) -> SocketAddr {
@@ -232,6 +238,23 @@ impl Quic {
     #[must_use]
     pub fn stats(&self) -> QuicStats {
         self.shared.stats()
+    }
+}
+
+/// Knows no peer, so no peer's message reaches it.
+struct NoPeers;
+
+impl Service for NoPeers {
+    fn knows(&self, _from: NodeId, _key: &[u8; 32]) -> bool {
+        false
+    }
+
+    fn call(&self, _from: NodeId, _message: Bytes) -> BoxFuture<'static, Bytes> {
+        Box::pin(std::future::ready(Bytes::new()))
+    }
+
+    fn open(&self, _from: NodeId, _channel: Channel) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
     }
 }
 
