@@ -75,6 +75,7 @@ pub(super) fn run(revokes: usize) -> Result<Vec<Row>, PeerError> {
 fn revoke_all(gates: &Gates, revokes: usize) -> Result<(Vec<u64>, After), PeerError> {
     let client = |dir: &std::path::PathBuf| {
         let place = NodeLocation {
+            ca_file: None,
             dir: Some(dir.clone()),
             ..NodeLocation::default()
         };

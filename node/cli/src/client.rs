@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,9 +20,14 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use url::Url;
 
 use tollbook_control::admin::api::Problem;
-use tollbook_control::dir::{Dir, DirError, read_token};
+use tollbook_control::dir::{DirError, read_token};
 use tollbook_gate::token::{Token, TokenClass};
+use tollbook_upstream::tls::{TlsFileError, explain_handshake};
 
+pub use self::location::NodeLocation;
+use self::tls::NodeTrust;
+
+mod location;
 mod tls;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
@@ -33,22 +37,11 @@ const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// One record is at most 32 KiB.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
-/// Where the node is, as flags say it. What they leave open the environment says.
-#[derive(Clone, Debug, Default)]
-pub struct NodeLocation {
-    /// `--dir`.
-    pub dir: Option<PathBuf>,
-    /// `--addr`.
-    pub addr: Option<String>,
-    /// `--token-file`.
-    pub token_file: Option<PathBuf>,
-}
-
 /// A node that can be asked.
 pub struct AdminClient {
     base: Url,
-    /// File of the certificate by which the node is known.
-    known: Option<PathBuf>,
+    /// How the node proves who it is.
+    known: NodeTrust,
     token: Token,
     runtime: Runtime,
 }
@@ -106,13 +99,20 @@ pub enum ClientError {
     #[error("cannot start")]
     Runtime(#[source] std::io::Error),
     /// The node shows no certificate that is known here, or speaks no TLS.
-    #[error("{url} does not prove who it is")]
+    #[error(
+        "cannot connect to {} with TLS: {}",
+        url.authority(),
+        explain_handshake(error, "give its CA with `--ca-file` or `TOLLBOOK_CA_FILE`")
+    )]
     Tls {
         /// Where.
         url: Url,
         /// Why.
-        source: std::io::Error,
+        error: std::io::Error,
     },
+    /// A CA file, or the node's certificate file.
+    #[error(transparent)]
+    TlsFile(#[from] TlsFileError),
     /// Too long without an answer.
     #[error("{url} does not answer; look at the node's log; what was asked may still happen")]
     Timeout {
@@ -131,27 +131,14 @@ impl AdminClient {
             .replace("//[::]", "//[::1]")
     }
 
-    /// Finds the node and its token. A flag counts before the environment (`TOLLBOOK_ADDR`,
-    /// `TOLLBOOK_DIR`, `TOLLBOOK_TOKEN_FILE`), an address before a directory.
+    /// Finds the node and its token. See [`NodeLocation::completed`].
     pub fn find(
         flags: &NodeLocation,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ClientError> {
-        let set = |name| variable(name).filter(|value| !value.is_empty());
-        let environment = NodeLocation {
-            dir: set("TOLLBOOK_DIR").map(PathBuf::from),
-            addr: set("TOLLBOOK_ADDR").map(|addr| addr.to_string_lossy().into_owned()),
-            token_file: set("TOLLBOOK_TOKEN_FILE").map(PathBuf::from),
-        };
-        let places = [flags, &environment];
-        let (base, known) = places
-            .iter()
-            .find_map(|place| place.base())
-            .ok_or(ClientError::NoNode)??;
-        let file = places
-            .iter()
-            .find_map(|place| place.token())
-            .ok_or(ClientError::NoToken)?;
+        let place = flags.completed(variable);
+        let (base, known) = place.base()?;
+        let file = place.token_file.ok_or(ClientError::NoToken)?;
         let token = read_token(&file, TokenClass::Admin)?;
         let runtime = Builder::new_current_thread()
             .enable_all()
@@ -168,6 +155,13 @@ impl AdminClient {
     /// Asks for an object.
     pub fn get<T: DeserializeOwned>(&self, path: &[&str]) -> Result<T, ClientError> {
         self.ask(Method::GET, &self.url(path), None, Bytes::new())
+    }
+
+    /// The body of any route of the admin listener, such as `/metrics`.
+    pub fn whole(&self, route: &str) -> Result<Bytes, ClientError> {
+        let mut url = self.base.clone();
+        url.set_path(route);
+        self.fetch(Method::GET, &url, None, Bytes::new())
     }
 
     /// Sends an object.
@@ -322,12 +316,22 @@ impl AdminClient {
         revision: Option<u64>,
         body: Bytes,
     ) -> Result<T, ClientError> {
+        let bytes = self.fetch(method, url, revision, body)?;
+        serde_json::from_slice(&bytes).map_err(|_| ClientError::Answer { url: url.clone() })
+    }
+
+    fn fetch(
+        &self,
+        method: Method,
+        url: &Url,
+        revision: Option<u64>,
+        body: Bytes,
+    ) -> Result<Bytes, ClientError> {
         let whole = async {
             let response = self.answer(method, url, revision, body).await?;
             read_whole(url, response).await
         };
-        let bytes = self.runtime.block_on(within(ANSWER_WITHIN, url, whole))?;
-        serde_json::from_slice(&bytes).map_err(|_| ClientError::Answer { url: url.clone() })
+        self.runtime.block_on(within(ANSWER_WITHIN, url, whole))
     }
 
     /// The answer's head, if it is no problem.
@@ -349,8 +353,7 @@ impl AdminClient {
         if let Some(revision) = revision {
             request = request.header(IF_MATCH, format!("\"{revision}\""));
         }
-        let known = self.known.as_deref();
-        let response = send(url, known, request, body).await?;
+        let response = send(url, &self.known, request, body).await?;
         if response.status().is_success() {
             return Ok(response);
         }
@@ -373,21 +376,6 @@ impl fmt::Debug for AdminClient {
     }
 }
 
-impl NodeLocation {
-    fn base(&self) -> Option<Result<(Url, Option<PathBuf>), ClientError>> {
-        match (&self.addr, &self.dir) {
-            (Some(addr), _) => Some(base(addr).map(|url| (url, None))),
-            (None, Some(dir)) => Some(base_of(&Dir::at(dir))),
-            (None, None) => None,
-        }
-    }
-
-    fn token(&self) -> Option<PathBuf> {
-        let of_dir = || self.dir.as_ref().map(|dir| Dir::at(dir).admin_token_file());
-        self.token_file.clone().or_else(of_dir)
-    }
-}
-
 impl ClientError {
     /// The stable code.
     pub fn code(&self) -> &str {
@@ -403,53 +391,9 @@ impl ClientError {
             Self::Problem(problem) => &problem.code,
             Self::Runtime(_) => "TB-CLIENT-RUNTIME",
             Self::Timeout { .. } => "TB-CLIENT-TIMEOUT",
-            Self::Tls { .. } => "TB-CLIENT-TLS",
+            Self::Tls { .. } | Self::TlsFile(_) => "TB-CLIENT-TLS",
         }
     }
-}
-
-fn base(addr: &str) -> Result<Url, ClientError> {
-    let wrong = || ClientError::Address {
-        found: addr.to_owned(),
-    };
-    let url = Url::parse(addr).map_err(|_| wrong())?;
-    let bare = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
-    let good = ["http", "https"].contains(&url.scheme()) && bare && url.username().is_empty();
-    if good && url.password().is_none() {
-        Ok(url)
-    } else {
-        Err(wrong())
-    }
-}
-
-/// Where the node in a directory serves, else where its configuration says that it would; and the
-/// file of the certificate that it shows.
-fn base_of(dir: &Dir) -> Result<(Url, Option<PathBuf>), ClientError> {
-    let not_running = || ClientError::NotRunning {
-        dir: dir.root().display().to_string(),
-    };
-    if let Some(run) = dir.run()? {
-        // After a crash another program may have that port by now, which must not get the token.
-        if !run.is_alive() {
-            return Err(not_running());
-        }
-        let url = base(&run.admin)?;
-        // Only then, since its variables may hold what the file lacks.
-        let known = if url.scheme() == "https" {
-            dir.config()?.tls.certificate
-        } else {
-            None
-        };
-        return Ok((url, known.map(PathBuf::from)));
-    }
-    let config = dir.config()?;
-    let admin = &config.listen.admin;
-    if admin.port() == 0 {
-        return Err(not_running());
-    }
-    let scheme = if config.tls.admin { "https" } else { "http" };
-    let url = base(&format!("{scheme}://{admin}"))?;
-    Ok((url, config.tls.certificate.map(PathBuf::from)))
 }
 
 /// Sends a text to who is no node, without a token. Status and text of the answer.
@@ -466,17 +410,17 @@ pub(crate) async fn exchange(
     body: String,
 ) -> Result<(StatusCode, Bytes), ClientError> {
     let asked = async {
-        let response = send(url, None, request, body.into()).await?;
+        let response = send(url, &NodeTrust::System, request, body.into()).await?;
         let status = response.status();
         Ok((status, read_whole(url, response).await?))
     };
     within(ANSWER_WITHIN, url, asked).await
 }
 
-/// Sends a request over a connection of its own; the answer's head. `known`: see [`tls::encrypt`].
+/// Sends a request over a connection of its own; the answer's head.
 async fn send(
     url: &Url,
-    known: Option<&Path>,
+    known: &NodeTrust,
     request: request::Builder,
     body: Bytes,
 ) -> Result<Response<Incoming>, ClientError> {
@@ -510,17 +454,17 @@ fn wrong(url: &Url) -> ClientError {
     ClientError::Address { found }
 }
 
-/// A connection to the URL's host, encrypted where it says so. `known`: see [`tls::encrypt`].
-async fn open(url: &Url, known: Option<&Path>) -> Result<Box<dyn AdminSocket>, ClientError> {
+/// A connection to the URL's host, encrypted where it says so.
+async fn open(url: &Url, known: &NodeTrust) -> Result<Box<dyn AdminSocket>, ClientError> {
     let (stream, host) = connect(url).await?;
     if url.scheme() == "http" {
         return Ok(Box::new(stream));
     }
     let shaken = async {
         let shaken = tls::encrypt(stream, &host, known).await;
-        shaken.map_err(|source| ClientError::Tls {
+        shaken.map_err(|error| ClientError::Tls {
             url: url.clone(),
-            source,
+            error,
         })
     };
     Ok(Box::new(within(CONNECT_WITHIN, url, shaken).await?))

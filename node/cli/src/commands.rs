@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 use serde_json::json;
 
+use tollbook_control::dir::Dir;
 use tollbook_control::version::{COMMIT, SOFTWARE, VERSION, VERSION_AND_COMMIT};
 
 use crate::client::{AdminClient, NodeLocation};
@@ -18,16 +19,19 @@ mod audit;
 mod backup;
 mod client;
 mod cluster;
+mod config;
 mod confine;
 mod connect;
 mod console;
 mod credential;
+mod doctor;
 mod failure;
 mod findings;
 mod grant;
 mod init;
 mod join;
 mod load;
+mod manual;
 mod out;
 mod policy;
 mod recover;
@@ -35,12 +39,12 @@ mod run;
 mod seal;
 mod server;
 mod sign_in;
+mod status;
 
 pub use failure::{Exit, Failure};
 pub use out::{note, warn};
 
-/// A gate with a book: lets MCP calls pass by rules, and enters each in a log that nobody can
-/// change unseen.
+/// An MCP gateway with a tamper-evident audit log
 #[derive(Debug, Parser)]
 #[command(
     name = "tollbook",
@@ -108,6 +112,11 @@ enum ProgramCommand {
     Join(join::JoinCluster),
     /// Run the node of a directory
     Serve(run::ServeArgs),
+    Status(status::StatusArgs),
+    Doctor(doctor::DoctorArgs),
+    /// Check, show and reload a node's configuration
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
     /// Open a node's console in the browser
     Console(console::OpenConsole),
     /// Upstream MCP servers
@@ -156,6 +165,8 @@ enum ProgramCommand {
     Load(load::Load),
     #[command(hide = true)]
     Confine(confine::ConfineArgs),
+    Completion(manual::CompletionArgs),
+    Man(manual::ManArgs),
     /// Print the version and the commit
     Version,
 }
@@ -172,16 +183,36 @@ struct NodeArgs {
     /// File that holds an admin token [env: `TOLLBOOK_TOKEN_FILE`]
     #[arg(long, value_name = "F")]
     token_file: Option<PathBuf>,
+    /// PEM file of the CA that issued the certificate at --addr [env: `TOLLBOOK_CA_FILE`]
+    #[arg(long, value_name = "F")]
+    ca_file: Option<PathBuf>,
 }
 
 impl NodeArgs {
+    fn location(&self) -> NodeLocation {
+        NodeLocation {
+            dir: self.dir.clone(),
+            addr: self.addr.clone(),
+            token_file: self.token_file.clone(),
+            ca_file: self.ca_file.clone(),
+        }
+    }
+
     fn client(self) -> Result<AdminClient, Failure> {
-        let place = NodeLocation {
-            dir: self.dir,
-            addr: self.addr,
-            token_file: self.token_file,
-        };
-        Ok(AdminClient::find(&place, |name| std::env::var_os(name))?)
+        Ok(AdminClient::find(&self.location(), |name| {
+            std::env::var_os(name)
+        })?)
+    }
+
+    /// The node's data directory, unless the node is named by its address.
+    fn local_dir(&self) -> Option<Dir> {
+        let place = self.location().completed(|name| std::env::var_os(name));
+        place.dir.map(Dir::at)
+    }
+
+    /// Whether a flag or a variable names a directory.
+    fn names_dir(&self) -> bool {
+        self.dir.is_some() || std::env::var_os("TOLLBOOK_DIR").is_some()
     }
 }
 
@@ -217,6 +248,9 @@ fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failu
         ProgramCommand::Init(init) => init::run(init, form.plain()?),
         ProgramCommand::Join(join) => join::run(join, form.plain()?),
         ProgramCommand::Serve(serve) => run::serve(serve),
+        ProgramCommand::Status(asked) => status::run(asked, form.plain()?),
+        ProgramCommand::Doctor(asked) => doctor::run(asked, form.plain()?),
+        ProgramCommand::Config(command) => config::run(command, form.plain()?),
         ProgramCommand::Console(asked) => console::run(asked, form.plain()?),
         ProgramCommand::Server(server) => server::run(server, form.plain()?),
         ProgramCommand::Grant(grant) => grant::run(grant, form.plain()?),
@@ -235,6 +269,8 @@ fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failu
         ProgramCommand::Connect(asked) => connect::run(&asked),
         ProgramCommand::Load(load) => load::run(load, form.plain()?),
         ProgramCommand::Confine(given) => confine::run(given),
+        ProgramCommand::Completion(asked) => manual::completion(&asked, Cli::command()),
+        ProgramCommand::Man(asked) => manual::man(asked, Cli::command()),
         ProgramCommand::Version => version(form.plain()?),
     }
 }

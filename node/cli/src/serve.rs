@@ -1,24 +1,34 @@
 //! `tollbook serve`: the node of a directory, until it is told to stop.
 
+mod log;
+mod systemd;
+
 use std::fs::File;
-use std::io::{IsTerminal, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
+use rustix::process::{
+    DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
+};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio_util::sync::CancellationToken;
-use tracing_subscriber::EnvFilter;
 
-use tollbook_control::config::{Config, LogFormat};
+use tollbook_control::cluster::bootstrap::{self, BootstrapError};
 use tollbook_control::dir::{Dir, DirError};
 use tollbook_control::node::{NodeError, Running, StartOptions};
+use tollbook_control::reload::Reloader;
 use tollbook_upstream::clock::Clock;
+
+use self::log::LogLevel;
 
 /// What `tollbook serve` was asked for, beside the directory.
 #[derive(Clone, Debug, Default)]
 pub struct Serve {
+    /// A file that overrides the directory's own configuration.
+    pub config: Option<PathBuf>,
+    /// Create the directory if it is empty.
+    pub init: bool,
     /// Go on though the machine's clock is far from the log's.
     pub accept_clock: bool,
     /// Write a line for each frame to this file or FIFO as it is applied.
@@ -28,6 +38,9 @@ pub struct Serve {
 /// Why a node ended other than in good order.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
+    /// The directory could not be created.
+    #[error(transparent)]
+    Bootstrap(#[from] BootstrapError),
     /// The directory.
     #[error(transparent)]
     Dir(#[from] DirError),
@@ -52,12 +65,30 @@ pub enum ServeError {
 
 /// Serves until SIGTERM or SIGINT, then stops in good order.
 pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
-    let dir = Dir::open(dir)?;
-    let config = dir.config()?;
-    log_to_stderr(&config);
+    let dir = Dir::at(dir).with_config_file(serve.config.as_deref());
+    let is_new = serve.init && !dir.is_initialized()?;
+    let settings = if is_new {
+        dir.config_before_init()?.config
+    } else {
+        Dir::open(dir.root())?;
+        dir.config()?
+    };
+    let log = LogLevel::start(&settings.log);
     keep_memory_private();
+    raise_descriptor_limit();
     let mut stop = StopSignal::new().map_err(ServeError::Signal)?;
-    let passing = Passing::new().map_err(ServeError::Signal)?;
+    let others = OtherSignals::new().map_err(ServeError::Signal)?;
+    let config = if is_new {
+        systemd::status("creating the data directory, or waiting for the other nodes");
+        tokio::select! {
+            made = Box::pin(bootstrap::initialize(dir.root(), &settings)) => made?,
+            () = stop.wait() => return Ok(()),
+        }
+        dir.config()?
+    } else {
+        settings
+    };
+    systemd::status("replaying the Raft log, or waiting for a quorum");
     let mut start = StartOptions {
         clock: Clock::default(),
         accept_clock: serve.accept_clock,
@@ -72,20 +103,24 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
         () = stop.wait() => return Ok(()),
     };
     let node = Arc::clone(&running.node);
-    say(&format!(
+    let ready = format!(
         "ready data={} admin={} peer={}",
         node.base_url(),
         node.admin_url(running.admin),
         running.peer
-    ));
+    );
+    say(&ready);
+    systemd::ready(&ready);
     let stopping = &node.gate.health.stopping;
-    node.gate.tasks.spawn(passing.note(stopping.clone()));
     tokio::select! {
         () = stop.wait() => say("stopping: no new calls; those on their way may end"),
         // It failed, or consensus ended.
         () = stopping.cancelled() => {}
         () = node.cluster.ended() => {}
+        () = others.handle(&node.reloader, &log) => {}
+        () = systemd::feed_watchdog(&node) => {}
     }
+    systemd::stopping();
     running.stop().await;
     if node.gate.health.has_failed() {
         Err(ServeError::Failed)
@@ -136,12 +171,11 @@ impl StopSignal {
     }
 }
 
-/// Signals that mean something to other servers, and would end this one: a closed terminal, logs
-/// that were rotated.
+/// SIGHUP, and two signals that would otherwise end the process.
 #[derive(Debug)]
-struct Passing([Signal; 3]);
+struct OtherSignals([Signal; 3]);
 
-impl Passing {
+impl OtherSignals {
     /// From now on they end nothing.
     fn new() -> std::io::Result<Self> {
         Ok(Self([
@@ -151,17 +185,22 @@ impl Passing {
         ]))
     }
 
-    /// Notes each in the log.
-    async fn note(self, stopping: CancellationToken) {
+    /// Reloads on SIGHUP, and follows the log level of every reload. Never returns.
+    async fn handle(self, reloader: &Arc<Reloader>, log: &LogLevel) {
         let Self([mut hangup, mut one, mut two]) = self;
+        let mut level = reloader.log_level();
+        let ignored = |name| tracing::info!("{name} changes nothing here; SIGTERM stops the node");
         loop {
-            let name = tokio::select! {
-                _ = hangup.recv() => "SIGHUP",
-                _ = one.recv() => "SIGUSR1",
-                _ = two.recv() => "SIGUSR2",
-                () = stopping.cancelled() => return,
-            };
-            tracing::info!("{name} changes nothing here; SIGTERM stops the node");
+            tokio::select! {
+                _ = hangup.recv() => {
+                    let reloader = Arc::clone(reloader);
+                    // Not awaited, so that a slow file cannot delay a stop. It logs its result.
+                    drop(tokio::task::spawn_blocking(move || reloader.reload("SIGHUP")));
+                }
+                _ = one.recv() => ignored("SIGUSR1"),
+                _ = two.recv() => ignored("SIGUSR2"),
+                Ok(()) = level.changed() => log.set(&level.borrow_and_update()),
+            }
         }
     }
 }
@@ -191,34 +230,12 @@ fn report_frames(path: &Path) -> Result<tollbook_raft::FrameHook, ServeError> {
     }))
 }
 
-/// `tollbook_node` is the name by which settings may know what stands in four crates.
-fn by_crate(filter: &str) -> String {
-    const CRATES: [&str; 4] = [
-        "tollbook::",
-        "tollbook_control",
-        "tollbook_gate",
-        "tollbook_upstream",
-    ];
-    let each = |directive: &str| match directive.trim().strip_prefix("tollbook_node=") {
-        Some(level) => CRATES.map(|name| format!("{name}={level}")).join(","),
-        None => directive.to_owned(),
-    };
-    filter.split(',').map(each).collect::<Vec<_>>().join(",")
-}
-
-fn log_to_stderr(config: &Config) {
-    let filter = EnvFilter::try_new(by_crate(&config.log.level));
-    let filter = filter.unwrap_or_else(|_| EnvFilter::new("info"));
-    let writer = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr);
-    let set = match config.log.format {
-        LogFormat::Json => writer.json().try_init(),
-        LogFormat::Text => writer.try_init(),
-    };
-    if set.is_err() {
-        say("a log writer was set before; it goes on");
+/// The usual soft limit of 1,024 open files is far below `limits.connections`.
+fn raise_descriptor_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let current = maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current, maximum }) {
+        tracing::warn!(%error, "the limit of open files was not raised; see `tollbook doctor`");
     }
 }
 
@@ -241,19 +258,4 @@ fn keep_memory_private() {
 )]
 fn say(line: &str) {
     eprintln!("{line}");
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_filter_for_the_whole_node_holds_for_each_of_its_crates() {
-        assert_eq!(by_crate("info"), "info");
-        assert_eq!(
-            by_crate("warn,tollbook_node=debug,hyper=info"),
-            "warn,tollbook::=debug,tollbook_control=debug,tollbook_gate=debug,\
-             tollbook_upstream=debug,hyper=info"
-        );
-    }
 }

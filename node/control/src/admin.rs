@@ -33,6 +33,7 @@ use crate::dir::{AdminHashes, DirError};
 use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
 use crate::rehearsal::kept::KeptArguments;
+use crate::reload::Reloader;
 use crate::vault::Vault;
 
 pub mod api;
@@ -52,6 +53,7 @@ mod guard;
 mod health;
 mod named_change;
 mod oauth;
+mod operate;
 mod own_access;
 mod policies;
 mod problem;
@@ -82,6 +84,7 @@ struct Plane {
     identity: Arc<Identity>,
     book: Arc<Book>,
     probe: Arc<Probe>,
+    reloader: Arc<Reloader>,
     vault: Arc<Vault>,
     broker: Arc<TokenBroker>,
     connecting: oauth::Connecting,
@@ -111,9 +114,12 @@ impl AdminService {
         book: &Arc<Book>,
         probe: &Arc<Probe>,
         broker: &Arc<TokenBroker>,
-        counts: &Arc<Mutex<Counts>>,
-        arguments: &Arc<KeptArguments>,
-        sessions: &Arc<ConsoleSessions>,
+        reloader: &Arc<Reloader>,
+        (counts, arguments, sessions): (
+            &Arc<Mutex<Counts>>,
+            &Arc<KeptArguments>,
+            &Arc<ConsoleSessions>,
+        ),
     ) -> Result<Self, DirError> {
         Ok(Self(Arc::new(Plane {
             replica: book.cluster.replica().clone(),
@@ -122,6 +128,7 @@ impl AdminService {
             identity: Arc::clone(&book.identity),
             book: Arc::clone(book),
             probe: Arc::clone(probe),
+            reloader: Arc::clone(reloader),
             vault: Arc::clone(&broker.store.vault),
             broker: Arc::clone(broker),
             connecting: oauth::Connecting::default(),
@@ -165,8 +172,8 @@ async fn accept(plane: Arc<Plane>, listener: TcpListener) {
         };
         let (gate_of_task, router) = (Arc::clone(&gate), router.clone());
         gate.tasks.spawn(async move {
-            let tls = gate_of_task.door.tls.as_ref().filter(|_| has_tls);
-            meet(&gate_of_task, tls, router, stream, peer.ip()).await;
+            let tls = gate_of_task.door.tls().filter(|_| has_tls);
+            meet(&gate_of_task, tls.as_ref(), router, stream, peer.ip()).await;
             drop(permit);
         });
     }
@@ -176,7 +183,7 @@ async fn meet(gate: &Gate, tls: Option<&Tls>, router: Router, stream: TcpStream,
     let Some(tls) = tls else {
         return serve(gate, router, stream, source).await;
     };
-    match tokio::time::timeout(gate.deadlines.head, tls.accept(stream)).await {
+    match tokio::time::timeout(gate.deadlines().head, tls.accept(stream)).await {
         Ok(Ok(stream)) => serve(gate, router, stream, source).await,
         Ok(Err(error)) => {
             tracing::debug!(%error, "the TLS handshake of a client of the admin API failed");
@@ -193,7 +200,7 @@ where
     let service = TowerToHyperService::new(router.layer(Extension(ConnectInfo(source))));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(gate.deadlines.head)
+        .header_read_timeout(gate.deadlines().head)
         .max_buf_size(gate.limits.head_bytes)
         .max_headers(gate.limits.headers)
         .serve_connection(TokioIo::new(stream), service);
@@ -245,6 +252,7 @@ fn api() -> Router<Arc<Plane>> {
         .merge(console::routes())
         .merge(counts::routes())
         .merge(drafts::routes())
+        .merge(operate::routes())
         .route("/usage", get(usage::list))
         .route("/audit/pages", get(audit::page))
         .route("/seal", get(seal::status))

@@ -2,7 +2,9 @@
 
 pub(crate) mod asks;
 pub(crate) mod authority;
+pub mod bootstrap;
 pub mod join_token;
 pub mod joining;
 pub(crate) mod membership;
+mod secret;
 pub(crate) mod status;

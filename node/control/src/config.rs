@@ -1,29 +1,27 @@
 //! `tollbook.toml`: one table of keys, which the file and the environment are both read by.
 //!
-//! Precedence: flag, then environment (`TOLLBOOK_<SECTION>_<KEY>`), then file, then default. A key
-//! that nobody knows is refused, with the nearest one that exists.
+//! Precedence: the environment (`TOLLBOOK_<SECTION>_<KEY>`), then the file of `--config`, then the
+//! file in the data directory, then the default. An unknown key is refused.
 
 use std::ffi::OsString;
 use std::fmt;
-use std::path::Path;
 
 use thiserror::Error;
-use toml::Spanned;
-use toml::de::{DeTable, DeValue};
 
 use tollbook_gate::limits::{Deadlines, Limits};
-use tollbook_upstream::saved::plain;
-
-use crate::near::nearest;
 
 mod address;
+mod bootstrap;
 mod keys;
+mod layers;
 mod people;
 mod rehearsal;
 mod words;
 
 pub use address::Address;
+pub use bootstrap::BootstrapSettings;
 pub use keys::{KEYS, Setting};
+pub use layers::ConfigLayers;
 pub use people::People;
 pub use rehearsal::RehearsalSettings;
 pub use tollbook_gate::units::{read_duration, read_size, write_duration, write_size};
@@ -59,6 +57,8 @@ pub struct Config {
     pub people: People,
     /// `[rehearsal]`.
     pub rehearsal: RehearsalSettings,
+    /// `[bootstrap]`.
+    pub bootstrap: BootstrapSettings,
 }
 
 /// What wraps the keys of credentials, where that is not `keys/seal.key`.
@@ -120,6 +120,8 @@ pub struct HttpConfig {
 pub struct UpstreamConfig {
     /// An HTTP proxy, through which all that leaves this machine goes.
     pub proxy: Option<Address>,
+    /// PEM file of CAs that are trusted for upstream servers, in addition to the system's.
+    pub ca_file: Option<String>,
 }
 
 /// The certificate that clients of the data plane are shown. Both or none.
@@ -239,189 +241,34 @@ enum GivenValue<'a> {
 }
 
 impl Config {
-    /// Reads `path`, then lets the environment (by `variable`) override it.
-    pub fn load(
-        path: &Path,
-        variable: impl Fn(&str) -> Option<OsString>,
-    ) -> Result<Self, ConfigError> {
-        let name = path.display().to_string();
-        let text = std::fs::read(path).and_then(|bytes| {
-            let text = String::from_utf8(plain(&bytes).into_owned());
-            text.map_err(|error| std::io::Error::new(std::io::ErrorKind::InvalidData, error))
-        });
-        let text = text.map_err(|source| ConfigError::Read {
-            path: name.clone(),
-            source,
-        })?;
-        Self::read(&name, &text, variable)
-    }
-
-    /// As [`Config::load`], of the text of a file called `name`.
+    /// Reads the text of a file called `name`, then lets the environment override it.
     pub fn read(
         name: &str,
         text: &str,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ConfigError> {
-        let mut config = Self::default();
-        let place = |at: usize| ValueOrigin::File {
-            path: name.to_owned(),
-            line: Some(line(text, at)),
-        };
-        let table = DeTable::parse(text).map_err(|error| ConfigError::Syntax {
-            place: place(error.span().map_or(0, |span| span.start)),
-            message: error.message().to_owned(),
-        })?;
-        for (section, body) in table.get_ref() {
-            let at = place(section.span().start);
-            let Some(body) = body
-                .get_ref()
-                .as_table()
-                .filter(|_| keys::section(section.get_ref()))
-            else {
-                return Err(unknown(at, "section", section.get_ref(), &keys::sections()));
-            };
-            config.section(section.get_ref(), body, &place)?;
-        }
-        config.environment(variable)?;
-        config.sensible(name)
+        let layers = ConfigLayers::default().text(name, text)?;
+        let layers = layers.environment(variable)?.with_identity()?;
+        Ok(layers.consistent()?.config)
     }
 
-    fn section(
-        &mut self,
-        section: &str,
-        body: &DeTable<'_>,
-        place: &dyn Fn(usize) -> ValueOrigin,
-    ) -> Result<(), ConfigError> {
-        for (name, value) in body {
-            let Some(key) = keys::find(section, name.get_ref()) else {
-                let at = place(name.span().start);
-                return Err(unknown(at, "key", name.get_ref(), &keys::names(section)));
-            };
-            self.set(key, &given(value.get_ref()))
-                .map_err(|wanted| ConfigError::Value {
-                    place: place(value.span().start),
-                    key: key.to_string(),
-                    found: shown(value),
-                    wanted,
-                })?;
-        }
-        Ok(())
-    }
-
-    fn environment(
-        &mut self,
-        variable: impl Fn(&str) -> Option<OsString>,
-    ) -> Result<(), ConfigError> {
-        for key in KEYS {
-            let name = key.variable();
-            let Some(value) = variable(&name) else {
-                continue;
-            };
-            let text = value.to_string_lossy();
-            let given = match key.value {
-                keys::SettingValue::Count(_) | keys::SettingValue::Count32(_) => {
-                    GivenValue::Whole(&text)
-                }
-                keys::SettingValue::List(..) => GivenValue::List(
-                    text.split(',')
-                        .map(str::trim)
-                        .filter(|s| !s.is_empty())
-                        .collect(),
-                ),
-                keys::SettingValue::Switch(_) => match &*text {
-                    "true" => GivenValue::Truth(true),
-                    "false" => GivenValue::Truth(false),
-                    _ => GivenValue::Odd,
-                },
-                keys::SettingValue::Address(_)
-                | keys::SettingValue::Format(_)
-                | keys::SettingValue::Mode(_)
-                | keys::SettingValue::OptionAddress(_)
-                | keys::SettingValue::OptionBytes(_)
-                | keys::SettingValue::OptionText(..)
-                | keys::SettingValue::Retention(_)
-                | keys::SettingValue::Size(_)
-                | keys::SettingValue::Text(..)
-                | keys::SettingValue::Time(_) => GivenValue::Text(&text),
-            };
-            self.set(key, &given).map_err(|wanted| ConfigError::Value {
-                place: ValueOrigin::Variable(name),
-                key: key.to_string(),
-                found: text.clone().into_owned(),
-                wanted,
-            })?;
-        }
-        Ok(())
-    }
-
-    /// What no single key can be blamed for.
-    fn sensible(self, name: &str) -> Result<Self, ConfigError> {
-        let place = || ValueOrigin::File {
-            path: name.to_owned(),
-            line: None,
-        };
-        if self.node.id == 0 {
-            return Err(ConfigError::Missing {
-                place: place(),
-                key: "node.id",
-            });
-        }
-        if self.cluster.origin.is_empty() {
-            return Err(ConfigError::Missing {
-                place: place(),
-                key: "cluster.origin",
-            });
-        }
-        if self.listen.data == self.listen.admin && self.listen.data.port() != 0 {
-            let (key, other) = ("listen.admin", "listen.data");
-            return Err(ConfigError::AddressTwice {
-                place: place(),
-                key,
-                other,
-            });
-        }
-        if self.tls.certificate.is_some() != self.tls.key.is_some() {
-            let missing = self
-                .tls
-                .key
-                .as_ref()
-                .map_or("tls.key", |_| "tls.certificate");
-            return Err(ConfigError::Missing {
-                place: place(),
-                key: missing,
-            });
-        }
-        if let Some(key) = self.people.missing() {
-            return Err(ConfigError::Missing {
-                place: place(),
-                key,
-            });
-        }
-        if self.tls.admin && self.tls.certificate.is_none() {
-            return Err(ConfigError::Missing {
-                place: place(),
-                key: "tls.certificate",
-            });
-        }
-        Ok(self)
+    /// Each key with its value as TOML; none where an optional key is not set.
+    pub fn values(&self) -> impl Iterator<Item = (&'static Setting, Option<String>)> + use<> {
+        let mut copy = self.clone();
+        KEYS.iter().map(move |key| (key, key.written(&mut copy)))
     }
 
     /// The text of a new node's file. Reading it back gives `self`.
     pub fn write(&self) -> String {
-        let defaults = Self::default();
         let mut text = String::from(
             "# A node's configuration. Sections [limits], [deadlines], [http], [tls], [upstream],\n\
              # [programs], [seal], [people], [rehearsal] and [log] may be added. Each key may\n\
              # also be set in the environment, as TOLLBOOK_<SECTION>_<KEY>.\n",
         );
         let mut open = "";
-        for key in KEYS {
-            let (mut now, mut usual) = (self.clone(), defaults.clone());
-            let value = key.written(&mut now);
+        for ((key, value), (_, usual)) in self.values().zip(Self::default().values()) {
             let always = matches!(key.section, "listen" | "node" | "cluster");
-            let Some(value) =
-                value.filter(|v| always || Some(v) != key.written(&mut usual).as_ref())
-            else {
+            let Some(value) = value.filter(|value| always || Some(value) != usual.as_ref()) else {
                 continue;
             };
             if open != key.section {
@@ -468,6 +315,7 @@ impl Default for Config {
             seal: SealConfig::default(),
             people: People::default(),
             rehearsal: RehearsalSettings::default(),
+            bootstrap: BootstrapSettings::default(),
         }
     }
 }
@@ -496,52 +344,6 @@ impl fmt::Display for ValueOrigin {
             Self::File { path, line: None } => f.write_str(path),
             Self::Variable(name) => write!(f, "environment variable {name}"),
         }
-    }
-}
-
-/// The line of byte `at`, from 1.
-fn line(text: &str, at: usize) -> usize {
-    text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1
-}
-
-fn unknown(place: ValueOrigin, what: &'static str, found: &str, known: &[&str]) -> ConfigError {
-    let advice = match nearest(found, known.iter().copied()) {
-        Some(near) => format!("did you mean `{near}`?"),
-        None => format!("known here: {}", known.join(", ")),
-    };
-    ConfigError::Unknown {
-        place,
-        what,
-        found: found.to_owned(),
-        advice,
-    }
-}
-
-fn given<'a>(value: &'a DeValue<'_>) -> GivenValue<'a> {
-    match value {
-        DeValue::Array(items) => {
-            let texts: Option<Vec<&str>> =
-                items.iter().map(|item| item.get_ref().as_str()).collect();
-            texts.map_or(GivenValue::Odd, GivenValue::List)
-        }
-        DeValue::Integer(whole) if whole.radix() == 10 => GivenValue::Whole(whole.as_str()),
-        DeValue::String(text) => GivenValue::Text(text),
-        DeValue::Boolean(truth) => GivenValue::Truth(*truth),
-        DeValue::Datetime(_) | DeValue::Float(_) | DeValue::Integer(_) | DeValue::Table(_) => {
-            GivenValue::Odd
-        }
-    }
-}
-
-fn shown(value: &Spanned<DeValue<'_>>) -> String {
-    match value.get_ref() {
-        DeValue::String(text) => text.to_string(),
-        DeValue::Integer(whole) => whole.as_str().to_owned(),
-        DeValue::Float(float) => float.as_str().to_owned(),
-        DeValue::Boolean(flag) => flag.to_string(),
-        DeValue::Datetime(time) => time.to_string(),
-        DeValue::Array(_) => "a list".to_owned(),
-        DeValue::Table(_) => "a table".to_owned(),
     }
 }
 

@@ -16,7 +16,7 @@ use subtle::{Choice, ConstantTimeEq as _};
 use zeroize::Zeroizing;
 
 use tollbook_audit::note::{Checkpoint, LogKey, Note};
-use tollbook_audit::{hex, layout, trust, unhex};
+use tollbook_audit::{hex, layout, unhex};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::TokenHash;
 use tollbook_upstream::clock::Clock;
@@ -24,14 +24,18 @@ use tollbook_upstream::saved;
 
 use crate::config::Config;
 
+mod config_files;
 mod error;
+mod making;
 mod max_signed;
 mod peer_keys;
+mod records;
 mod seal_keys;
 
 pub(crate) use self::seal_keys::seal_keys_in;
 
 pub use error::DirError;
+pub use making::Making;
 pub use max_signed::MaxSigned;
 
 const CONFIG: &str = "tollbook.toml";
@@ -67,6 +71,7 @@ const ADMINS_MAX: usize = 16;
 #[derive(Clone, Debug)]
 pub struct Dir {
     root: PathBuf,
+    config_file: config_files::ConfigFile,
 }
 
 /// Holds the directory for one process, until it is dropped or the process ends.
@@ -96,7 +101,10 @@ pub struct AdminHashes(Vec<([u8; 12], TokenHash)>);
 impl Dir {
     /// Names a directory; looks at nothing.
     pub fn at(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into() }
+        Self {
+            root: root.into(),
+            config_file: config_files::ConfigFile::Recorded,
+        }
     }
 
     /// Makes a node's directory: keys, admin token, trust policy, configuration. Refuses one that
@@ -104,7 +112,9 @@ impl Dir {
     pub fn init(root: &Path, config: &Config) -> Result<Self, DirError> {
         let making = Making::begin(root, &config.node.name)?;
         let keys = ClusterKeys::generate(&config.cluster.origin)?;
-        making.dir.make_peer_keys(config, Clock::default().wall())?;
+        making
+            .dir()
+            .make_peer_keys(config, Clock::default().wall())?;
         making.finish(config, &keys)
     }
 
@@ -120,16 +130,24 @@ impl Dir {
                 return Err(DirError::Missing { path });
             }
         }
-        for name in SECRET {
-            let path = dir.path(name);
-            match fs::metadata(&path) {
-                Ok(found) => private(&path, found.permissions().mode())?,
-                // Who has put the admin token away has done well.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(source) => return Err(io_error("read", &path, source)),
-            }
+        match dir.exposed_secrets().into_iter().next() {
+            Some(error) => Err(error),
+            None => Ok(dir),
         }
-        Ok(dir)
+    }
+
+    /// An error for each secret that other users can read, or whose mode cannot be read.
+    pub(crate) fn exposed_secrets(&self) -> Vec<DirError> {
+        let check = |name: &&str| {
+            let path = self.path(name);
+            match fs::metadata(&path) {
+                Ok(found) => private(&path, found.permissions().mode()).err(),
+                // The admin token may be stored elsewhere.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+                Err(source) => Some(io_error("read", &path, source)),
+            }
+        };
+        SECRET.iter().filter_map(check).collect()
     }
 
     /// Takes the directory for this process. A second node on it is refused.
@@ -167,13 +185,6 @@ impl Dir {
     /// The file that holds the admin token.
     pub fn admin_token_file(&self) -> PathBuf {
         self.path(ADMIN_TOKEN)
-    }
-
-    /// Reads `tollbook.toml` and the environment.
-    pub fn config(&self) -> Result<Config, DirError> {
-        Ok(Config::load(&self.path(CONFIG), |name| {
-            std::env::var_os(name)
-        })?)
     }
 
     /// The key that signs checkpoints.
@@ -279,39 +290,11 @@ impl Dir {
 
     /// At an orderly stop.
     pub fn remove_run(&self) -> Result<(), DirError> {
-        let path = self.path(RUN);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(io_error("remove", &path, error))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
+        remove(&self.path(RUN))
     }
 
     fn path(&self, name: &str) -> PathBuf {
         self.root.join(name)
-    }
-
-    /// True if the root did not exist.
-    fn make_root(&self) -> Result<bool, DirError> {
-        let root = &self.root;
-        let made = !root
-            .try_exists()
-            .map_err(|source| io_error("read", root, source))?;
-        if made {
-            let parent = root
-                .parent()
-                .filter(|parent| !parent.as_os_str().is_empty());
-            if let Some(parent) = parent {
-                fs::create_dir_all(parent).map_err(|e| io_error("make", parent, e))?;
-            }
-            make_dir(root)?;
-        }
-        let mut entries = fs::read_dir(root).map_err(|source| io_error("read", root, source))?;
-        if entries.next().is_some() {
-            return Err(DirError::NotEmpty { path: root.clone() });
-        }
-        Ok(made)
     }
 }
 
@@ -347,81 +330,6 @@ impl ClusterKeys {
             session,
             seal: Some(seal),
         })
-    }
-}
-
-/// A directory that is being made. Dropped before it is finished, what was made is taken away; what
-/// cannot be removed stays, and the next attempt names it.
-///
-/// A crash on the way leaves a directory without `tollbook.toml`, which is written last: `open`
-/// says that it is not whole, `init` that it is not empty. Nothing was signed with its keys.
-#[derive(Debug)]
-pub struct Making {
-    dir: Dir,
-    made_root: bool,
-    finished: bool,
-}
-
-impl Making {
-    /// Makes the directory and the node's own cosigning key. Refuses one that holds anything.
-    pub fn begin(root: &Path, name: &str) -> Result<Self, DirError> {
-        let dir = Dir::at(root);
-        let made_root = dir.make_root()?;
-        let making = Self {
-            dir,
-            made_root,
-            finished: false,
-        };
-        fs::set_permissions(root, fs::Permissions::from_mode(0o700))
-            .map_err(|source| io_error("change", root, source))?;
-        for folder in [KEYS, "db", "log"] {
-            make_dir(&making.dir.path(folder))?;
-        }
-        making.dir.make_node_key(name)?;
-        Ok(making)
-    }
-
-    /// The directory, not whole yet.
-    pub fn dir(&self) -> &Dir {
-        &self.dir
-    }
-
-    /// Writes the rest, the configuration last.
-    pub fn finish(mut self, config: &Config, keys: &ClusterKeys) -> Result<Dir, DirError> {
-        let dir = &self.dir;
-        let log_key = keys.log.to_secret_text();
-        write_whole(&dir.path(LOG_KEY), log_key.as_bytes(), 0o600)?;
-        write_whole(&dir.path(SESSION_KEY), &*keys.session, 0o600)?;
-        if let Some(seal) = &keys.seal {
-            dir.keep_seal_keys(std::slice::from_ref(seal))?;
-        }
-        let admin = Token::generate(TokenClass::Admin).map_err(DirError::Random)?;
-        let hashes = AdminHashes(vec![(admin.id(), admin.hash())]);
-        write_whole(&dir.path(ADMIN_HASHES), hashes.write().as_bytes(), 0o600)?;
-        let text = Zeroizing::new(format!("{}\n", admin.expose()));
-        write_whole(&dir.path(ADMIN_TOKEN), text.as_bytes(), 0o600)?;
-        let trusted = trust::single_signer_text(&keys.log.verifier());
-        write_whole(&dir.path(TRUST), trusted.as_bytes(), 0o644)?;
-        write_whole(&dir.path(CONFIG), config.write().as_bytes(), 0o644)?;
-        self.finished = true;
-        Ok(self.dir.clone())
-    }
-}
-
-impl Drop for Making {
-    fn drop(&mut self) {
-        if self.finished {
-            return;
-        }
-        for name in [KEYS, "db", "log"] {
-            drop(fs::remove_dir_all(self.dir.path(name)));
-        }
-        for name in [ADMIN_TOKEN, TRUST, CONFIG] {
-            drop(fs::remove_file(self.dir.path(name)));
-        }
-        if self.made_root {
-            drop(fs::remove_dir(&self.dir.root));
-        }
     }
 }
 
@@ -518,6 +426,24 @@ pub fn write_whole(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DirError>
     File::open(parent)
         .and_then(|dir| dir.sync_all())
         .map_err(failed)
+}
+
+/// Removes a file if it exists.
+fn remove(path: &Path) -> Result<(), DirError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(io_error("remove", path, error))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Reads a small text file if it exists.
+fn read_if_there(path: &Path) -> Result<Option<Zeroizing<String>>, DirError> {
+    match read_secret(path) {
+        Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some),
+    }
 }
 
 fn admin_hash(line: &str) -> Option<([u8; 12], TokenHash)> {

@@ -5,17 +5,21 @@
 
 pub mod admin;
 mod book;
+pub mod certificates;
 pub mod cluster;
 pub mod config;
 mod counts;
 pub mod dir;
+pub mod doctor;
 mod identity;
 pub mod near;
 pub mod node;
 pub mod oauth;
 pub mod offline;
 mod people;
+pub mod process_log;
 mod rehearsal;
+pub mod reload;
 mod spare_time;
 mod tickets;
 pub mod times;

@@ -12,15 +12,15 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use tollbook_gate::door::Door;
 use tollbook_gate::elsewhere;
 use tollbook_gate::gate::Gate;
-use tollbook_gate::listen::{self, Lane};
+use tollbook_gate::listen::{self, Lane, PeopleDoor};
 use tollbook_gate::sessions::session::SessionKey;
 use tollbook_gate::token::TokenClass;
 use tollbook_gate::upkeep;
 use tollbook_raft::{Cluster, FrameHook, PeerTransport};
 use tollbook_state::command::Command;
+use tollbook_storage::Rocks;
 use tollbook_upstream::clock::{Clock, Stamps};
 
 use crate::admin::AdminService;
@@ -28,6 +28,7 @@ use crate::admin::sessions::{Bearer, ConsoleSessions};
 use crate::book::Book;
 use crate::book::checkpoint;
 use crate::book::pruning;
+use crate::certificates::Certificates;
 use crate::cluster::asks::Asks;
 use crate::cluster::authority;
 use crate::cluster::joining::{self, Entrance};
@@ -39,6 +40,7 @@ use crate::dir::{Dir, DirError, Lock, ServingAddresses, read_token};
 use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
 use crate::rehearsal::kept::{self, KeptArguments};
+use crate::reload::Reloader;
 use crate::vault::{self, Vault};
 use crate::version::SOFTWARE;
 use crate::watchers;
@@ -50,7 +52,7 @@ mod people;
 
 use self::begin::Beginning;
 pub use self::error::NodeError;
-use self::parts::{Listeners, base_url, bind_peers, gate, names, open_cluster, take_calls, tls};
+use self::parts::{Listeners, bind_peers, check_plain, gate, identity, open_cluster, take_calls};
 pub(crate) use self::parts::{options, paths};
 
 /// For the stop to be recorded.
@@ -63,6 +65,8 @@ pub struct Node {
     pub cluster: Arc<Cluster>,
     /// Judges and forwards calls.
     pub gate: Arc<Gate>,
+    /// Applies a changed configuration.
+    pub reloader: Arc<Reloader>,
     identity: Arc<Identity>,
     book: Arc<Book>,
     probe: Arc<Probe>,
@@ -128,12 +132,14 @@ impl Running {
         start: StartOptions,
     ) -> Result<Self, NodeError> {
         let lock = dir.lock()?;
+        Rocks::check_not_newer(&paths(&dir))?;
         // Before anything is replayed or written: a port that is taken should cost nothing.
         let data = bind(&config.listen.data.to_string()).await?;
         let admin = bind(&config.listen.admin.to_string()).await?;
         let (data_at, admin_at) = (address(&data)?, address(&admin)?);
         let (of_people, people) = people::listen(&config).await?;
-        let tls = tls(&config, data_at, admin_at)?;
+        check_plain(&config, data_at, admin_at)?;
+        let certificates = Certificates::read(&config)?;
         dir.check_undiverged()?;
         dir.check_not_rolled_back()?;
         let stamps = Arc::new(Stamps::new(start.clock));
@@ -147,20 +153,10 @@ impl Running {
         options.on_ask = asks.hook();
         options.on_connect = asks.connect_hook();
         options.transport = Arc::clone(&quic) as Arc<dyn PeerTransport>;
-        let base_url = base_url(&config, data_at, tls.is_some());
-        let door = Door::new(names(&config, data_at), base_url, tls, start.clock);
+        let door = certificates.door(&config, data_at, start.clock);
         let session_key = SessionKey::new(&*dir.session_key()?);
         let signed = dir.newest_note()?;
-        let identity = Arc::new(Identity {
-            log_key: Arc::new(dir.log_key()?),
-            dir,
-            config,
-            quic,
-            clock: start.clock,
-            peer: peer_at,
-            changes: Mutex::default(),
-            disk_free: Mutex::default(),
-        });
+        let identity = Arc::new(identity(dir, config, quic, start.clock)?);
         let (cluster, vault) = open_cluster(&identity.dir, options, &identity.config.seal).await?;
         let own = [&data, &admin]
             .into_iter()
@@ -169,9 +165,10 @@ impl Running {
         let own_ports = own.map(|address| address.port()).collect();
         let kept = (&*identity, &vault, people);
         let arguments = KeptArguments::new(cluster.replica().clone(), Arc::clone(&identity));
-        let keys = (door, session_key);
+        let keys = (door, session_key, &certificates);
         let (gate, broker) = gate(&cluster, kept, &stamps, keys, own_ports, &arguments);
-        let node = Node::new((cluster, vault), gate, identity, asks, signed, arguments);
+        let reloader = Reloader::new(identity, gate, certificates, data_at);
+        let node = Node::new((cluster, vault), reloader, asks, signed, arguments);
         let (node, background) = (Arc::new(node), TaskTracker::new());
         let (listeners, service) = node.listeners(data, of_people, &broker)?;
         background.spawn(service.run(admin));
@@ -228,12 +225,12 @@ impl Running {
 impl Node {
     fn new(
         (cluster, vault): (Arc<Cluster>, Arc<Vault>),
-        gate: Arc<Gate>,
-        identity: Arc<Identity>,
+        reloader: Reloader,
         asks: Arc<Asks>,
         signed: u64,
         arguments: Arc<KeptArguments>,
     ) -> Self {
+        let (gate, identity) = (Arc::clone(&reloader.gate), Arc::clone(&reloader.identity));
         let probe = Arc::new(Probe {
             cluster: Arc::clone(&cluster),
             gate: Arc::clone(&gate),
@@ -252,15 +249,14 @@ impl Node {
         asks.bind(elsewhere::ASK, elsewhere::answers(Arc::clone(&gate)));
         asks.bind(kept::ASK, Arc::clone(&arguments).hook());
         asks.bind_connect(listen::peers(Arc::clone(&gate)));
-        asks.bind_join(joining::hook(Entrance {
-            replica: cluster.replica().clone(),
-            members: cluster.members().clone(),
-            identity: Arc::clone(&identity),
-        }));
+        let (replica, members) = (cluster.replica().clone(), cluster.members().clone());
+        let entrance = Entrance::new(replica, members, Arc::clone(&identity));
+        asks.bind_join(joining::hook(entrance));
         Self {
             sessions: Arc::new(ConsoleSessions::new(identity.clock)),
             cluster,
             gate,
+            reloader: Arc::new(reloader),
             identity,
             book,
             probe,
@@ -307,9 +303,8 @@ impl Node {
             &self.book,
             &self.probe,
             broker,
-            &self.counts,
-            &self.arguments,
-            &self.sessions,
+            &self.reloader,
+            (&self.counts, &self.arguments, &self.sessions),
         )?;
         let mut listeners = vec![(data, None)];
         if let Some(listener) = of_people {
@@ -320,14 +315,8 @@ impl Node {
                 &key,
                 service.own_access(),
             );
-            listeners.push((
-                listener,
-                Some(people::door(
-                    broker.url(""),
-                    self.gate.door.names.clone(),
-                    routes,
-                )),
-            ));
+            let url = broker.url("");
+            listeners.push((listener, Some(Arc::new(PeopleDoor { url, routes }))));
         }
         Ok((listeners, service))
     }
@@ -351,7 +340,13 @@ impl Node {
         background.spawn(watchers::settle(gate()));
         background.spawn(watchers::watch_disk(identity(), gate()));
         background.spawn(watchers::watch_leader(Arc::clone(&self.probe)));
+        background.spawn(Arc::clone(&self.reloader).watch_certificate());
         let members = self.cluster.members().clone();
+        background.spawn(membership::promote_self(
+            identity(),
+            members.clone(),
+            stopping(),
+        ));
         background.spawn(membership::keep_address(identity(), members, stopping()));
         background.spawn(membership::renew_certificate(identity(), stopping()));
     }
@@ -365,6 +360,11 @@ impl Node {
 
     /// Writes down where this process is reached.
     fn tell_where(&self, admin: SocketAddr) -> Result<(), DirError> {
+        self.identity.dir.record_config_file()?;
+        let shown = self.gate.door.tls();
+        self.identity
+            .dir
+            .record_certificates(shown.iter().map(|tls| tls.leaf().as_ref()))?;
         self.identity.dir.write_run(&ServingAddresses {
             data: self.base_url().to_owned(),
             admin: self.admin_url(admin),
@@ -396,6 +396,17 @@ impl Node {
     /// Its directory.
     pub fn dir(&self) -> &Dir {
         &self.identity.dir
+    }
+
+    /// Returns once the consensus thread runs and has applied an entry, or has none to apply. A
+    /// node without a quorum passes: a restart would not help it.
+    pub async fn make_progress(&self) {
+        drop(self.cluster.thread().spawn(async {}).await);
+        let committed = self.cluster.status().committed.unwrap_or(0);
+        let mut applied = self.cluster.applied();
+        let before = applied.borrow().index;
+        let moved = applied.wait_for(|now| now.index >= committed || now.index > before);
+        drop(moved.await);
     }
 
     /// Why this node should get no calls; empty where it should.

@@ -103,7 +103,7 @@ impl AuthorizationServer {
 
     async fn route(&self, head: &Parts, body: Incoming) -> Routed {
         let whole = Limited::new(body, BODY_BYTES_MAX).collect();
-        let body = match tokio::time::timeout(self.probe.gate.deadlines.body, whole).await {
+        let body = match tokio::time::timeout(self.probe.gate.deadlines().body, whole).await {
             Ok(Ok(body)) => body.to_bytes(),
             Ok(Err(_)) | Err(_) => {
                 return Err(Rejected::request(

@@ -1,5 +1,7 @@
 //! The version and the commit of this build.
 
+use tollbook_gate::gate::Build;
+
 /// The semantic version, such as `0.2.0`.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The first 12 digits of the commit, or `unknown` for a build without git history.
@@ -19,3 +21,8 @@ pub const SOFTWARE: &str = concat!(
     env!("TOLLBOOK_BUILD_COMMIT"),
     ")"
 );
+/// The labels of the metric `tollbook_build_info`.
+pub(crate) const BUILD: Build = Build {
+    version: VERSION,
+    commit: COMMIT,
+};

@@ -15,8 +15,6 @@ use crate::identity::Identity;
 
 /// How often each of them looks.
 const WATCHER_CHECK_EVERY: Duration = Duration::from_secs(1);
-/// One GiB: the disk reserve is never more, unless configured.
-const RESERVE_MAX: u64 = 1 << 30;
 
 /// Asks the leader once a second how far it has come.
 pub(crate) async fn watch_leader(probe: Arc<Probe>) {
@@ -56,10 +54,12 @@ pub(crate) async fn follow_clock(gate: Arc<Gate>, stamps: Arc<Stamps>) {
 
 /// Closes intents whose outcome can no longer come as `unknown`.
 pub(crate) async fn settle(gate: Arc<Gate>) {
-    let deadline = gate.deadlines.longest_call();
-    let deadline = deadline.saturating_add(gate.deadlines.settle);
-    let deadline_us = u64::try_from(deadline.as_micros()).unwrap_or(u64::MAX);
+    let mut deadline_us = 0;
     loop {
+        // Never shortened by a reload: calls that began before it keep their longer deadline.
+        let deadlines = gate.deadlines();
+        let deadline = deadlines.longest_call().saturating_add(deadlines.settle);
+        deadline_us = deadline_us.max(u64::try_from(deadline.as_micros()).unwrap_or(u64::MAX));
         if gate.health.stops_within(WATCHER_CHECK_EVERY).await {
             return;
         }
@@ -129,10 +129,7 @@ pub(crate) async fn watch_disk(identity: Arc<Identity>, gate: Arc<Gate>) {
         match looked {
             Ok(Ok(disk)) => {
                 let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-                let reserve = gate
-                    .limits
-                    .disk_reserve
-                    .unwrap_or_else(|| (bytes(disk.f_blocks) / 20).min(RESERVE_MAX));
+                let reserve = gate.limits.reserve_of(bytes(disk.f_blocks));
                 *identity.disk_free.lock() = Some(bytes(disk.f_bavail));
                 gate.health.set_disk_low(bytes(disk.f_bavail) < reserve);
             }

@@ -2,37 +2,50 @@
 //! operator is told of those who do not get in.
 
 mod notice;
-mod tls;
+
+use std::sync::Arc;
+
+use arc_swap::{ArcSwap, Guard};
 
 use tollbook_upstream::clock::Clock;
 
 use self::notice::Notices;
-pub(crate) use self::tls::CERTIFICATE_RELOAD_EVERY;
-pub use self::tls::{Tls, TlsError};
 use crate::inbound::OwnNames;
+pub use crate::tls::{Tls, TlsError};
 
 /// See the module.
 #[derive(Debug)]
 pub struct Door {
-    /// Hosts and origins that are ours.
-    pub names: OwnNames,
     /// URL of the data plane, as clients reach it.
     pub base_url: String,
-    /// What clients are shown; none: they speak plain HTTP.
-    pub tls: Option<Tls>,
+    names: ArcSwap<OwnNames>,
     notices: Notices,
     clock: Clock,
 }
 
 impl Door {
     /// Nobody was refused yet.
-    pub fn new(names: OwnNames, base_url: String, tls: Option<Tls>, clock: Clock) -> Self {
+    pub fn new(names: OwnNames, base_url: String, clock: Clock) -> Self {
         Self {
-            names,
             base_url,
-            tls,
+            names: ArcSwap::from_pointee(names),
             notices: Notices::default(),
             clock,
         }
+    }
+
+    /// The allowed hosts and origins. Do not hold the guard across a wait.
+    pub fn names(&self) -> Guard<Arc<OwnNames>> {
+        self.names.load()
+    }
+
+    /// The certificate for new connections. Without one, clients speak plain HTTP.
+    pub fn tls(&self) -> Option<Tls> {
+        self.names.load().certificate.clone()
+    }
+
+    /// Replaces the hosts, the origins and the certificate, all in one step.
+    pub fn replace(&self, names: OwnNames) {
+        self.names.store(Arc::new(names));
     }
 }

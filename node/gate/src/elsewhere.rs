@@ -194,7 +194,7 @@ pub(crate) async fn pass_on(gate: &Arc<Gate>, owner: u32, inbound: Inbound, mut 
         gate.metrics.refused(&refusal);
         answer.shape(refusal.reply(&asker))
     });
-    drop(tokio::time::timeout(gate.deadlines.body, answer.finish(reply)).await);
+    drop(tokio::time::timeout(gate.deadlines().body, answer.finish(reply)).await);
 }
 
 /// The request as it came, read to its end so that its id is known if no answer comes.
@@ -203,11 +203,11 @@ async fn whole(
     mut inbound: Inbound,
     asker: &mut Asker,
 ) -> Result<Request<Full<Bytes>>, Refusal> {
-    let body = inbound.take_body(gate.limits.body_bytes, gate.deadlines.body);
+    let body = inbound.take_body(gate.limits.body_bytes, gate.deadlines().body);
     let body = match body.await {
         Ok(body) => body,
         Err(refusal) => {
-            *asker = inbound.sender(&gate.limits, &gate.deadlines).await;
+            *asker = inbound.sender(&gate.limits, &gate.deadlines()).await;
             return Err(refusal);
         }
     };
@@ -258,7 +258,7 @@ async fn ask(
     // Ends with the answer's body, or with who reads it.
     gate.tasks
         .spawn(async move { connection.await.unwrap_or_default() });
-    let deadlines = &gate.deadlines;
+    let deadlines = &gate.deadlines();
     let patience = deadlines.admit + deadlines.longest_call() + deadlines.outcome;
     match tokio::time::timeout(patience, sender.send_request(request)).await {
         Ok(response) => response.map_err(lost),

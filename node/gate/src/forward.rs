@@ -179,7 +179,7 @@ pub(crate) async fn pass(
     answer: &mut Answer,
 ) -> Result<Reply, Refusal> {
     get_credentials(gate, grant).await?;
-    let send_by = gate.clock.moment().after(gate.deadlines.admit);
+    let send_by = gate.clock.moment().after(gate.deadlines().admit);
     if call.is_get() {
         let opened = open(gate, grant, send_by, call, answer).await;
         return opened.follow(answer).await.map_err(unrecorded);

@@ -22,7 +22,7 @@ use crate::decide::grants::Grant;
 use crate::decide::policies::Policies;
 use crate::door::Door;
 use crate::health::Health;
-use crate::limits::{Deadlines, Limits};
+use crate::limits::{Deadlines, Limits, SharedDeadlines};
 pub use crate::metrics::Build;
 use crate::metrics::Metrics;
 use crate::readers::Readers;
@@ -70,7 +70,7 @@ pub struct Gate {
     /// Sizes and counts.
     pub limits: Limits,
     /// How long each wait may last.
-    pub deadlines: Deadlines,
+    deadlines: SharedDeadlines,
     /// The node's time.
     pub clock: Clock,
     /// Calls and connections; the stop waits for them.
@@ -182,6 +182,7 @@ impl Gate {
             keeper,
         } = parts;
         let approvals = Approvals::new(replica.clone(), sealer, &sessions.key);
+        let deadlines = SharedDeadlines::new(deadlines);
         let of_ledger = (deadlines.clone(), told, tasks.clone());
         Self {
             policies: Policies::new(replica.clone(), Arc::clone(&health), approvals),
@@ -204,12 +205,22 @@ impl Gate {
         }
     }
 
+    /// How long each wait may last.
+    pub fn deadlines(&self) -> Deadlines {
+        self.deadlines.get()
+    }
+
+    /// Replaces the deadlines. Waits that have begun keep theirs.
+    pub fn set_deadlines(&self, deadlines: Deadlines) {
+        self.deadlines.set(deadlines);
+    }
+
     /// Lets calls end within the drain deadline, and cuts the rest, whose outcome is `unknown`. The
     /// node takes nothing new by now.
     pub async fn end(&self) {
         let all = u32::try_from(self.limits.calls).unwrap_or(u32::MAX);
         let places = &self.places.calls;
-        let drained = tokio::time::timeout(self.deadlines.drain, places.acquire_many(all));
+        let drained = tokio::time::timeout(self.deadlines().drain, places.acquire_many(all));
         if drained.await.is_err() {
             tracing::warn!("calls were still on their way; they are recorded as unknown");
             self.health.cut.cancel();

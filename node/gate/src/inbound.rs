@@ -23,6 +23,7 @@ use self::body::RequestBody;
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::Reply;
 use crate::limits::{Deadlines, Limits};
+use crate::tls::Tls;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::PROTOCOL_VERSION;
 
@@ -99,6 +100,8 @@ pub struct OwnNames {
     pub hosts: Vec<String>,
     /// Whole origins, as browsers write them.
     pub origins: Vec<String>,
+    /// The certificate that clients are shown. Every name and address in it is an allowed host.
+    pub certificate: Option<Tls>,
 }
 
 impl RequestPath {
@@ -128,10 +131,20 @@ impl RequestPath {
 impl OwnNames {
     /// Whether `host` (a `Host` header) is one of ours, whatever the port.
     pub(crate) fn knows_host(&self, host: &str) -> bool {
-        let name = without_port(host);
-        self.hosts
+        self.knows_name(without_port(host))
+    }
+
+    /// Whether a host name or IP address, without a port, is one of ours.
+    pub fn knows_name(&self, name: &str) -> bool {
+        let is_listed = self
+            .hosts
             .iter()
-            .any(|ours| ours.eq_ignore_ascii_case(name))
+            .any(|ours| ours.eq_ignore_ascii_case(name));
+        is_listed
+            || self
+                .certificate
+                .as_ref()
+                .is_some_and(|tls| tls.covers(name))
     }
 
     /// Whether pages of this origin may call the gate.
@@ -375,6 +388,7 @@ mod tests {
                 "::1".to_owned(),
             ],
             origins: vec!["https://console.acme.example".to_owned()],
+            certificate: None,
         };
         for ours in [
             "localhost",

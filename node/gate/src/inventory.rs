@@ -140,7 +140,7 @@ pub(crate) async fn compare(
     drop(turn);
     if let Some(command) = command {
         let commit = gate.replica.commit(&command.into());
-        match tokio::time::timeout(gate.deadlines.outcome, commit).await {
+        match tokio::time::timeout(gate.deadlines().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { .. })) => {}
             Ok(Ok(CommandResult::NotFound)) => return Err(Refusal::Stale),
             Ok(Ok(_) | Err(_)) | Err(_) => return Err(Refusal::NoQuorum),

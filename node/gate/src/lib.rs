@@ -26,6 +26,7 @@ pub mod request;
 pub mod sessions;
 pub mod story;
 pub mod survey;
+mod tls;
 pub mod token;
 pub mod units;
 pub mod upkeep;

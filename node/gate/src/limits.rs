@@ -2,7 +2,10 @@
 //! `tollbook.toml` sets them in `[limits]` and `[deadlines]`; `docs/configuration.md` has the
 //! table.
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use arc_swap::ArcSwap;
 
 /// Bytes of an event beside its data: names of fields, an id.
 const FRAMING: usize = 4 << 10;
@@ -63,7 +66,7 @@ impl Default for Limits {
 }
 
 /// How long each wait may last.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadlines {
     /// From proposing the intent to the first byte sent upstream.
     pub admit: Duration,
@@ -88,6 +91,24 @@ pub struct Deadlines {
     pub tools: Duration,
 }
 
+/// The current [`Deadlines`], which a reload replaces. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedDeadlines(Arc<ArcSwap<Deadlines>>);
+
+impl SharedDeadlines {
+    pub(crate) fn new(deadlines: Deadlines) -> Self {
+        Self(Arc::new(ArcSwap::from_pointee(deadlines)))
+    }
+
+    pub(crate) fn get(&self) -> Deadlines {
+        **self.0.load()
+    }
+
+    pub(crate) fn set(&self, deadlines: Deadlines) {
+        self.0.store(Arc::new(deadlines));
+    }
+}
+
 impl Deadlines {
     /// After which no call is still on its way.
     pub fn longest_call(&self) -> Duration {
@@ -96,6 +117,12 @@ impl Deadlines {
 }
 
 impl Limits {
+    /// The free bytes below which calls are refused, on a disk of `total` bytes.
+    pub fn reserve_of(&self, total: u64) -> u64 {
+        self.disk_reserve
+            .unwrap_or_else(|| (total / 20).min(1 << 30))
+    }
+
     /// Bytes of one event of a stream that may answer a call: the answer, and what frames it.
     pub(crate) fn answer_event_bytes(&self) -> usize {
         self.reply_bytes

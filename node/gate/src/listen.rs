@@ -39,7 +39,7 @@ use crate::answer::reply::{Answer, AnswerBody, Reply};
 use crate::door::Tls;
 use crate::elsewhere;
 use crate::gate::Gate;
-use crate::inbound::{Inbound, OwnNames, RequestPath, Twofold};
+use crate::inbound::{Inbound, RequestPath, Twofold};
 use crate::request;
 
 /// First byte of a TLS handshake.
@@ -172,11 +172,11 @@ async fn serve(
     if stream.set_nodelay(true).is_err() {
         return;
     }
-    let Some(tls) = &gate.door.tls else {
+    let Some(tls) = &gate.door.tls() else {
         return speak(gate, stream, Some(source), people).await;
     };
     // A client has as long to shake hands as it has for a head.
-    match tokio::time::timeout(gate.deadlines.head, shake_hands(&gate, tls, stream)).await {
+    match tokio::time::timeout(gate.deadlines().head, shake_hands(&gate, tls, stream)).await {
         Ok(Ok(Some(stream))) => speak(Arc::clone(&gate), stream, Some(source), people).await,
         Ok(Err(error)) => tracing::debug!(%error, "the TLS handshake of a client failed"),
         Ok(Ok(None)) | Err(_) => {}
@@ -224,7 +224,7 @@ pub(crate) async fn speak<S>(
             async move {
                 let mut response = match people {
                     Some(people) => Box::pin(people.answer(&gate, request, source)).await,
-                    None => answer(&gate, request, source, &gate.door.names).await,
+                    None => answer(&gate, request, source).await,
                 };
                 if gate.health.stopping.is_cancelled() {
                     let close = HeaderValue::from_static("close");
@@ -239,7 +239,7 @@ pub(crate) async fn speak<S>(
     let socket = Farewell::new(heard, gate.health.stopping.clone(), told);
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(gate.deadlines.head)
+        .header_read_timeout(gate.deadlines().head)
         .max_buf_size(gate.limits.head_bytes)
         .max_headers(gate.limits.headers)
         .serve_connection(socket, service);
@@ -273,16 +273,19 @@ async fn answer(
     gate: &Arc<Gate>,
     request: Request<Incoming>,
     source: Option<IpAddr>,
-    names: &OwnNames,
 ) -> Response<AnswerBody> {
     let path = RequestPath::parse(request.uri().path());
     // Whoever spreads clients over nodes has no token, and often no name for this one either.
     if path == RequestPath::Ready && source.is_some() {
         return ready(gate, request.method()).into();
     }
-    let page = pages::origin(request.headers(), names);
-    let received = gate.clock.moment();
-    let mut response = match Inbound::accept(request, source, received, names) {
+    let (page, accepted) = {
+        let names = gate.door.names();
+        let page = pages::origin(request.headers(), &names);
+        let received = gate.clock.moment();
+        (page, Inbound::accept(request, source, received, &names))
+    };
+    let mut response = match accepted {
         Ok(inbound) => begin(Arc::clone(gate), inbound).await,
         Err(mut unaccepted) => {
             let (refusal, head) = (&unaccepted.refusal, &unaccepted.head);
@@ -297,7 +300,7 @@ async fn answer(
             } else {
                 gate.metrics.refused(refusal);
                 gate.door.refused(refusal, head);
-                Box::pin(unaccepted.reply(&gate.limits, &gate.deadlines))
+                Box::pin(unaccepted.reply(&gate.limits, &gate.deadlines()))
                     .await
                     .into()
             }
@@ -327,7 +330,8 @@ async fn begin(gate: Arc<Gate>, mut inbound: Inbound) -> Response<AnswerBody> {
     let place = match gate.take_place() {
         Ok(place) => place,
         Err(refusal) => {
-            let refused = inbound.refuse(&gate.limits, &gate.deadlines, &refusal);
+            let deadlines = gate.deadlines();
+            let refused = inbound.refuse(&gate.limits, &deadlines, &refusal);
             return Box::pin(refused).await.into();
         }
     };

@@ -65,7 +65,7 @@ impl Unread {
             Some(asker) => self.refusal.reply(asker),
             None => {
                 inbound
-                    .refuse(&gate.limits, &gate.deadlines, &self.refusal)
+                    .refuse(&gate.limits, &gate.deadlines(), &self.refusal)
                     .await
             }
         }
@@ -96,7 +96,7 @@ pub(crate) async fn read(
         .check_content()
         .map_err(Refusal::HeaderFault)?;
     let body = inbound
-        .take_body(gate.limits.body_bytes, gate.deadlines.body)
+        .take_body(gate.limits.body_bytes, gate.deadlines().body)
         .await?;
     if !may_batch(gate, grant, inbound, &body) {
         let call = of_message(gate, grant, inbound, body.into())?;

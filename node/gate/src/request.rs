@@ -36,7 +36,7 @@ pub(crate) async fn handle(gate: &Arc<Gate>, mut inbound: Inbound, mut answer: A
         Err(unread) => Box::pin(unread.reply(gate, &grant, &mut inbound)).await,
     };
     // A client that takes nothing frees its place; how its call ended is on record.
-    drop(tokio::time::timeout(gate.deadlines.body, answer.finish(reply)).await);
+    drop(tokio::time::timeout(gate.deadlines().body, answer.finish(reply)).await);
 }
 
 async fn carry_out(
@@ -74,7 +74,7 @@ async fn admit(
     calls: &[&Call],
 ) -> Result<(Grant, Vec<Admitted>), Unadmitted> {
     gate.health.check_writable()?;
-    let mut admit_by = gate.clock.moment().after(gate.deadlines.admit);
+    let mut admit_by = gate.clock.moment().after(gate.deadlines().admit);
     // Again where what it was decided under has changed since.
     for _ in 0..gate.limits.decisions {
         let grant = grants::refresh(&gate.replica, grant)?;

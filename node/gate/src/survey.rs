@@ -73,8 +73,11 @@ pub async fn survey(gate: &Arc<Gate>, server: ServerId) -> Result<(), &'static s
     if surveyor.session.is_some() {
         // A server that keeps the session has its own limit for it.
         drop(
-            tokio::time::timeout(gate.deadlines.admit, surveyor.send(CallContent::EndSession))
-                .await,
+            tokio::time::timeout(
+                gate.deadlines().admit,
+                surveyor.send(CallContent::EndSession),
+            )
+            .await,
         );
     }
     let (definitions, extent) = listed
@@ -91,7 +94,7 @@ pub(crate) async fn keep_surveying(gate: Arc<Gate>) {
     let mut now = gate.clock.moment();
     while !gate
         .health
-        .stops_within(now.after(gate.deadlines.tools).left(gate.clock.moment()))
+        .stops_within(now.after(gate.deadlines().tools).left(gate.clock.moment()))
         .await
     {
         now = gate.clock.moment();

@@ -10,7 +10,7 @@ use tollbook_upstream::program::{self, ProcessOwner};
 use crate::decide::grants;
 use crate::gate::Gate;
 use crate::record::refusals;
-use crate::{door, survey};
+use crate::survey;
 
 /// Begins all of them.
 pub fn begin(gate: &Arc<Gate>, background: &TaskTracker) {
@@ -18,7 +18,6 @@ pub fn begin(gate: &Arc<Gate>, background: &TaskTracker) {
     background.spawn(count_refusals(Arc::clone(gate)));
     background.spawn(end_programs(Arc::clone(gate)));
     background.spawn(survey::keep_surveying(Arc::clone(gate)));
-    background.spawn(renew_tls(Arc::clone(gate)));
 }
 
 /// Compiles each policy as it is applied, so that the next call need not wait.
@@ -68,15 +67,5 @@ async fn end_programs(gate: Arc<Gate>) {
             })
         };
         gate.servers.look_after(live);
-    }
-}
-
-/// Shows clients a new certificate once there is one.
-async fn renew_tls(gate: Arc<Gate>) {
-    while let Some(tls) = &gate.door.tls {
-        tokio::select! {
-            () = tokio::time::sleep(door::CERTIFICATE_RELOAD_EVERY) => tls.renew(),
-            () = gate.health.stopping.cancelled() => return,
-        }
     }
 }

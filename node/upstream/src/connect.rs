@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -18,53 +18,12 @@ use super::gate::{Gated, SendGuard};
 use super::target::Origin;
 use super::{ConnectFailure, within};
 use crate::clock::{Clock, Moment};
+use crate::tls::PrivateCa;
 
 /// Addresses of one name that are tried.
 const ADDRESSES_MAX: usize = 8;
 /// Bytes of a proxy's answer.
 const PROXY_HEAD_BYTES_MAX: usize = 8 << 10;
-
-/// How servers prove who they are.
-#[derive(Clone, Debug)]
-pub struct ServerTrust {
-    /// For [`super::Pool::new`].
-    pub config: Arc<ClientConfig>,
-    /// How many roots this machine has. With none, every `https` server is refused.
-    pub roots: usize,
-}
-
-/// Reads this machine's certificate roots. Made once, at start: it reads files.
-///
-/// # Panics
-/// Never: ring's own default versions are versions that it supports.
-pub fn trust() -> ServerTrust {
-    let mut store = RootCertStore::empty();
-    let found = rustls_native_certs::load_native_certs();
-    for error in &found.errors {
-        tracing::warn!(%error, "a certificate root could not be read");
-    }
-    let (roots, unreadable) = store.add_parsable_certificates(found.certs);
-    tracing::debug!(
-        roots,
-        unreadable,
-        "the system's root certificates were read"
-    );
-    ServerTrust {
-        config: tls_config(store),
-        roots,
-    }
-}
-
-pub(super) fn tls_config(roots: RootCertStore) -> Arc<ClientConfig> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("ring supports its own default versions")
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Arc::new(config)
-}
 
 /// Where connections may not go, and how they get there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -109,6 +68,7 @@ pub(super) async fn connect(
         if !origin.tls {
             return Ok(UpstreamSocket::Plain(gated));
         }
+        let config = origin.ca.as_ref().map_or(config, PrivateCa::config);
         let connector = TlsConnector::from(Arc::clone(config));
         let stream = connector.connect(server_name(origin)?, gated).await;
         Ok(UpstreamSocket::Tls(Box::new(

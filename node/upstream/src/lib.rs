@@ -25,15 +25,17 @@ pub mod secret;
 mod target;
 #[cfg(test)]
 mod tests;
+pub mod tls;
 pub mod vault;
 
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-pub use connect::{ConnectRules, ServerTrust, trust};
+pub use connect::ConnectRules;
 pub use pool::{Outgoing, Pool, PoolLimits, ReplyBody, SentRequest};
 pub use target::{Target, TargetError};
+pub use tls::{ServerTrust, trust};
 
 use self::secret::SecretError;
 use crate::clock::{Clock, Moment};
@@ -94,6 +96,10 @@ pub enum NotSent {
     },
 }
 
+/// How a private CA is named, wherever a [`Pool`] connects.
+const NAME_CA: &str = "name its CA (`server set --server-ca-file`, `[upstream] ca_file` or \
+                       `[people] ca_file` on a node; `--ca-file` for `connect`)";
+
 /// Why no connection was made.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectFailure {
@@ -130,8 +136,8 @@ pub enum ConnectFailure {
         after: Duration,
     },
     /// The TLS handshake failed: certificate, version, or not TLS at all.
-    #[error("tls handshake failed")]
-    Tls(#[source] io::Error),
+    #[error("the TLS handshake failed: {}", tls::explain_handshake(.0, NAME_CA))]
+    Tls(io::Error),
     /// The proxy finds the server, and the server is held to networks.
     #[error("a proxy is used, so nobody can say in which network the server is")]
     Unplaced,
@@ -200,4 +206,11 @@ pub(crate) async fn within<T>(
     tokio::time::timeout(left, work)
         .await
         .map_err(|_elapsed| Passed)
+}
+
+/// An error followed by its causes, on one line.
+pub fn with_causes(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(Some(error), |error| error.source());
+    let texts: Vec<String> = causes.map(ToString::to_string).collect();
+    texts.join(": ")
 }

@@ -238,6 +238,20 @@ impl Pool {
         })
     }
 
+    /// Opens a connection, with its TLS handshake, and closes it again without sending a request.
+    pub async fn probe(&self, target: &Target) -> Result<(), ConnectFailure> {
+        let PoolShared {
+            limits, tls, clock, ..
+        } = &*self.shared;
+        let (guard, after) = (SendGuard::new(*clock), limits.connect);
+        let deadline = clock.moment().after(after);
+        match connect(target.origin(), tls, &limits.ways, guard, *clock, deadline).await {
+            Ok(_socket) => Ok(()),
+            Err(Late::No(failure)) => Err(failure),
+            Err(Late::Yes) => Err(ConnectFailure::TimedOut { after }),
+        }
+    }
+
     /// Closes idle connections and opens no new ones; requests on their way go on, and their
     /// connections close after them.
     pub fn close(&self) {

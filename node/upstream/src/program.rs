@@ -27,7 +27,7 @@ use tollbook_state::command::{GrantId, ServerId};
 pub use self::child::SentMessage;
 pub(crate) use self::children::{Backend, Children, Handled};
 pub use self::children::{IDLE_CHECK_EVERY, Means};
-pub use self::confine::{Confine, ConfineError, confine};
+pub use self::confine::{Confine, ConfineError, check_landlock, confine};
 pub use self::events::Events;
 pub use self::settings::{ProgramMode, Programs};
 pub use self::way::one_line;

@@ -19,7 +19,10 @@ use crate::program::{ProgramMode, Programs};
 use crate::secret::{
     FixedHeader, HeaderError, Reference, SecretError, Secrets, SentCredentials, Template,
 };
-use crate::{Broken, NotSent, Outgoing, Pool, ReplyBody, SentRequest, Target, TargetError};
+use crate::tls::{PrivateCa, TlsFileFault};
+use crate::{
+    Broken, ConnectFailure, NotSent, Outgoing, Pool, ReplyBody, SentRequest, Target, TargetError,
+};
 
 /// How a server is reached.
 #[derive(Debug)]
@@ -52,6 +55,12 @@ pub enum OnItsWay {
 /// node.
 #[derive(Debug, thiserror::Error)]
 pub enum RouteError {
+    /// The private CA.
+    #[error("the server's CA certificate cannot be used")]
+    Ca(#[source] TlsFileFault),
+    /// A private CA for a server without TLS.
+    #[error("a CA certificate needs an `https` URL; change the URL, or remove the CA")]
+    CaWithoutTls,
     /// A header.
     #[error("a header of the server's definition cannot be used")]
     Header(#[source] HeaderError),
@@ -88,28 +97,21 @@ impl Route {
     /// Reads a server's definition.
     pub fn new(upstream: &Upstream) -> Result<Self, RouteError> {
         match upstream {
-            Upstream::Http { url, headers } => {
-                let (target, fixed) = address(url, headers, &[])?;
-                Ok(Self::Http { target, fixed })
-            }
-            Upstream::Endpoint {
-                url,
-                headers,
-                transport,
-                networks,
-            }
-            | Upstream::Passing {
-                url,
-                headers,
-                transport,
-                networks,
-                ..
-            } => {
-                let (target, fixed) = address(url, headers, networks)?;
+            Upstream::Http { url, .. }
+            | Upstream::Endpoint { url, .. }
+            | Upstream::Passing { url, .. }
+            | Upstream::Extended { url, .. } => {
+                let (target, fixed) = address(url, upstream.headers(), upstream.networks())?;
+                let ca = upstream.ca().map(|pem| PrivateCa::parse(pem.as_bytes()));
+                let ca = ca.transpose().map_err(RouteError::Ca)?;
+                if ca.is_some() && !target.is_tls() {
+                    return Err(RouteError::CaWithoutTls);
+                }
+                let target = target.issued_by(ca);
                 let passed = upstream.passed().iter().map(|name| passable(name));
                 let passed = passed.collect::<Result<_, _>>();
                 let passed = passed.map_err(RouteError::Header)?;
-                Ok(match transport {
+                Ok(match upstream.transport() {
                     Transport::Events => Self::Events(Events {
                         target,
                         fixed,
@@ -138,7 +140,8 @@ impl Route {
         }
     }
 
-    fn target(&self) -> Option<&Target> {
+    /// Its address, unless it is a stdio server.
+    pub fn target(&self) -> Option<&Target> {
         match self {
             Self::Http { target, .. } | Self::Events(Events { target, .. }) => Some(target),
             Self::Program(_) => None,
@@ -289,6 +292,11 @@ impl Servers {
     pub fn check_kept(&self, route: &Route, grant: &GrantId) -> Result<(), SecretError> {
         let mut kept = route.references().filter(|reference| reference.is_kept());
         kept.try_for_each(|reference| self.secrets.kept(grant, reference).map(drop))
+    }
+
+    /// Checks that a server accepts a connection and has a valid certificate. Sends no request.
+    pub async fn probe(&self, target: &Target) -> Result<(), ConnectFailure> {
+        Box::pin(self.pool.probe(target)).await
     }
 
     /// Whether this node runs programs.

@@ -14,6 +14,7 @@ use zeroize::Zeroizing;
 use tollbook_state::command::GrantId;
 
 use crate::secret::{Reference, SecretError, Secrets, SentCredentials};
+use crate::tls::PrivateCa;
 
 /// Bytes of a server's URL.
 const URL_BYTES_MAX: usize = 2048;
@@ -44,6 +45,8 @@ pub(super) struct Origin {
     pub(super) networks: Vec<IpNet>,
     /// In place of that, the address must be a public one or in `networks`.
     pub(super) public: bool,
+    /// The only CAs that are trusted for it; none: those of the pool.
+    pub(super) ca: Option<PrivateCa>,
 }
 
 impl Origin {
@@ -196,6 +199,7 @@ impl Target {
                 tls,
                 networks,
                 public: false,
+                ca: None,
             }),
             path,
             references: Arc::default(),
@@ -224,6 +228,24 @@ impl Target {
         target
     }
 
+    /// The same, with a certificate that only `ca` may have issued.
+    #[must_use]
+    pub fn issued_by(mut self, ca: Option<PrivateCa>) -> Self {
+        Arc::make_mut(&mut self.origin).ca = ca;
+        self
+    }
+
+    /// The same, with the private CA of `server` if both have the same host and port.
+    #[must_use]
+    pub fn with_ca_of(self, server: &Self) -> Self {
+        let (own, other) = (&self.origin, &server.origin);
+        if (&own.host, own.port) == (&other.host, other.port) {
+            self.issued_by(other.ca.clone())
+        } else {
+            self
+        }
+    }
+
     /// Whether the URL names this machine.
     pub fn is_loopback(&self) -> bool {
         self.origin.is_loopback()
@@ -235,7 +257,7 @@ impl Target {
         let host = self.host_header.to_str().ok()?;
         let base = Url::parse(&format!("{scheme}://{host}{}", self.path)).ok()?;
         let beside = Self::parse(base.join(reference).ok()?.as_str()).ok()?;
-        let beside = beside.within(self.origin.networks.clone());
+        let beside = beside.within(self.origin.networks.clone()).with_ca_of(self);
         (beside.origin == self.origin).then_some(beside)
     }
 

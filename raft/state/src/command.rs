@@ -39,7 +39,7 @@ pub use oauth::{
 };
 pub use policies::{LimitRow, PolicyPut, RuleRow, Scope, Window};
 pub use quota::{Account, Counter, CounterKey};
-pub use servers::{ServerPut, Transport, Upstream};
+pub use servers::{ServerOption, ServerPut, Transport, Upstream};
 pub use tools::{
     Controls, Definition, ExactCall, Inspected, Inventory, Label, Labels, Listing, OnChange,
     OpenRule, Removal, Staff, StaffRole, TaskOrigin, Tool, ToolCommand,
@@ -70,7 +70,7 @@ pub struct Batch {
 
 /// The highest version of commands that this program knows: what it says in its `NodeStart`. A
 /// state whose `version` is above it was changed in ways that this program cannot follow.
-pub const SPEAKS: u16 = 11;
+pub const SPEAKS: u16 = 12;
 
 /// The cluster's version from which on the state keeps a digest of all that it writes, and the book
 /// has it before each seal.
@@ -111,6 +111,9 @@ pub const TOOL_CONTROL: u16 = 10;
 
 /// From this version on: second persons, former texts of policies, and tickets.
 pub const CONSOLE: u16 = 11;
+
+/// From this version on, a server can have options, such as a private CA.
+pub const SERVER_OPTIONS: u16 = 12;
 
 /// Everything that can change the state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -367,12 +370,8 @@ impl Command {
     #[must_use]
     pub fn version(&self) -> u16 {
         match self {
-            Self::ServerPut(put) => match put.upstream {
-                Upstream::Http { .. } => 1,
-                Upstream::Program { .. } => PROGRAMS,
-                Upstream::Endpoint { .. } => ENDPOINTS,
-                Upstream::Passing { .. } => LASTING,
-            },
+            Self::ServerPut(put) => put.upstream.version(),
+            Self::Tools(command) => command.version(),
             Self::Genesis(_)
             | Self::ServerRemove { .. }
             | Self::PolicyPut(_)
@@ -410,9 +409,7 @@ impl Command {
             Self::Vault(_) | Self::OutcomeSent { .. } => VAULT,
             Self::OAuth(_) | Self::IntentSignedIn(..) => OAUTH,
             Self::Console(_) => CONSOLE,
-            Self::Tools(_) | Self::IntentControlled(..) | Self::OutcomeInspected { .. } => {
-                TOOL_CONTROL
-            }
+            Self::IntentControlled(..) | Self::OutcomeInspected { .. } => TOOL_CONTROL,
         }
     }
 }

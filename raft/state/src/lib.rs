@@ -155,6 +155,12 @@ impl State {
         &self.cluster.members
     }
 
+    /// The highest node id that was ever given, which is the number of nodes ever admitted.
+    #[must_use]
+    pub const fn highest_node(&self) -> u32 {
+        self.cluster.highest
+    }
+
     /// Whether this id was a member's and is none's. An id is never given twice, so whoever has it
     /// is a stranger.
     #[must_use]

@@ -136,6 +136,8 @@ pub const NAME_BYTES: usize = 128;
 pub const ADDRESS_BYTES: usize = 256;
 /// Bytes of an upstream's address.
 pub const URL_BYTES: usize = 4096;
+/// PEM text of one server's private CAs.
+pub const CA_BYTES: usize = 16 << 10;
 /// Headers of an upstream.
 pub const HEADERS: usize = 32;
 /// Bytes of a header's name or reference.

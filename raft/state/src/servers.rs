@@ -176,16 +176,18 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
     for name in put.upstream.passed() {
         too_large("passed header", name.len(), limits::HEADER_BYTES)?;
     }
-    if let Upstream::Endpoint { networks, .. } | Upstream::Passing { networks, .. } = &put.upstream
-    {
-        too_large("networks", networks.len(), limits::NETWORKS)?;
-        for network in networks {
-            too_large("network", network.len(), limits::NAME_BYTES)?;
-        }
+    too_large("options", put.upstream.options().len(), 1)?;
+    let ca_bytes = put.upstream.ca().map_or(0, str::len);
+    too_large("CA certificates", ca_bytes, limits::CA_BYTES)?;
+    let networks = put.upstream.networks();
+    too_large("networks", networks.len(), limits::NETWORKS)?;
+    for network in networks {
+        too_large("network", network.len(), limits::NAME_BYTES)?;
     }
     match &put.upstream {
         Upstream::Http { url, headers }
         | Upstream::Endpoint { url, headers, .. }
+        | Upstream::Extended { url, headers, .. }
         | Upstream::Passing { url, headers, .. } => {
             too_large("url", url.len(), limits::URL_BYTES)?;
             too_large("headers", headers.len(), limits::HEADERS)?;

@@ -1,42 +1,48 @@
-//! TLS towards a node's admin plane. A node whose directory is at hand is known by the certificate
-//! that its own configuration names, whatever address it has; any other by this machine's roots.
+//! TLS towards a node's admin listener.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use rustls::{CertificateError, ClientConfig};
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, ServerName};
+use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use tollbook_raft::known_by;
-use tollbook_upstream::saved::plain;
-use tollbook_upstream::trust;
+use tollbook_upstream::tls::{PrivateCa, trust};
 
-/// Shakes hands. `known` is the file of the certificate that the node must show.
+/// Which certificates are accepted.
+#[derive(Clone, Debug)]
+pub(super) enum NodeTrust {
+    /// Those of the system's CAs.
+    System,
+    /// Those of `--ca-file`.
+    Ca(PrivateCa),
+    /// These, in DER, whatever their names and dates: the node's own directory lists them.
+    Exactly(Vec<Vec<u8>>),
+}
+
+/// Does the handshake.
 pub(super) async fn encrypt(
     stream: TcpStream,
     host: &str,
-    known: Option<&Path>,
+    accepted: &NodeTrust,
 ) -> io::Result<TlsStream<TcpStream>> {
-    let config = match known {
-        Some(file) => by_certificate(file)?,
-        None => trust().config,
+    let config = match accepted {
+        NodeTrust::System => trust().config,
+        NodeTrust::Ca(ca) => Arc::clone(ca.config()),
+        NodeTrust::Exactly(known) => by_certificate(known.clone())?,
     };
     let invalid = |error| io::Error::new(io::ErrorKind::InvalidInput, error);
     let name = ServerName::try_from(host.to_owned()).map_err(invalid)?;
     TlsConnector::from(config).connect(name, stream).await
 }
 
-fn by_certificate(file: &Path) -> io::Result<Arc<ClientConfig>> {
-    let pem = std::fs::read(file)?;
-    let certificate = CertificateDer::from_pem_slice(&plain(&pem)).map_err(io::Error::other)?;
+fn by_certificate(known: Vec<Vec<u8>>) -> io::Result<Arc<ClientConfig>> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = known_by(&provider, move |shown, _, _| {
-        if *shown == certificate {
+        if known.iter().any(|der| **der == **shown) {
             Ok(())
         } else {
             Err(CertificateError::ApplicationVerificationFailure)

@@ -3,10 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
+use http::Method;
 use serde::Serialize;
+use serde_json::json;
 
 use tollbook_audit::Head;
 use tollbook_audit::report::Strictness;
+use tollbook_control::admin::api::BackupRecorded;
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError, read_secret};
 use tollbook_control::offline::backup::{self, BackupError};
@@ -18,6 +21,7 @@ use super::init::{address, listen, log_origin};
 use super::run::{failure, of_node, runtime};
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::backup::{CreateError, create};
+use crate::client::{AdminClient, ClientError};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {
@@ -146,6 +150,7 @@ pub(super) fn run(backup: BackupCommand, output: Output) -> Result<Exit, Failure
                 CreateError::Backup(error) => of_backup(error),
                 CreateError::Client(error) => Failure::Client(error),
             })?;
+            record_completion(&client);
             show(&backup, &made, output)
         }
         BackupCommand::Verify(BackupVerifyArgs { backup, trust }) => {
@@ -153,6 +158,18 @@ pub(super) fn run(backup: BackupCommand, output: Output) -> Result<Exit, Failure
             show(&backup, &read, output)
         }
         BackupCommand::Restore(restore) => self::restore(restore, output),
+    }
+}
+
+/// Tells the node, so that `status` and `doctor` know the age of the last backup.
+fn record_completion(client: &AdminClient) {
+    match client.send::<BackupRecorded>(Method::POST, &["backup", "completed"], &json!({})) {
+        Ok(_) => {}
+        // An older node has no such route.
+        Err(ClientError::Problem(problem)) if problem.status == 404 => {}
+        Err(error) => warn(&format!(
+            "the backup is complete, but the node was not told: {error}"
+        )),
     }
 }
 

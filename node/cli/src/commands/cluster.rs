@@ -208,7 +208,7 @@ fn book(book: BookReach) -> String {
     }
 }
 
-fn role(role: ClusterRole) -> &'static str {
+pub(super) fn role(role: ClusterRole) -> &'static str {
     match role {
         ClusterRole::Learner => "learner",
         ClusterRole::Leader => "leader",

@@ -9,9 +9,11 @@ use tokio::io::{stdin, stdout};
 use tollbook_control::dir::read_token;
 use tollbook_gate::token::TokenClass;
 use tollbook_upstream::Target;
+use tollbook_upstream::tls::PrivateCa;
 
 use super::run::{failure, runtime};
 use super::{Exit, Failure, note};
+use crate::client::ClientError;
 use crate::connect::connect;
 use crate::connect::sign_in::SignInClient;
 
@@ -34,6 +36,9 @@ pub(super) struct Connect {
     /// Sign in with the company account in a browser, in place of a token
     #[arg(long, conflicts_with = "token_file")]
     sign_in: bool,
+    /// PEM file of the private CA that issued the gateway's certificate
+    #[arg(long, value_name = "F", env = "TOLLBOOK_CA_FILE")]
+    ca_file: Option<PathBuf>,
 }
 
 pub(super) fn run(asked: &Connect) -> Result<Exit, Failure> {
@@ -44,6 +49,8 @@ pub(super) fn run(asked: &Connect) -> Result<Exit, Failure> {
         .transpose()?;
     let target = Target::parse(&asked.url);
     let target = target.map_err(|error| failure("TB-CONNECT-URL", Exit::Usage, error))?;
+    let ca = asked.ca_file.as_deref().map(PrivateCa::read).transpose();
+    let target = target.issued_by(ca.map_err(ClientError::TlsFile)?);
     let runtime = runtime()?;
     let access = if let Some(token) = token {
         let bearer = HeaderValue::try_from(format!("Bearer {}", token.expose()));

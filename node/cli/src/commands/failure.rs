@@ -188,7 +188,10 @@ impl Failure {
 
 fn of_client(error: &ClientError) -> Exit {
     match error {
-        ClientError::Address { .. } | ClientError::NoNode | ClientError::NoToken => Exit::Usage,
+        ClientError::Address { .. }
+        | ClientError::NoNode
+        | ClientError::NoToken
+        | ClientError::TlsFile(_) => Exit::Usage,
         ClientError::Answer { .. } | ClientError::Broken { .. } | ClientError::Runtime(_) => {
             Exit::Failed
         }

@@ -6,10 +6,10 @@ use clap::Args;
 use serde::Serialize;
 
 use tollbook_control::cluster::join_token::Invitation;
-use tollbook_control::cluster::joining::{self, Joiner, JoiningError, Welcome};
+use tollbook_control::cluster::joining::{self, Joiner, JoiningError};
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Making, read_value};
-use tollbook_raft::{Authority, CertError, PeerIdentity, PeerKey, cluster_id};
+use tollbook_raft::{CertError, PeerKey};
 
 use super::init::{address, listen};
 use super::run::{failure, runtime};
@@ -87,10 +87,8 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
     let welcome = runtime()?
         .block_on(joining::ask(&at, &invitation, &joiner))
         .map_err(refused)?;
-    config.node.id = welcome.node;
-    config.cluster.origin.clone_from(&welcome.origin);
-    keep_peer_keys(&making, &config, key, &welcome)?;
-    let dir = making.finish(&config, &welcome.keys)?;
+    let identity = welcome.identity(key).map_err(unusable)?;
+    let dir = welcome.store(making, &mut config, &identity)?;
     let shown = join.dir.display();
     let made = NewMember {
         dir: shown.to_string(),
@@ -115,25 +113,6 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
         made.name
     ));
     Ok(Exit::Done)
-}
-
-fn keep_peer_keys(
-    making: &Making,
-    config: &Config,
-    key: PeerKey,
-    welcome: &Welcome,
-) -> Result<(), Failure> {
-    let cluster = cluster_id(&welcome.origin);
-    let made = || {
-        let authority = Authority::from_pem(cluster, &welcome.authority)?;
-        let trusted = vec![authority.certificate().clone()];
-        let node = config.node.id.into();
-        PeerIdentity::new(cluster, node, key, &welcome.certificate, trusted)
-    };
-    let identity = made().map_err(unusable)?;
-    making.dir().keep_authority(&welcome.authority)?;
-    making.dir().keep_identity(&identity)?;
-    Ok(())
 }
 
 fn random_name() -> Result<String, Failure> {

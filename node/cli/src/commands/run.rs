@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use tokio::runtime::{Builder, Runtime};
 
+use tollbook_control::cluster::bootstrap::BootstrapError;
 use tollbook_control::node::NodeError;
 use tollbook_raft::{self as raft, StartError};
 use tollbook_storage::EngineError;
@@ -22,6 +23,12 @@ pub(super) struct ServeArgs {
     /// The node's directory
     #[arg(long, value_name = "D", env = "TOLLBOOK_DIR")]
     dir: PathBuf,
+    /// A configuration file that overrides the one in the data directory
+    #[arg(long, value_name = "FILE", env = "TOLLBOOK_CONFIG")]
+    config: Option<PathBuf>,
+    /// Create the data directory if it is empty, alone or in the cluster of `[bootstrap]`
+    #[arg(long)]
+    init: bool,
     /// Go on though this machine's clock is far from the log's; recorded
     #[arg(long)]
     accept_clock: bool,
@@ -52,16 +59,23 @@ pub(super) struct Demo {
 pub(super) fn serve(serve: ServeArgs) -> Result<Exit, Failure> {
     let ServeArgs {
         dir,
+        config,
+        init,
         accept_clock,
         frames_to,
     } = serve;
     let asked = serve::Serve {
+        config,
+        init,
         accept_clock,
         frames_to,
     };
     match runtime()?.block_on(serve::run(&dir, asked)) {
         Ok(()) => Ok(Exit::Done),
-        Err(ServeError::Dir(error)) => Err(Failure::Dir(error)),
+        Err(ServeError::Dir(error) | ServeError::Bootstrap(BootstrapError::Dir(error))) => {
+            Err(Failure::Dir(error))
+        }
+        Err(ServeError::Bootstrap(error)) => Err(failure("TB-NODE-BOOTSTRAP", Exit::Usage, error)),
         Err(ServeError::Node(error)) => Err(of_node(error)),
         Err(error) => Err(failure("TB-SERVE", Exit::Failed, error)),
     }

@@ -1,13 +1,17 @@
 //! `tollbook server …`.
 
+use std::path::{Path, PathBuf};
+
 use clap::{Args, Subcommand, ValueEnum};
 use http::Method;
 use serde::Serialize;
 use serde_json::json;
 
 use tollbook_control::admin::api::{self, HeaderReference, OnChange, ServerNew};
+use tollbook_upstream::tls::PrivateCa;
 
 use super::{Exit, Failure, NodeArgs, Output, one_of, out, warn};
+use crate::client::ClientError;
 
 mod oauth;
 mod set;
@@ -68,6 +72,9 @@ pub(super) struct Add {
     /// A network that its address must be in, as `10.0.0.0/8`; may be repeated
     #[arg(long = "network", value_name = "CIDR", conflicts_with = "stdio")]
     networks: Vec<String>,
+    /// PEM file of the private CA that issued its certificate; no other CA is trusted for it
+    #[arg(long, value_name = "F", conflicts_with = "stdio")]
+    server_ca_file: Option<PathBuf>,
     /// A changed tool is held, kept if only its texts changed, or only noted [default: hold]
     #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
     on_change: Option<OnChange>,
@@ -163,6 +170,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         transport: add.transport.into(),
         networks: add.networks,
         pass_headers: add.pass_headers,
+        ca: read_ca(add.server_ca_file.as_deref())?,
         on_change: add.on_change,
     };
     let server: api::Server = client.send(Method::POST, &["servers"], &new)?;
@@ -190,6 +198,12 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         ("endpoint", added.endpoint.clone()),
     ];
     out::object(output, &added, &rows)
+}
+
+/// The certificates of a CA file, without any private key that the file also holds.
+fn read_ca(file: Option<&Path>) -> Result<Option<String>, ClientError> {
+    let ca = file.map(PrivateCa::read).transpose()?;
+    Ok(ca.map(|ca| ca.pem().to_owned()))
 }
 
 fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
@@ -223,6 +237,7 @@ fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
             .on_change
             .map(|mode| ("on change", mode.name().to_owned())),
     );
+    rows.extend(server.ca.as_ref().map(|_| ("ca", "private".to_owned())));
     rows.extend(server.sign_in.clone().map(|url| ("sign-in", url)));
     if let Some(oauth) = &server.oauth {
         let said = format!(

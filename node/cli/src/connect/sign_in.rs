@@ -62,8 +62,8 @@ impl SignInClient {
         let name = tollbook_audit::hex(&Sha256::digest(target.to_string()));
         let fetcher = Fetcher::new(&trust(), ConnectRules::default(), Clock::default());
         Ok(Self {
+            fetcher: fetcher.for_server(Some(target.clone())),
             target,
-            fetcher,
             file: folder.join(format!("sign-in-{name:.32}.json")),
             tell,
         })

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 fn tollbook() -> Command {
-    let mut command = Command::new(crate::binary::path());
+    let mut command = Command::new(binary::path());
     for variable in ["TOLLBOOK_DIR", "TOLLBOOK_ADDR", "TOLLBOOK_TOKEN_FILE"] {
         command.env_remove(variable);
     }

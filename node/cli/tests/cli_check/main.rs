@@ -17,7 +17,7 @@ use std::process::{Command, Output, Stdio};
 
 /// The program, for a folder that the files are named from.
 fn check(folder: &Path, arguments: &[&str]) -> Output {
-    Command::new(crate::binary::path())
+    Command::new(binary::path())
         .args(["policy", "check"])
         .args(arguments)
         .current_dir(folder)

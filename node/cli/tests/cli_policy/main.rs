@@ -23,7 +23,7 @@ mod schema;
 mod verdicts;
 
 fn tollbook(arguments: &[&str]) -> Command {
-    let mut command = Command::new(crate::binary::path());
+    let mut command = Command::new(binary::path());
     command.args(arguments).stdin(Stdio::null());
     command
 }

@@ -76,7 +76,7 @@ fn shell(commands: &str, dir: &Path) -> Output {
     // What is still running when the shell ends would keep the test waiting for its output.
     let script =
         format!("set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{commands}");
-    let program = crate::binary::path();
+    let program = binary::path();
     let programs = program.parent().expect("a program stands in a directory");
     let path = std::env::var("PATH").unwrap_or_default();
     let mut shell = Command::new("timeout");

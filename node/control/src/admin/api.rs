@@ -7,6 +7,7 @@ mod cluster;
 mod console;
 mod credentials;
 mod oauth;
+mod operate;
 mod server;
 mod tools;
 
@@ -26,13 +27,16 @@ pub use self::oauth::{
     BrowserAnswer, ConnectBegun, Disconnected, NotRevoked, OAuthConnection, OwnerAccount,
     RulesInForce, SignIn,
 };
+pub use self::operate::{BackupRecorded, ClusterHealth, Diagnoses, NodeHealth};
 pub use self::server::Server;
 pub use self::tools::{
     Acceptance, AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed, RoleHolder, RoleNew,
     RoleRotation, ServerTool, ServerTools,
 };
 pub use crate::cluster::status::{BookReach, SyncTimes};
+pub use crate::doctor::{Diagnosis, DiagnosisLevel};
 pub use crate::rehearsal::report::{Rehearsal, RehearsedCall, RehearsedCalls};
+pub use crate::reload::{Reloaded, SettingInUse, SettingsInUse};
 pub use tollbook_state::command::{OnChange, SecondPerson, StaffRole};
 
 /// A header, or a variable, by reference; never a secret itself.
@@ -134,6 +138,9 @@ pub struct ServerNew {
     /// Names of the clients' headers that go along to an URL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pass_headers: Vec<String>,
+    /// PEM certificates of the only CAs that are trusted for it; absent: the node's own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
     /// What happens when its tools change; absent: `hold` for a new server, else as before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_change: Option<OnChange>,

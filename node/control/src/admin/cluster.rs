@@ -220,7 +220,7 @@ fn role(status: &MemberStatus, id: NodeId, member: &Member) -> ClusterRole {
 }
 
 /// What the nodes said of themselves, and of one that said nothing what is known of it.
-fn shown(plane: &Plane, told: &BTreeMap<NodeId, NodeReport>) -> ClusterStatus {
+pub(super) fn shown(plane: &Plane, told: &BTreeMap<NodeId, NodeReport>) -> ClusterStatus {
     // Read last: that they answered says when they were heard, and how their clocks stand.
     let status = plane.members.status();
     let leader = status.leader.and_then(|leader| told.get(&leader));

@@ -145,7 +145,7 @@ pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Admi
         Some(_) | None => host,
     };
     let name = name.trim_matches(['[', ']']).to_ascii_lowercase();
-    let names = &plane.gate.door.names;
+    let names = plane.gate.door.names();
     let own = plane
         .identity
         .config
@@ -153,7 +153,7 @@ pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Admi
         .admin
         .host()
         .trim_matches(['[', ']']);
-    if !names.hosts.contains(&name) && !own.eq_ignore_ascii_case(&name) {
+    if !names.knows_name(&name) && !own.eq_ignore_ascii_case(&name) {
         return Err(AdminRefusal::HostUnknown);
     }
     match once(headers, &ORIGIN) {

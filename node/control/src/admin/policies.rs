@@ -64,7 +64,7 @@ pub(super) async fn read(
     request: Request,
 ) -> Result<(PolicyPut, tollbook_policy::Policy), AdminRefusal> {
     respond::check_name("policy", name)?;
-    let (limits, deadlines) = (&plane.gate.limits, &plane.gate.deadlines);
+    let (limits, deadlines) = (&plane.gate.limits, &plane.gate.deadlines());
     let bytes = respond::body(request, limits.policy_bytes, deadlines.body).await?;
     let text = String::from_utf8(bytes.into()).map_err(|_| AdminRefusal::Utf8)?;
     let labels = plane.gate.labels_beside(name).await;

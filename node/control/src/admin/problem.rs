@@ -1,8 +1,5 @@
 //! Why an admin request is refused, and how that is told: RFC 9457 with a stable code.
 
-use std::error::Error;
-use std::fmt::Write as _;
-
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -14,12 +11,14 @@ use tollbook_state::{Bound, CommandResult, NotDecided, Rejection};
 use tollbook_upstream::routes::RouteError;
 use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::vault::VaultError;
+use tollbook_upstream::with_causes;
 
 use super::api::{Finding, Problem};
 use crate::cluster::authority::AuthorityError;
 use crate::dir::DirError;
 use crate::oauth::error::OAuthError;
 use crate::oauth::rules::RulesError;
+use crate::reload::ReloadError;
 use crate::vault::RotateError;
 
 /// Why an admin request is refused.
@@ -27,6 +26,10 @@ use crate::vault::RotateError;
 pub(super) enum AdminRefusal {
     #[error("the certificates' authority was not changed everywhere; do it again")]
     Authority(#[from] AuthorityError),
+    #[error(transparent)]
+    Reload(#[from] ReloadError),
+    #[error("the time of the backup was not stored")]
+    BackupTime(#[source] DirError),
     #[error("the body did not come in time")]
     BodyLate,
     #[error("no such credential is kept: `{name}`; see `tollbook credential list`")]
@@ -306,6 +309,7 @@ impl AdminRefusal {
             Self::Sealed(_) => ("TB-ADMIN-SEALED", S::SERVICE_UNAVAILABLE),
             Self::TooOld { .. } => ("TB-ADMIN-TOO-OLD", S::CONFLICT),
             Self::Vault(_) => ("TB-ADMIN-VAULT", S::SERVICE_UNAVAILABLE),
+            Self::Reload(error) => (error.code(), S::BAD_REQUEST),
             Self::BodyLate => ("TB-ADMIN-BODY-LATE", S::REQUEST_TIMEOUT),
             Self::BookPartial => ("TB-ADMIN-BOOK-PARTIAL", S::SERVICE_UNAVAILABLE),
             Self::BodyTooLarge { .. } => ("TB-ADMIN-BODY-TOO-LARGE", S::PAYLOAD_TOO_LARGE),
@@ -321,7 +325,7 @@ impl AdminRefusal {
             Self::GrantRevoked { .. } => ("TB-ADMIN-GRANT-REVOKED", S::CONFLICT),
             Self::GrantUnknown { .. } => ("TB-ADMIN-GRANT-UNKNOWN", S::NOT_FOUND),
             Self::HostUnknown => ("TB-ADMIN-HOST", S::FORBIDDEN),
-            Self::Internal => ("TB-ADMIN-INTERNAL", S::INTERNAL_SERVER_ERROR),
+            Self::BackupTime(_) | Self::Internal => ("TB-ADMIN-INTERNAL", S::INTERNAL_SERVER_ERROR),
             Self::Json(_) => ("TB-ADMIN-JSON", S::BAD_REQUEST),
             Self::Log => ("TB-ADMIN-LOG", S::INTERNAL_SERVER_ERROR),
             Self::MethodUnknown => ("TB-ADMIN-METHOD", S::METHOD_NOT_ALLOWED),
@@ -395,24 +399,12 @@ impl AdminRefusal {
             Self::Utf8 => ("TB-ADMIN-UTF8", S::BAD_REQUEST),
         }
     }
-
-    /// What happened, why, and what to do: a person reads it, who holds an admin token.
-    fn detail(&self) -> String {
-        let mut text = self.to_string();
-        let mut cause = self.source();
-        while let Some(error) = cause {
-            // Writing into a `String` cannot fail.
-            write!(text, ": {error}").unwrap_or_default();
-            cause = error.source();
-        }
-        text
-    }
 }
 
 impl IntoResponse for AdminRefusal {
     fn into_response(self) -> Response {
         let (code, status) = self.code_and_status();
-        let detail = self.detail();
+        let detail = with_causes(&self);
         let problem = Problem {
             kind: "about:blank".to_owned(),
             title: status.canonical_reason().unwrap_or_default().to_owned(),

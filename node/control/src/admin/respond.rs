@@ -60,7 +60,7 @@ impl<T: DeserializeOwned> FromRequest<Arc<Plane>> for JsonBody<T> {
     type Rejection = AdminRefusal;
 
     async fn from_request(request: Request, plane: &Arc<Plane>) -> Result<Self, AdminRefusal> {
-        let bytes = body(request, OBJECT_BYTES_MAX, plane.gate.deadlines.body).await?;
+        let bytes = body(request, OBJECT_BYTES_MAX, plane.gate.deadlines().body).await?;
         serde_json::from_slice(&bytes)
             .map(Self)
             .map_err(AdminRefusal::Json)

@@ -11,13 +11,14 @@ pub(super) fn least_role(method: &Method, path: &str) -> StaffRole {
     match *route.split('/').collect::<Vec<_>>() {
         _ if reads && path == "/metrics" => StaffRole::Monitor,
         ["session", "links"] if method == Method::POST => StaffRole::Reader,
-        ["status" | "me" | "openapi.json"] if reads => StaffRole::Monitor,
+        ["status" | "health" | "me" | "openapi.json"] if reads => StaffRole::Monitor,
         ["admins" | "approvals" | "backup" | "cluster" | "seal"]
         | ["sign-in" | "sign-ins"]
         | ["credentials" | "grants" | "policies" | "servers"]
         | ["credentials" | "grants" | "policies" | "servers", _]
         | ["owners", _]
         | ["servers", _, "tools"]
+        | ["config" | "doctor"]
         | ["counts" | "second-person" | "usage"]
         | ["policies", _, "revisions", _]
         | ["audit", "live" | "pages" | "records" | "report"]

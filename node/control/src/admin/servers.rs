@@ -12,12 +12,13 @@ use uuid::Uuid;
 
 use tollbook_gate::survey::survey;
 use tollbook_state::command::{
-    Command, Connector, OAUTH, OnChange, ServerId, ServerPut, TOOL_CONTROL, ToolCommand, Transport,
-    Upstream, VAULT,
+    Command, Connector, OAUTH, OnChange, ServerId, ServerOption, ServerPut, TOOL_CONTROL,
+    ToolCommand, Transport, Upstream, VAULT,
 };
 use tollbook_state::{Server, State as ClusterState, limits, server_tokens};
 use tollbook_upstream::Target;
-use tollbook_upstream::routes::Route;
+use tollbook_upstream::routes::{Route, RouteError};
+use tollbook_upstream::tls::PrivateCa;
 
 use super::credentials::check_version;
 use super::guard::Actor;
@@ -26,6 +27,7 @@ use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
 use super::{Plane, api, respond};
 use crate::config::ProgramMode;
+use crate::doctor;
 use crate::oauth::broker;
 use crate::times;
 
@@ -131,16 +133,66 @@ async fn put(
     held_to: Option<u64>,
 ) -> Result<api::Server, AdminRefusal> {
     respond::check_name("server", &new.name)?;
+    let (name, on_change) = (new.name.clone(), new.on_change);
+    let upstream = upstream(plane, new)?;
+    // What the data plane could not use never gets into the book.
+    let route = Route::new(&upstream).map_err(AdminRefusal::ServerInvalid)?;
+    if upstream.ca().is_some() {
+        check_version(plane, upstream.version())?;
+    }
+    if !route.is_old() {
+        check_version(plane, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
+    }
+    let is_connected = plane.replica.read(|state| state.connector(&id).is_some());
+    if is_connected {
+        oauth_target(route)?;
+    }
+    let warnings = warnings(&upstream);
+    let put = ServerPut {
+        actor: admin.0,
+        server: id,
+        name,
+        upstream,
+        expected,
+    };
+    let server = commit(plane, put, on_change, held_to).await?;
+    Ok(api::Server {
+        warnings: [warnings, server.warnings].concat(),
+        ..server
+    })
+}
+
+/// The oldest form of a definition that can hold all of `new`.
+fn upstream(plane: &Plane, new: api::ServerNew) -> Result<Upstream, AdminRefusal> {
     let pairs =
         |list: Vec<api::HeaderReference>| list.into_iter().map(|of| (of.name, of.from)).collect();
     let is_plain = new.transport == api::Transport::Http
         && new.networks.is_empty()
-        && new.pass_headers.is_empty();
+        && new.pass_headers.is_empty()
+        && new.ca.is_none();
     let transport = match new.transport {
         api::Transport::Http => Transport::Streamable,
         api::Transport::Sse => Transport::Events,
     };
-    let upstream = match (new.url, new.program) {
+    // Parsed first, so that only certificates are stored: the text may also hold a private key.
+    let ca = new
+        .ca
+        .map(|pem| PrivateCa::parse(pem.as_bytes()))
+        .transpose();
+    let ca = ca.map_err(|fault| AdminRefusal::ServerInvalid(RouteError::Ca(fault)))?;
+    let options: Vec<_> = ca
+        .iter()
+        .map(|ca| ServerOption::Ca(ca.pem().into()))
+        .collect();
+    Ok(match (new.url, new.program) {
+        (Some(url), None) if !options.is_empty() => Upstream::Extended {
+            url,
+            headers: pairs(new.headers),
+            transport,
+            networks: new.networks,
+            passed: new.pass_headers,
+            options,
+        },
         // Members of older versions know this one.
         (Some(url), None) if is_plain => Upstream::Http {
             url,
@@ -168,28 +220,6 @@ async fn put(
             writes: program.writes,
         },
         (Some(_), Some(_)) | (None, _) => return Err(AdminRefusal::ServerShape),
-    };
-    // What the data plane could not use never gets into the book.
-    let route = Route::new(&upstream).map_err(AdminRefusal::ServerInvalid)?;
-    if !route.is_old() {
-        check_version(plane, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
-    }
-    let is_connected = plane.replica.read(|state| state.connector(&id).is_some());
-    if is_connected {
-        oauth_target(route)?;
-    }
-    let warnings = warnings(&upstream);
-    let put = ServerPut {
-        actor: admin.0,
-        server: id,
-        name: new.name,
-        upstream,
-        expected,
-    };
-    let server = commit(plane, put, new.on_change, held_to).await?;
-    Ok(api::Server {
-        warnings: [warnings, server.warnings].concat(),
-        ..server
     })
 }
 
@@ -200,7 +230,7 @@ async fn commit(
     on_change: Option<OnChange>,
     held_to: Option<u64>,
 ) -> Result<api::Server, AdminRefusal> {
-    let (id, name) = (put.server, put.name.clone());
+    let (id, name, upstream) = (put.server, put.name.clone(), put.upstream.clone());
     let command = match (on_change, check_version(plane, TOOL_CONTROL)) {
         (Some(on_change), known) => {
             known.map(|()| ToolCommand::ServerPut(put, on_change).into())?
@@ -215,7 +245,14 @@ async fn commit(
         .gate
         .tasks
         .spawn(async move { survey(&gate, id).await });
-    if let Ok(Ok(Err(reason))) = tokio::time::timeout(TOOLS_WAIT, asking).await {
+    let surveyed = tokio::time::timeout(TOOLS_WAIT, asking).await;
+    let is_listed = matches!(surveyed, Ok(Ok(Ok(()))));
+    let unreachable = if is_listed {
+        None
+    } else {
+        doctor::unreachable(&plane.gate, &name, &upstream).await
+    };
+    if let Ok(Ok(Err(reason))) = surveyed {
         tracing::info!(
             server = name,
             reason,
@@ -224,7 +261,10 @@ async fn commit(
     }
     let shown = |state: &ClusterState| {
         state.server(&id).map(|server| api::Server {
-            warnings: tool_warnings(state, server),
+            warnings: unreachable
+                .into_iter()
+                .chain(tool_warnings(state, server))
+                .collect(),
             ..shown(plane, state, server)
         })
     };
@@ -265,45 +305,29 @@ fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
         };
         pairs.iter().map(of).collect()
     };
-    let (mut transport, mut networks) = (api::Transport::Http, Vec::new());
-    let (url, headers, program) = match &server.upstream {
-        Upstream::Http { url, headers } => (Some(url.clone()), list(headers), None),
-        Upstream::Endpoint {
-            url,
-            headers,
-            transport: of_server,
-            networks: of_address,
-        }
-        | Upstream::Passing {
-            url,
-            headers,
-            transport: of_server,
-            networks: of_address,
-            ..
-        } => {
-            if *of_server == Transport::Events {
-                transport = api::Transport::Sse;
-            }
-            networks.clone_from(of_address);
-            (Some(url.clone()), list(headers), None)
-        }
-        Upstream::Program {
-            command,
-            environment,
-            writes,
-        } => {
-            let program = api::Program {
-                command: command.clone(),
-                environment: list(environment),
-                writes: writes.clone(),
-            };
-            (None, Vec::new(), Some(program))
-        }
+    let upstream = &server.upstream;
+    let program = if let Upstream::Program {
+        command,
+        environment,
+        writes,
+    } = upstream
+    {
+        Some(api::Program {
+            command: command.clone(),
+            environment: list(environment),
+            writes: writes.clone(),
+        })
+    } else {
+        None
+    };
+    let transport = match upstream.transport() {
+        Transport::Events => api::Transport::Sse,
+        Transport::Streamable => api::Transport::Http,
     };
     api::Server {
         id: Uuid::from_bytes(server.id.0).to_string(),
         name: server.name.clone(),
-        url,
+        url: upstream.url().map(str::to_owned),
         program,
         endpoint: respond::endpoint(plane, server.id),
         sign_in: plane
@@ -315,10 +339,11 @@ fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
         oauth: state
             .connector(&server.id)
             .map(|one| connection(state, server, one)),
-        headers,
+        headers: list(upstream.headers()),
         transport,
-        networks,
+        networks: upstream.networks().to_vec(),
         pass_headers: server.upstream.passed().to_vec(),
+        ca: server.upstream.ca().map(str::to_owned),
         on_change: Some(state.inventory(server.id).on_change),
         tools: state.tools_of(server.id).count(),
         held: held(state, server.id),
@@ -353,10 +378,7 @@ fn connection(
 }
 
 fn warnings(upstream: &Upstream) -> Vec<String> {
-    let (Upstream::Http { url, .. }
-    | Upstream::Endpoint { url, .. }
-    | Upstream::Passing { url, .. }) = upstream
-    else {
+    let Some(url) = upstream.url() else {
         return Vec::new();
     };
     let Ok(parsed) = Url::parse(url) else {

@@ -47,7 +47,12 @@ async fn apply(
     Extension(admin): Extension<Actor>,
     request: Request,
 ) -> Result<Response, AdminRefusal> {
-    let body = respond::body(request, limits::OAUTH_TEXT_BYTES, plane.gate.deadlines.body).await?;
+    let body = respond::body(
+        request,
+        limits::OAUTH_TEXT_BYTES,
+        plane.gate.deadlines().body,
+    )
+    .await?;
     let broker = &plane.broker;
     broker.people.url.as_ref().ok_or(AdminRefusal::PeopleOff)?;
     let text = str::from_utf8(&body).map_err(|_| AdminRefusal::Utf8)?;
@@ -73,7 +78,7 @@ async fn apply(
         .is_ok_and(|old| old.rules.provider == rules.provider)
     {
         broker
-            .provider_client(&Provider::new(rules, 0, &broker.fetcher))
+            .provider_client(&Provider::new(rules, 0, &broker.provider_fetcher))
             .await?;
     }
     begin_vault(&plane, &admin).await?;

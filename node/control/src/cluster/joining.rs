@@ -22,15 +22,17 @@ use tollbook_audit::note::LogKey;
 use tollbook_audit::{hex, unhex, unhex_all};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::{
-    CERTIFICATE_LIFE, JoinError, JoinHook, MemberChange, Members, NodeId, Peer, PeerKey, ProvedKey,
-    Replica, ask_to_join,
+    Authority, CERTIFICATE_LIFE, CertError, Fingerprint, JoinError, JoinHook, MemberChange,
+    Members, NodeId, Peer, PeerIdentity, PeerKey, ProvedKey, Replica, ask_to_join, cluster_id,
 };
 use tollbook_state::command::{Command, Join, JoinTokenId, SPEAKS, VAULT};
 use tollbook_state::{CommandResult, JoinRefusal, State};
 use tollbook_upstream::clock::Clock;
 
 use crate::cluster::join_token::Invitation;
-use crate::dir::ClusterKeys;
+use crate::cluster::secret::{self, ClusterSecret, SecretAdmission};
+use crate::config::Config;
+use crate::dir::{ClusterKeys, Dir, DirError, Making};
 use crate::identity::Identity;
 
 /// Version of request and answer.
@@ -144,7 +146,7 @@ pub enum JoiningError {
     },
     /// The node's own key does not sign.
     #[error("the node's key cannot be used")]
-    Key(#[from] tollbook_raft::CertError),
+    Key(#[from] CertError),
     /// The cluster says no.
     #[error("the cluster refuses: {reason}")]
     Refused {
@@ -159,11 +161,22 @@ pub async fn ask(
     invitation: &Invitation,
     joiner: &Joiner<'_>,
 ) -> Result<Welcome, JoiningError> {
-    let proof = joiner.key.prove(&invitation.token.id())?;
+    let Invitation { token, authority } = invitation;
+    ask_with(address, *authority, (token.expose(), &token.id()), joiner).await
+}
+
+/// The same with a token or a proof of the cluster secret. The joiner's key signs `signed`.
+pub(super) async fn ask_with(
+    address: &str,
+    authority: Fingerprint,
+    (token, signed): (&str, &[u8]),
+    joiner: &Joiner<'_>,
+) -> Result<Welcome, JoiningError> {
+    let proof = joiner.key.prove(signed)?;
     let request = JoinRequest {
         v: VERSION,
         speaks: SPEAKS,
-        token: invitation.token.expose().to_owned(),
+        token: token.to_owned(),
         name: joiner.name.to_owned(),
         data: joiner.data.clone(),
         peer: joiner.peer.clone(),
@@ -174,7 +187,7 @@ pub async fn ask(
     let clock: tollbook_raft::WallClock = Arc::new(|| Clock::default().wall());
     let asked = ask_to_join(
         address,
-        invitation.authority,
+        authority,
         json_bytes(&request),
         &clock,
         JOINED_WITHIN,
@@ -190,6 +203,30 @@ pub async fn ask(
         JoinAnswer::Welcomed(welcomed) => *welcomed,
     };
     welcomed.read().ok_or_else(unreadable)
+}
+
+impl Welcome {
+    /// What the new member shows its peers.
+    pub fn identity(&self, key: PeerKey) -> Result<PeerIdentity, CertError> {
+        let cluster = cluster_id(&self.origin);
+        let authority = Authority::from_pem(cluster, &self.authority)?;
+        let trusted = vec![authority.certificate().clone()];
+        PeerIdentity::new(cluster, self.node.into(), key, &self.certificate, trusted)
+    }
+
+    /// Writes the new member's data directory.
+    pub fn store(
+        &self,
+        making: Making,
+        config: &mut Config,
+        identity: &PeerIdentity,
+    ) -> Result<Dir, DirError> {
+        config.node.id = self.node;
+        config.cluster.origin.clone_from(&self.origin);
+        making.dir().keep_authority(&self.authority)?;
+        making.dir().keep_identity(identity)?;
+        making.finish(config, &self.keys)
+    }
 }
 
 impl Welcomed {
@@ -218,6 +255,37 @@ pub(crate) struct Entrance {
     pub(crate) replica: Replica,
     pub(crate) members: Members,
     pub(crate) identity: Arc<Identity>,
+    /// None: this node admits by join token only.
+    secret: Option<ClusterSecret>,
+    /// Held during an admission by the secret, so that two do not compete for one place.
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Entrance {
+    /// Reads the cluster secret, if one is configured. It may be deleted once all nodes have joined.
+    pub(crate) fn new(replica: Replica, members: Members, identity: Arc<Identity>) -> Self {
+        let secret = ClusterSecret::read(&identity.config.bootstrap).unwrap_or_else(|error| {
+            tracing::info!(%error, "this node admits new members by join token only");
+            None
+        });
+        Self {
+            replica,
+            members,
+            identity,
+            secret,
+            turn: Arc::default(),
+        }
+    }
+
+    fn admission(&self) -> Result<SecretAdmission<'_>, String> {
+        Ok(SecretAdmission {
+            secret: self.secret.as_ref().ok_or(
+                "this node has no cluster secret; set `[bootstrap]` on it, or use a join token",
+            )?,
+            replica: &self.replica,
+            identity: &self.identity,
+        })
+    }
 }
 
 /// What who asks to join is told while the node starts.
@@ -230,8 +298,14 @@ pub(crate) fn hook(entrance: Entrance) -> JoinHook {
     Arc::new(move |from, request| {
         let entrance = entrance.clone();
         Box::pin(async move {
-            match let_in(&entrance, from, &request).await {
-                Ok(welcomed) => json_bytes(&welcomed),
+            let answer = match secret::Greeting::parse(&request) {
+                Some(greeting) => entrance.admission().and_then(|by| by.greet(&greeting)),
+                None => let_in(&entrance, from, &request)
+                    .await
+                    .map(|welcomed| json_bytes(&welcomed)),
+            };
+            match answer {
+                Ok(answer) => answer,
                 Err(refused) => {
                     tracing::warn!(%from, reason = refused, "a request to join was refused");
                     json_bytes(&json!({ "refused": refused }))
@@ -264,11 +338,28 @@ async fn let_in(entrance: &Entrance, from: SocketAddr, request: &[u8]) -> Result
         ));
     }
     let text = Zeroizing::new(request.token);
-    let token = Token::parse_as(TokenClass::Join, &text).map_err(|error| error.to_string())?;
-    let proved = prove(&request.public, &request.proof, &token)?;
+    let (proved, (id, hash), _turn) = if let Some(proof) = text.strip_prefix(secret::PROOF_PREFIX) {
+        let proved = prove(
+            &request.public,
+            &request.proof,
+            secret::PROOF_PREFIX.as_bytes(),
+        )?;
+        let (admission, key) = (entrance.admission()?, proved.public());
+        admission.check(&request.name, &key, proof)?;
+        let turn = entrance.turn.lock().await;
+        (
+            proved,
+            admission.place(&request.name, &key).await?,
+            Some(turn),
+        )
+    } else {
+        let token = Token::parse_as(TokenClass::Join, &text).map_err(|error| error.to_string())?;
+        let proved = prove(&request.public, &request.proof, &token.id())?;
+        (proved, (JoinTokenId(token.id()), token.hash()), None)
+    };
     let join = Join {
-        id: JoinTokenId(token.id()),
-        hash: token.hash(),
+        id,
+        hash,
         name: request.name.clone(),
         peer_address: request.peer.clone(),
         data_address: request.data.clone(),
@@ -296,11 +387,11 @@ async fn let_in(entrance: &Entrance, from: SocketAddr, request: &[u8]) -> Result
     welcome(entrance, (number, speaks), &proved).map_err(|error| error.to_string())
 }
 
-fn prove(public: &str, proof: &str, token: &Token) -> Result<ProvedKey, String> {
+fn prove(public: &str, proof: &str, signed: &[u8]) -> Result<ProvedKey, String> {
     let malformed = || "the request's key cannot be read".to_owned();
     let public = unhex(public).ok_or_else(malformed)?;
     let proof = unhex_all(proof).ok_or_else(malformed)?;
-    ProvedKey::check(public, &token.id(), &proof)
+    ProvedKey::check(public, signed, &proof)
         .map_err(|_| "the request is not signed by the key that it names".to_owned())
 }
 

@@ -18,6 +18,8 @@ use crate::identity::Identity;
 
 /// How often a member looks whether it is still known by its right address.
 const ADDRESS_CHECK_EVERY: Duration = Duration::from_secs(2);
+/// Between two requests of a new member for its vote.
+const PROMOTION_RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// How often a certificate's end is looked at.
 const RENEWAL_CHECK_EVERY: Duration = Duration::from_secs(3600);
 /// For another node to lead that was asked to.
@@ -84,6 +86,35 @@ pub(crate) async fn keep_address(
             return;
         }
     }
+}
+
+/// Asks for a vote, if `bootstrap.nodes` lists this node. The leader refuses until it has caught up.
+pub(crate) async fn promote_self(
+    identity: Arc<Identity>,
+    members: Members,
+    stopping: CancellationToken,
+) {
+    let Config {
+        bootstrap, node, ..
+    } = &identity.config;
+    if bootstrap.address_of(&node.name).is_none() {
+        return;
+    }
+    let node = NodeId::from(node.id);
+    let promoted = async {
+        while !members
+            .status()
+            .members
+            .get(&node)
+            .is_some_and(|me| me.voter)
+        {
+            if let Err(error) = members.change(MemberChange::Promote { node }).await {
+                tracing::debug!(%error, "this node is not a voter yet");
+            }
+            tokio::time::sleep(PROMOTION_RETRY_PAUSE).await;
+        }
+    };
+    stopping.run_until_cancelled(promoted).await;
 }
 
 /// Renews this node's certificate when a third of its life is left. Peers see the next one at their

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tollbook_gate::gate::Gate;
 use tollbook_raft::{AskHook, Cluster, CommitError, NodeId, Stats};
 
+use crate::config::Config;
 use crate::identity::Identity;
 use crate::times::time;
 use crate::version::SOFTWARE;
@@ -107,6 +108,12 @@ pub(crate) struct NodeReport {
     /// Why it should get no calls.
     #[serde(default)]
     pub(crate) not_ready: Vec<String>,
+    /// Its settings that should be the same on all nodes. Empty from older versions.
+    #[serde(default)]
+    pub(crate) settings: BTreeMap<String, String>,
+    /// When a backup was last made from it, in microseconds since 1970.
+    #[serde(default)]
+    pub(crate) last_backup_us: Option<u64>,
 }
 
 /// Answers other nodes' questions.
@@ -142,6 +149,8 @@ impl Probe {
             certificate_expires: time(self.identity.quic.expires()),
             calls: self.gate.calls(),
             disk_free: *self.identity.disk_free.lock(),
+            settings: shared_settings(&self.identity.active.lock().config),
+            last_backup_us: self.identity.last_backup.lock().map(|time| time.0),
             not_ready: self
                 .gate
                 .health
@@ -245,6 +254,48 @@ impl Probe {
         let to: AppliedTo = serde_json::from_slice(&answer.ok()?).ok()?;
         Some(to.applied)
     }
+}
+
+/// The settings whose difference makes a request's result depend on the node that it reaches.
+fn shared_settings(config: &Config) -> BTreeMap<String, String> {
+    const BY_VALUE: [&str; 17] = [
+        "deadlines.call",
+        "deadlines.call_max",
+        "deadlines.settle",
+        "http.allowed_origins",
+        "http.record_in_answers",
+        "limits.body_bytes",
+        "limits.event_bytes",
+        "limits.head_bytes",
+        "limits.headers",
+        "limits.policy_bytes",
+        "limits.reply_bytes",
+        "people.access_max",
+        "people.account_check",
+        "people.refresh_overlap",
+        "people.url",
+        "programs.mode",
+        "rehearsal.keep",
+    ];
+    /// Addresses and paths may differ, as long as all nodes have one or none does.
+    const BY_PRESENCE: [&str; 4] = [
+        "people.ca_file",
+        "people.listen",
+        "tls.certificate",
+        "upstream.ca_file",
+    ];
+    let shared = config.values().filter_map(|(key, value)| {
+        let key = key.to_string();
+        let value = if BY_PRESENCE.contains(&&*key) {
+            value.map(|_| "set".to_owned())
+        } else if BY_VALUE.contains(&&*key) {
+            value
+        } else {
+            return None;
+        };
+        Some((key, value.unwrap_or_else(|| "not set".to_owned())))
+    });
+    shared.collect()
 }
 
 fn encode(question: StatusQuestion) -> Bytes {

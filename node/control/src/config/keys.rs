@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use super::words::{BOOTSTRAP_NODE, BOOTSTRAP_ORIGIN, PUBLIC_URL, SEAL_KEY, Words};
 use super::words::{FILE, HOST, LEVEL, LOG_ORIGIN, NAME, ORIGIN, PEOPLE_URL, PROGRAM};
-use super::words::{PUBLIC_URL, SEAL_KEY, Words};
 use super::{Address, Config, GivenValue, LogFormat, ProgramMode, read_duration, read_size};
 use super::{write_duration, write_size};
 
@@ -114,6 +114,11 @@ pub const KEYS: &[Setting] = &[
         "upstream",
         "proxy",
         SettingValue::OptionAddress(|c| &mut c.upstream.proxy),
+    ),
+    key(
+        "upstream",
+        "ca_file",
+        SettingValue::OptionText(|c| &mut c.upstream.ca_file, FILE),
     ),
     key(
         "log",
@@ -302,6 +307,11 @@ pub const KEYS: &[Setting] = &[
         SettingValue::Time(|c| &mut c.people.refresh_overlap),
     ),
     key(
+        "people",
+        "ca_file",
+        SettingValue::OptionText(|c| &mut c.people.ca_file, FILE),
+    ),
+    key(
         "rehearsal",
         "keep",
         SettingValue::Retention(|c| &mut c.rehearsal.keep),
@@ -310,6 +320,26 @@ pub const KEYS: &[Setting] = &[
         "rehearsal",
         "bytes",
         SettingValue::Size(|c| &mut c.rehearsal.bytes),
+    ),
+    key(
+        "bootstrap",
+        "origin",
+        SettingValue::Text(|c| &mut c.bootstrap.origin, BOOTSTRAP_ORIGIN),
+    ),
+    key(
+        "bootstrap",
+        "nodes",
+        SettingValue::List(|c| &mut c.bootstrap.nodes, BOOTSTRAP_NODE),
+    ),
+    key(
+        "bootstrap",
+        "secret_file",
+        SettingValue::OptionText(|c| &mut c.bootstrap.secret_file, FILE),
+    ),
+    key(
+        "bootstrap",
+        "join_token_file",
+        SettingValue::OptionText(|c| &mut c.bootstrap.join_token_file, FILE),
     ),
 ];
 
@@ -325,6 +355,16 @@ impl Setting {
     /// The environment variable that overrides it.
     pub fn variable(&self) -> String {
         format!("TOLLBOOK_{}_{}", self.section, self.name).to_ascii_uppercase()
+    }
+
+    /// Whether `config reload` can change it. All other settings need a restart.
+    pub fn is_reloadable(&self) -> bool {
+        match (self.section, self.name) {
+            ("deadlines", name) => name != "connect",
+            ("http", name) => ["allowed_hosts", "allowed_origins"].contains(&name),
+            ("tls", name) => name != "admin",
+            (section, name) => (section, name) == ("log", "level"),
+        }
     }
 
     /// Its value as TOML; none where an optional one is not set.
@@ -464,7 +504,7 @@ pub(super) fn find(section: &str, name: &str) -> Option<&'static Setting> {
         .find(|key| key.section == section && key.name == name)
 }
 
-const WANTED_COUNT: &str = "a whole number from 1 to 1048576";
+const WANTED_COUNT: &str = "a whole number from 1 to 1048576, without quotes";
 const WANTED_SIZE: &str = "a size from 1B to 1GiB, such as `4MiB`";
 
 fn address(given: &GivenValue<'_>) -> Result<Address, &'static str> {

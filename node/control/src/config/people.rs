@@ -19,6 +19,8 @@ pub struct People {
     pub account_check: Duration,
     /// For so long a refresh token that was used gets its answer again.
     pub refresh_overlap: Duration,
+    /// PEM file of CAs that are trusted for the identity provider, in addition to the system's.
+    pub ca_file: Option<String>,
 }
 
 impl Default for People {
@@ -30,17 +32,7 @@ impl Default for People {
             access_max: Duration::from_hours(24),
             account_check: Duration::from_mins(5),
             refresh_overlap: Duration::from_mins(1),
-        }
-    }
-}
-
-impl People {
-    /// The key that is needed beside those that are given.
-    pub(super) fn missing(&self) -> Option<&'static str> {
-        match (&self.listen, &self.url) {
-            (Some(listen), None) if !listen.is_loopback() => Some("people.url"),
-            (None, Some(_)) => Some("people.listen"),
-            (Some(_) | None, _) => None,
+            ca_file: None,
         }
     }
 }

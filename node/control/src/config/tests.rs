@@ -216,6 +216,31 @@ const BAD: &[(&str, &str, &str)] = &[
         "TB-CONFIG-ADDRESS",
         "its own port",
     ),
+    (
+        "[tls]\nadmin = true\n",
+        "TB-CONFIG-MISSING",
+        "toml:6: `tls.certificate` is missing",
+    ),
+    (
+        "[seal]\nkey = \"hunter2\"\n",
+        "TB-CONFIG-VALUE",
+        "`seal.key` cannot be `…`",
+    ),
+    (
+        "[bootstrap]\nnodes = [\"a:1\"]\n",
+        "TB-CONFIG-VALUE",
+        "NAME=HOST:PORT",
+    ),
+    (
+        "[bootstrap]\nnodes = [\"a=h:1\", \"b=h:2\"]\n",
+        "TB-CONFIG-MISSING",
+        "toml:6: `bootstrap.secret_file`",
+    ),
+    (
+        "[bootstrap]\nsecret_file = \"/s\"\nnodes = [\"a=h:1\", \"a=h:2\"]\n",
+        "TB-CONFIG-VALUE",
+        "toml:7: `bootstrap.nodes` cannot be `a=h:2`",
+    ),
     ("[listen\n", "TB-CONFIG-SYNTAX", "toml:5: not valid TOML"),
     ("[node]\n", "TB-CONFIG-SYNTAX", "not valid TOML"),
     (
@@ -244,7 +269,8 @@ fn a_file_without_its_identity_is_refused() {
         read("[node]\nid = 1\n").unwrap_err().code(),
         "TB-CONFIG-MISSING"
     );
-    let missing = Config::load(Path::new("/nowhere/tollbook.toml"), |_| None).unwrap_err();
+    let missing = ConfigLayers::default().file("/nowhere/tollbook.toml".as_ref());
+    let missing = missing.unwrap_err();
     assert_eq!(missing.code(), "TB-CONFIG-READ");
 }
 

@@ -16,6 +16,14 @@ pub(super) const FILE: Words = Words {
     good: |text| text.starts_with('/'),
     wanted: "an absolute path, such as `/etc/tollbook/gate.pem`",
 };
+pub(super) const BOOTSTRAP_NODE: Words = Words {
+    good: |text| super::bootstrap::member(text).is_some(),
+    wanted: "a list of NAME=HOST:PORT, such as `[\"node-1=10.0.0.1:7302\"]`",
+};
+pub(super) const BOOTSTRAP_ORIGIN: Words = Words {
+    good: |text| text.len() <= 150 && is_log_origin(text),
+    wanted: "a name without spaces or `+`, such as `acme.example`",
+};
 pub(super) const HOST: Words = Words {
     good: is_host,
     wanted: "names without a port, like `gate.example` or `::1`",

@@ -14,7 +14,7 @@ use tollbook_audit::note;
 use tollbook_raft::{Authority, CERTIFICATE_LIFE, PeerIdentity, PeerKey, cluster_id};
 use tollbook_state::command::Micros;
 
-use super::{Dir, DirError, io_error, read_secret, write_whole};
+use super::{Dir, DirError, read_secret, remove, write_whole};
 use crate::config::Config;
 
 const AUTHORITY: &str = "keys/ca.pem";
@@ -82,13 +82,13 @@ impl Dir {
     /// The cluster has gone over to it. Safe to repeat; a crash may leave the file, and then the
     /// same authority is gone over to once more.
     pub(crate) fn forget_next_authority(&self) -> Result<(), DirError> {
-        let path = self.path(NEXT_AUTHORITY);
-        match std::fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(io_error("remove", &path, error))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
+        remove(&self.path(NEXT_AUTHORITY))
+    }
+
+    /// Removes the CA and the certificate that an unfinished initialisation left.
+    pub(super) fn remove_peer_keys(&self) -> Result<(), DirError> {
+        remove(&self.path(AUTHORITY))?;
+        remove(&self.path(IDENTITY))
     }
 
     /// Makes an authority and this node's first certificate, where there is neither: for the node

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
-use tollbook_gate::door::TlsError;
 use tollbook_raft::{QuicError, StartError};
 use tollbook_state::command::SPEAKS;
 use tollbook_storage::EngineError;
 
+use crate::certificates::CertificateFault;
 use crate::dir::DirError;
 
 /// Why a node does not start. Nothing was served.
@@ -82,7 +82,7 @@ pub enum NodeError {
     /// Consensus.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// TLS towards clients.
+    /// A certificate, key or CA file.
     #[error(transparent)]
-    Tls(#[from] TlsError),
+    Tls(#[from] CertificateFault),
 }

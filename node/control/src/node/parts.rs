@@ -1,20 +1,19 @@
-//! What a node is put together from: the way to peers, consensus on its disk, its own names.
+//! What a node is put together from: the way to peers, consensus on its disk, the gateway.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::num::NonZero;
 use std::sync::Arc;
 
-use http::Uri;
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
 use tollbook_audit::layout;
-use tollbook_gate::door::{Door, Tls};
-use tollbook_gate::gate::{Build, Gate, GateParts};
+use tollbook_gate::door::Door;
+use tollbook_gate::gate::{Gate, GateParts};
 use tollbook_gate::health::Health;
-use tollbook_gate::inbound::OwnNames;
 use tollbook_gate::listen::{self, Lane, PeopleDoor, Spread};
 use tollbook_gate::request;
 use tollbook_gate::sessions::Sessions;
@@ -22,23 +21,24 @@ use tollbook_gate::sessions::session::SessionKey;
 use tollbook_raft::{Cluster, ClusterOptions, FatalFailure, JoinHook, Quic, QuicSettings};
 use tollbook_storage::{Paths, Rocks};
 use tollbook_upstream::broker::Broker;
-use tollbook_upstream::clock::Stamps;
+use tollbook_upstream::clock::{Clock, Stamps};
 use tollbook_upstream::program::Means;
 use tollbook_upstream::routes::Servers;
 use tollbook_upstream::secret::{CredentialStore, Secrets};
 use tollbook_upstream::{ConnectRules, Pool, PoolLimits, trust};
 
 use super::{NodeError, StartOptions};
+use crate::certificates::Certificates;
 use crate::cluster::membership;
 use crate::config::{Config, People, SealConfig};
-use crate::dir::Dir;
+use crate::dir::{Dir, DirError};
 use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
 use crate::oauth::fetch::Fetcher;
 use crate::oauth::store::TokenStore;
 use crate::rehearsal::kept::KeptArguments;
 use crate::vault::Vault;
-use crate::version::{COMMIT, VERSION};
+use crate::version::BUILD;
 
 /// Binds the address for peers. With port 0 it is another one at each start, and members are told.
 pub(super) async fn bind_peers(
@@ -120,68 +120,47 @@ pub(super) async fn open_cluster(
     Ok((Arc::new(cluster), Arc::new(vault)))
 }
 
-/// Loopback names, the listener's own address, the one that clients are told, and what the
-/// configuration adds.
-pub(super) fn names(config: &Config, data: SocketAddr) -> OwnNames {
-    let mut hosts: Vec<String> = ["localhost", "127.0.0.1", "::1"]
-        .map(str::to_owned)
-        .to_vec();
-    if !data.ip().is_unspecified() {
-        hosts.push(data.ip().to_string());
-    }
-    hosts.push(
-        config
-            .listen
-            .data
-            .host()
-            .trim_matches(['[', ']'])
-            .to_ascii_lowercase(),
-    );
-    let without_port = |host: &str| {
-        let name = host.rsplit_once(':').map_or(host, |(name, port)| {
-            if port.bytes().all(|byte| byte.is_ascii_digit()) {
-                name
-            } else {
-                host
-            }
-        });
-        name.trim_matches(['[', ']']).to_ascii_lowercase()
-    };
-    let public = config.http.public_url.iter();
-    let public = public.filter_map(|url| Some(url.parse::<Uri>().ok()?.host()?.to_owned()));
-    let allowed = config.http.allowed_hosts.iter().cloned();
-    hosts.extend(allowed.chain(public).map(|host| without_port(&host)));
-    OwnNames {
-        hosts,
-        origins: config.http.allowed_origins.clone(),
-    }
-}
-
-/// What clients are shown. Without it only this machine's may come, unless somebody sees to that.
-pub(super) fn tls(
+/// Without TLS only this machine's clients may connect, unless the configuration allows others.
+pub(super) fn check_plain(
     config: &Config,
     data: SocketAddr,
     admin: SocketAddr,
-) -> Result<Option<Tls>, NodeError> {
-    let tls = match (&config.tls.certificate, &config.tls.key) {
-        (Some(certificate), Some(key)) => Some(Tls::read(certificate, key)?),
-        _ => None,
-    };
-    let plain = [(data, tls.is_none()), (admin, !config.tls.admin)];
+) -> Result<(), NodeError> {
+    let plain = [
+        (data, config.tls.certificate.is_none()),
+        (admin, !config.tls.admin),
+    ];
     let open = plain
         .into_iter()
         .find(|(address, is_plain)| *is_plain && !address.ip().is_loopback());
     match open {
         Some((address, _)) if !config.http.plain_from_others => Err(NodeError::Plain { address }),
-        Some(_) | None => Ok(tls),
+        Some(_) | None => Ok(()),
     }
 }
 
-/// How clients reach the data plane.
-pub(super) fn base_url(config: &Config, data: SocketAddr, has_tls: bool) -> String {
-    let scheme = if has_tls { "https" } else { "http" };
-    let own = || format!("{scheme}://{data}");
-    config.http.public_url.clone().unwrap_or_else(own)
+/// Who this node is.
+pub(super) fn identity(
+    dir: Dir,
+    config: Config,
+    quic: Arc<Quic>,
+    clock: Clock,
+) -> Result<Identity, DirError> {
+    // Read again only for the source of each value: the caller's `config` is what runs.
+    let mut active = dir.config_layers().unwrap_or_default();
+    active.config = config.clone();
+    Ok(Identity {
+        log_key: Arc::new(dir.log_key()?),
+        last_backup: Mutex::new(dir.last_backup()),
+        dir,
+        config,
+        active: Mutex::new(active),
+        peer: quic.local_address(),
+        quic,
+        clock,
+        changes: Mutex::default(),
+        disk_free: Mutex::default(),
+    })
 }
 
 /// What judges and forwards calls, and what gets the tokens for them.
@@ -189,7 +168,7 @@ pub(super) fn gate(
     cluster: &Cluster,
     (identity, vault, people): (&Identity, &Arc<Vault>, People),
     stamps: &Arc<Stamps>,
-    (door, session_key): (Door, SessionKey),
+    (door, session_key, certificates): (Door, SessionKey, &Certificates),
     own_ports: Vec<u16>,
     arguments: &Arc<KeptArguments>,
 ) -> (Arc<Gate>, Arc<TokenBroker>) {
@@ -214,8 +193,11 @@ pub(super) fn gate(
         replica: replica.clone(),
         vault: Arc::clone(vault),
     };
-    let fetcher = Fetcher::new(&trust, limits.ways.clone(), *clock);
-    let broker = TokenBroker::new(store, fetcher, people, secrets.clone(), tasks.clone());
+    let provider_trust = trust.and(certificates.provider_ca.as_ref());
+    let trust = trust.and(certificates.upstream_ca.as_ref());
+    let fetcher = |trust| Fetcher::new(trust, limits.ways.clone(), *clock);
+    let fetchers = (fetcher(&trust), fetcher(&provider_trust));
+    let broker = TokenBroker::new(store, fetchers, people, secrets.clone(), tasks.clone());
     let means = Means {
         secrets: secrets.kept_by(Arc::clone(&broker) as Arc<dyn CredentialStore>),
         pool: Pool::new(limits, trust.config, tasks.clone(), *clock),
@@ -224,10 +206,7 @@ pub(super) fn gate(
     };
     let told = config.http.record_in_answers;
     let gate = request::gate(GateParts {
-        build: Build {
-            version: VERSION,
-            commit: COMMIT,
-        },
+        build: BUILD,
         sealer: Arc::clone(vault) as _,
         keeper: config.rehearsal.keep.map(|_| Arc::clone(arguments) as _),
         replica,
@@ -243,7 +222,7 @@ pub(super) fn gate(
         sessions: Sessions::new(config.node.id, session_key),
         door,
         limits: config.limits.clone(),
-        deadlines: config.deadlines.clone(),
+        deadlines: config.deadlines,
         clock: *clock,
         tasks,
         told: told.then(|| config.cluster.origin.as_str().into()),

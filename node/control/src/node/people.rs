@@ -1,12 +1,7 @@
 //! The people's listener of a node that starts.
 
-use std::sync::Arc;
-
 use tokio::net::TcpListener;
 use url::Url;
-
-use tollbook_gate::inbound::OwnNames;
-use tollbook_gate::listen::{PeopleDoor, Routes};
 
 use super::{NodeError, address, bind};
 use crate::config::{Config, People};
@@ -30,14 +25,4 @@ pub(super) async fn listen(config: &Config) -> Result<(Option<TcpListener>, Peop
     tracing::info!("people sign in at {url}, which this node serves on {address}");
     people.url = Some(url);
     Ok((Some(listener), people))
-}
-
-/// It goes by the names of the data listener, and by that of its own address.
-pub(super) fn door(url: String, mut names: OwnNames, routes: Routes) -> Arc<PeopleDoor> {
-    let parsed = Url::parse(&url).ok();
-    let host = parsed.as_ref().and_then(Url::host_str);
-    names
-        .hosts
-        .extend(host.map(|host| host.trim_matches(['[', ']']).to_owned()));
-    Arc::new(PeopleDoor { url, names, routes })
 }

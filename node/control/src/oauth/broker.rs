@@ -13,8 +13,10 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
+use tollbook_state::State;
 use tollbook_state::client_secret;
 use tollbook_state::command::{Connector, ServerId};
+use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{Reference, SecretError, Secrets};
 
 pub(crate) use self::account::Admission;
@@ -33,7 +35,10 @@ const TOKENS_WITHIN: Duration = Duration::from_secs(15);
 #[derive(Debug)]
 pub(crate) struct TokenBroker {
     pub(crate) store: TokenStore,
+    /// For upstream servers and their issuers.
     pub(crate) fetcher: Fetcher,
+    /// For the identity provider, which may have another private CA.
+    pub(crate) provider_fetcher: Fetcher,
     /// `[people]`, whose `url` is set wherever there is a listener.
     pub(crate) people: People,
     /// Reads a client secret that stands in a file or a variable.
@@ -57,7 +62,7 @@ pub(crate) fn settings(connector: &Connector) -> Result<ClientSettings, OAuthErr
 impl TokenBroker {
     pub(crate) fn new(
         store: TokenStore,
-        fetcher: Fetcher,
+        (fetcher, provider_fetcher): (Fetcher, Fetcher),
         people: People,
         secrets: Secrets,
         tasks: TaskTracker,
@@ -65,6 +70,7 @@ impl TokenBroker {
         Arc::new_cyclic(|this| Self {
             store,
             fetcher,
+            provider_fetcher,
             people,
             secrets,
             provider: Mutex::default(),
@@ -95,7 +101,11 @@ impl TokenBroker {
             let rules = Rules::parse(&row.text).map_err(|_| OAuthError::Unreadable {
                 what: "rules of signing in",
             })?;
-            *known = Some(Arc::new(Provider::new(rules, row.revision, &self.fetcher)));
+            *known = Some(Arc::new(Provider::new(
+                rules,
+                row.revision,
+                &self.provider_fetcher,
+            )));
         }
         known.clone().ok_or(OAuthError::NoRules)
     }
@@ -138,8 +148,17 @@ impl TokenBroker {
         if read().as_ref() != Some(&connector) {
             return Err(OAuthError::Changed);
         }
+        let upstream = |state: &State| Some(state.server(server)?.upstream.clone());
+        let route = self
+            .store
+            .replica
+            .read(upstream)
+            .and_then(|of| Route::new(&of).ok());
+        let fetcher = self
+            .fetcher
+            .for_server(route.and_then(|route| route.target().cloned()));
         Ok((
-            IssuerClient::new(&self.fetcher, settings(&connector)?, secret),
+            IssuerClient::new(&fetcher, settings(&connector)?, secret),
             connector,
         ))
     }

@@ -86,6 +86,7 @@ pub async fn discover(
 ) -> Result<IssuerClient, OAuthError> {
     check_parameters(&options.parameters)?;
     let fetcher = fetcher.reaching(&options.networks);
+    let fetcher = fetcher.for_server(Some(server.clone()));
     let url = server.to_string();
     let url = Url::parse(&url).map_err(|_| OAuthError::Address { url: shown(&url) })?;
     let published = discovery::resource(&fetcher, server).await?;

@@ -34,6 +34,8 @@ pub struct Fetcher {
     pub(super) clock: Clock,
     networks: Vec<IpNet>,
     deadline: Option<Moment>,
+    /// Addresses with its host and port are trusted by its private CA.
+    server: Option<Target>,
 }
 
 /// Whether a text names a network, as `10.0.0.0/8`.
@@ -61,6 +63,7 @@ impl Fetcher {
             clock,
             networks: Vec::new(),
             deadline: None,
+            server: None,
         }
     }
 
@@ -77,6 +80,15 @@ impl Fetcher {
         }
     }
 
+    /// The same, which uses the private CA of `server` for that server's own host and port.
+    #[must_use]
+    pub fn for_server(&self, server: Option<Target>) -> Self {
+        Self {
+            server,
+            ..self.clone()
+        }
+    }
+
     /// The same, which sends no byte and takes no answer after this moment.
     pub(super) fn until(&self, deadline: Moment) -> Self {
         Self {
@@ -89,6 +101,10 @@ impl Fetcher {
     pub(super) fn target(&self, url: &str) -> Result<Target, OAuthError> {
         let refused = || OAuthError::Address { url: shown(url) };
         let target = Target::parse(url).map_err(|_| refused())?;
+        let target = match &self.server {
+            Some(server) => target.with_ca_of(server),
+            None => target,
+        };
         let is_named = |address| {
             self.networks
                 .iter()

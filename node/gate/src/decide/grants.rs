@@ -63,13 +63,7 @@ impl Grant {
 
     /// Whether each node has the server for itself, so that a session stays where it began.
     pub(crate) fn is_served_here(&self) -> bool {
-        match self.upstream {
-            Upstream::Endpoint { transport, .. } | Upstream::Passing { transport, .. } => {
-                transport == Transport::Events
-            }
-            Upstream::Http { .. } => false,
-            Upstream::Program { .. } => true,
-        }
+        self.upstream.url().is_none() || self.upstream.transport() == Transport::Events
     }
 }
 

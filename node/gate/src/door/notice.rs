@@ -48,7 +48,7 @@ impl Door {
     /// Tells of a request that was refused for its head.
     pub(crate) fn refused(&self, refusal: &Refusal, head: &Parts) {
         if self.notices.is_due(refusal.label(), self.clock.moment()) {
-            let why = why(refusal, head, &self.names, &self.base_url);
+            let why = why(refusal, head, &self.names(), &self.base_url);
             tracing::warn!("a request was refused: {why}");
         }
     }
@@ -111,6 +111,7 @@ mod tests {
         let names = OwnNames {
             hosts: vec!["localhost".to_owned()],
             origins: Vec::new(),
+            certificate: None,
         };
         why(refusal, &head, &names, "http://localhost:7300")
     }

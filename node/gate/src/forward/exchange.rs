@@ -23,7 +23,7 @@ use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::{BOTH_FORMS, EVENTS, Forms, PROTOCOL_VERSION, is_event_stream};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::SentCredentials;
-use tollbook_upstream::{Broken, NotSent, Outgoing, ReplyBody, headers};
+use tollbook_upstream::{Broken, NotSent, Outgoing, ReplyBody, headers, with_causes};
 
 use super::judge::JudgedReply;
 use super::send::{authorize, route, send};
@@ -131,8 +131,8 @@ impl<'a> Exchange<'a> {
             is_of_call: false,
             inspector: None,
             policy: policy.map(|(_, policy)| policy),
-            deadline: now.after(gate.deadlines.call),
-            deadline_max: now.after(gate.deadlines.longest_call()),
+            deadline: now.after(gate.deadlines().call),
+            deadline_max: now.after(gate.deadlines().longest_call()),
             reply_key: None,
             position: None,
             follows: None,
@@ -403,12 +403,12 @@ impl<'a> Exchange<'a> {
 
     /// Why there is no whole reply.
     pub(super) fn trouble_of(&self, broken: &Broken) -> Trouble {
-        tracing::debug!(reason = %chain(broken), server = self.server(), "a reply broke off");
+        tracing::debug!(reason = %with_causes(broken), server = self.server(), "a reply broke off");
         match broken {
             Broken::Closed(_) | Broken::Connection(_) => Trouble::Cut,
             Broken::Ended => Trouble::Ended,
             Broken::Malformed(_) => Trouble::unreadable("something else than HTTP/1.1"),
-            Broken::TimedOut => Trouble::late(self.gate.deadlines.call),
+            Broken::TimedOut => Trouble::late(self.gate.deadlines().call),
             Broken::TooLarge { limit, bytes } => Trouble::too_large(*limit, *bytes),
             Broken::Upgraded => Trouble::unreadable("another protocol"),
         }
@@ -442,7 +442,7 @@ impl<'a> Exchange<'a> {
         let (gate, grant) = (Arc::clone(self.gate), self.grant.clone());
         self.gate.tasks.spawn(async move {
             let _place = place;
-            let send_by = gate.clock.moment().after(gate.deadlines.admit);
+            let send_by = gate.clock.moment().after(gate.deadlines().admit);
             let mut outgoing = Outgoing {
                 method: Method::POST,
                 headers,
@@ -475,7 +475,7 @@ impl<'a> Exchange<'a> {
     }
 
     fn not_sent(&self, reason: &NotSent) -> JudgedReply {
-        tracing::info!(reason = %chain(reason), server = self.server(), "a call was not sent");
+        tracing::info!(reason = %with_causes(reason), server = self.server(), "a call was not sent");
         let not_sent = |cause, refusal| JudgedReply::unsent(Status::NotSent, cause, refusal);
         let lacks = |cause, why| not_sent(cause, Refusal::Unsent { why });
         match reason {
@@ -568,16 +568,4 @@ fn without_mark(body: Bytes) -> Bytes {
         Some(rest) => body.slice_ref(rest),
         None => body,
     }
-}
-
-/// An error and its causes in one line.
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(source) = cause {
-        text.push_str(": ");
-        text.push_str(&source.to_string());
-        cause = source.source();
-    }
-    text
 }

@@ -194,7 +194,7 @@ async fn pass(exchange: &Exchange<'_>, answer: &Answer, raw: Vec<u8>) -> bool {
         return true;
     }
     let passed = answer.chunk(raw.into());
-    tokio::time::timeout(exchange.gate.deadlines.body, passed).await == Ok(true)
+    tokio::time::timeout(exchange.gate.deadlines().body, passed).await == Ok(true)
 }
 
 /// What an event on a stream of a server's own is.

@@ -33,7 +33,7 @@ pub(crate) async fn list(
     gate.health.check_quorum()?;
     let in_force = gate.policies.in_force(grant).await?;
     get_credentials(gate, grant).await?;
-    let send_by = gate.clock.moment().after(gate.deadlines.admit);
+    let send_by = gate.clock.moment().after(gate.deadlines().admit);
     let exchange = Exchange::new(gate, grant, &call).await;
     let from_first = call.message().and_then(Message::params);
     let from_first = from_first.is_none_or(|params| params.get("cursor").is_none());

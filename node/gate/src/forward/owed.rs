@@ -27,7 +27,7 @@ impl Exchange<'_> {
     /// Goes on with the stream of a call whose client has come back.
     pub(super) async fn go_on(&mut self, debt: Arc<Debt>) {
         (self.is_of_call, self.inspector) = (true, debt.inspector.clone());
-        self.follows = Some(debt.take_over(self.gate.deadlines.admit).await);
+        self.follows = Some(debt.take_over(self.gate.deadlines().admit).await);
     }
 
     /// Notes an event that the client gets: it may ask for what came after.

@@ -128,7 +128,7 @@ async fn follow_to_end(
             };
             let now = exchange.gate.clock.moment();
             if matches!(step, EventAction::Report(_)) {
-                let again = now.after(exchange.gate.deadlines.call);
+                let again = now.after(exchange.gate.deadlines().call);
                 until = until.max(again.min(exchange.deadline_max));
             }
             match step {
@@ -274,7 +274,7 @@ async fn next(
 
 /// Which deadline has passed.
 fn late(exchange: &Exchange<'_>, until: Moment) -> Trouble {
-    let deadlines = &exchange.gate.deadlines;
+    let deadlines = &exchange.gate.deadlines();
     if until == exchange.deadline_max && until != exchange.deadline {
         let (after, setting) = (deadlines.call_max, CALL_MAX);
         return Trouble::Late { after, setting };

@@ -19,7 +19,7 @@ use super::pages;
 use crate::answer::refusal::{self, Asker};
 use crate::answer::reply::{AnswerBody, Reply};
 use crate::gate::Gate;
-use crate::inbound::{OfPeople, OwnNames, RequestPath, check_head, check_host};
+use crate::inbound::{OfPeople, RequestPath, check_head, check_host};
 
 /// Answers all that is not MCP. It runs to its end, also where the client hangs up.
 pub type Routes = Box<dyn Fn(Parts, Incoming) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>;
@@ -28,8 +28,6 @@ pub type Routes = Box<dyn Fn(Parts, Incoming) -> BoxFuture<'static, Response<Byt
 pub struct PeopleDoor {
     /// Its public address, without a path.
     pub url: String,
-    /// Hosts and origins that are ours.
-    pub names: OwnNames,
     /// The authorization server.
     pub routes: Routes,
 }
@@ -65,7 +63,7 @@ impl PeopleDoor {
         *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
         request.extensions_mut().insert(OfPeople);
         let has_token = request.headers().contains_key(AUTHORIZATION);
-        let mut response = super::answer(gate, request, source, &self.names).await;
+        let mut response = super::answer(gate, request, source).await;
         if response.status() == StatusCode::UNAUTHORIZED
             && let Some(challenge) = self.challenge(named, has_token)
         {
@@ -95,8 +93,8 @@ impl PeopleDoor {
     /// `Origin` is not checked here: the consent form sends `null`, and its cookie protects it.
     async fn sign_in(&self, gate: &Gate, request: Request<Incoming>) -> Reply {
         let (head, body) = request.into_parts();
-        let page = pages::origin(&head.headers, &self.names);
-        let checked = check_head(&head).and_then(|()| check_host(&head, &self.names));
+        let page = pages::origin(&head.headers, &gate.door.names());
+        let checked = check_head(&head).and_then(|()| check_host(&head, &gate.door.names()));
         let mut reply = if let Err(refusal) = checked {
             gate.metrics.refused(&refusal);
             gate.door.refused(&refusal, &head);

@@ -29,7 +29,7 @@ use crate::decide::grants::Grant;
 use crate::decide::policies::Decided;
 use crate::decide::ruling::Ruled;
 use crate::inspect::Inspector;
-use crate::limits::{Deadlines, Limits};
+use crate::limits::{Limits, SharedDeadlines};
 use crate::record::refusals::Refusals;
 use crate::rehearsal::ArgumentKeeper;
 
@@ -135,7 +135,7 @@ pub(crate) struct Listed {
 pub(crate) struct Ledger {
     replica: Replica,
     clock: Clock,
-    deadlines: Deadlines,
+    deadlines: SharedDeadlines,
     tasks: TaskTracker,
     refusals: Refusals,
     /// The book's origin, where clients are told at which place of it their calls stand.
@@ -171,7 +171,7 @@ impl Ledger {
         replica: Replica,
         clock: Clock,
         limits: &Limits,
-        (deadlines, told, tasks): (Deadlines, Option<Arc<str>>, TaskTracker),
+        (deadlines, told, tasks): (SharedDeadlines, Option<Arc<str>>, TaskTracker),
         keeper: Option<Arc<dyn ArgumentKeeper>>,
     ) -> Self {
         Self {
@@ -400,7 +400,7 @@ impl Ledger {
             shown_hash: listed.shown_hash,
         };
         let commit = self.replica.commit(&Command::List(list));
-        match tokio::time::timeout(self.deadlines.outcome, commit).await {
+        match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { .. })) => Ok(()),
             Ok(Ok(CommandResult::Stale)) => Err(Refusal::Stale),
             Ok(Ok(CommandResult::Unauthorised(reason))) => {
@@ -424,7 +424,7 @@ impl Ledger {
             hash: listed.offered_hash,
         };
         let commit = self.replica.commit(&put);
-        match tokio::time::timeout(self.deadlines.outcome, commit).await {
+        match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { .. } | CommandResult::Put { .. })) => Ok(()),
             Ok(Ok(CommandResult::NotFound)) => Err(Refusal::Stale),
             Ok(Ok(_) | Err(_)) | Err(_) => Err(Refusal::NoQuorum),

@@ -146,6 +146,6 @@ async fn one(
 /// A client that takes nothing misses it; how its calls ended is on record.
 async fn pass(gate: &Gate, answer: &Answer, event: Bytes) {
     if answer.begun() {
-        drop(tokio::time::timeout(gate.deadlines.body, answer.chunk(event)).await);
+        drop(tokio::time::timeout(gate.deadlines().body, answer.chunk(event)).await);
     }
 }

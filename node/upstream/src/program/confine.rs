@@ -142,14 +142,24 @@ pub fn confine(confine: &Confine) -> Result<(), ConfineError> {
     })
 }
 
+/// Checks that this kernel can sandbox stdio servers. Restricts nothing.
+pub fn check_landlock() -> Result<(), ConfineError> {
+    let rules = required_rules().and_then(Ruleset::create);
+    rules.map(drop).map_err(ConfineError::Kernel)
+}
+
+fn required_rules() -> Result<Ruleset, RulesetError> {
+    Ruleset::default()
+        .set_compatibility(CompatLevel::HardRequirement)
+        .handle_access(AccessFs::from_all(ABI::V1))
+}
+
 /// Takes from this process, and all that it starts, what a server's program has no use for: also
 /// the right to mount, by which it would find what is hidden.
 fn restrict(confine: &Confine, hidden: bool) -> Result<(), RulesetError> {
     // Newer kernels are asked for more, and older ones give what they have.
     let newest = ABI::V6;
-    let rules = Ruleset::default()
-        .set_compatibility(CompatLevel::HardRequirement)
-        .handle_access(AccessFs::from_all(ABI::V1))?
+    let rules = required_rules()?
         .set_compatibility(CompatLevel::BestEffort)
         .handle_access(AccessFs::from_all(newest))?
         .scope(Scope::Signal)?

@@ -18,9 +18,9 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
-use super::connect::tls_config;
 use super::{Broken, NotSent, Outgoing, Pool, PoolLimits, SentRequest, Target};
 use crate::clock::{Clock, Moment};
+use crate::tls::tls_config;
 
 /// Long enough for anything that should happen.
 const LONG: Duration = Duration::from_secs(20);

@@ -4,8 +4,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
-use super::ServerId;
+use super::{ENDPOINTS, LASTING, PROGRAMS, SERVER_OPTIONS, ServerId};
 
 /// Makes or changes a server. `expected` guards against lost updates: the revision that the
 /// change was made on, 0 for a new one.
@@ -66,16 +67,103 @@ pub enum Upstream {
         /// Names of the clients' headers that it gets too.
         passed: Vec<String>,
     },
+    /// As `Passing`, with options. A new setting is a new [`ServerOption`], not a new variant here.
+    Extended {
+        /// Its address.
+        url: String,
+        /// As above.
+        headers: Vec<(String, String)>,
+        /// How messages travel.
+        transport: Transport,
+        /// As above.
+        networks: Vec<String>,
+        /// As above.
+        passed: Vec<String>,
+        /// At most one of each kind.
+        options: Vec<ServerOption>,
+    },
+}
+
+/// An optional setting of an HTTP server. Variants are only appended, each with a cluster version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServerOption {
+    /// PEM certificates of the only CAs that are trusted for this server. Each call clones the
+    /// server's definition, which this type does without copying the text.
+    Ca(SmolStr),
 }
 
 impl Upstream {
+    /// The cluster version from which all members can read it.
+    #[must_use]
+    pub const fn version(&self) -> u16 {
+        match self {
+            Self::Http { .. } => 1,
+            Self::Program { .. } => PROGRAMS,
+            Self::Endpoint { .. } => ENDPOINTS,
+            Self::Passing { .. } => LASTING,
+            Self::Extended { .. } => SERVER_OPTIONS,
+        }
+    }
+
+    /// The headers that every request to it has, each with the reference to its value.
+    #[must_use]
+    pub fn headers(&self) -> &[(String, String)] {
+        match self {
+            Self::Endpoint { headers, .. }
+            | Self::Extended { headers, .. }
+            | Self::Http { headers, .. }
+            | Self::Passing { headers, .. } => headers,
+            Self::Program { .. } => &[],
+        }
+    }
+
+    /// How messages travel to its URL.
+    #[must_use]
+    pub const fn transport(&self) -> Transport {
+        match self {
+            Self::Endpoint { transport, .. }
+            | Self::Extended { transport, .. }
+            | Self::Passing { transport, .. } => *transport,
+            Self::Http { .. } | Self::Program { .. } => Transport::Streamable,
+        }
+    }
+
+    /// The networks that its address must be in; empty: any.
+    #[must_use]
+    pub fn networks(&self) -> &[String] {
+        match self {
+            Self::Endpoint { networks, .. }
+            | Self::Extended { networks, .. }
+            | Self::Passing { networks, .. } => networks,
+            Self::Http { .. } | Self::Program { .. } => &[],
+        }
+    }
+
+    /// Its options.
+    #[must_use]
+    pub fn options(&self) -> &[ServerOption] {
+        if let Self::Extended { options, .. } = self {
+            options
+        } else {
+            &[]
+        }
+    }
+
+    /// The PEM certificates of its private CA.
+    #[must_use]
+    pub fn ca(&self) -> Option<&str> {
+        let mut all = self.options().iter();
+        all.next().map(|ServerOption::Ca(pem)| pem.as_str())
+    }
+
     /// Its address; none: it is a program.
     #[must_use]
     pub fn url(&self) -> Option<&str> {
         match self {
-            Self::Endpoint { url, .. } | Self::Http { url, .. } | Self::Passing { url, .. } => {
-                Some(url)
-            }
+            Self::Endpoint { url, .. }
+            | Self::Extended { url, .. }
+            | Self::Http { url, .. }
+            | Self::Passing { url, .. } => Some(url),
             Self::Program { .. } => None,
         }
     }
@@ -84,7 +172,7 @@ impl Upstream {
     #[must_use]
     pub fn passed(&self) -> &[String] {
         match self {
-            Self::Passing { passed, .. } => passed,
+            Self::Extended { passed, .. } | Self::Passing { passed, .. } => passed,
             Self::Endpoint { .. } | Self::Http { .. } | Self::Program { .. } => &[],
         }
     }

@@ -298,3 +298,14 @@ pub struct TaskOrigin {
     /// The policy that admitted that call.
     pub policy: PolicyDigest,
 }
+
+impl ToolCommand {
+    /// See [`super::Command::version`].
+    pub(super) fn version(&self) -> u16 {
+        if let Self::ServerPut(put, _) = self {
+            put.upstream.version().max(super::TOOL_CONTROL)
+        } else {
+            super::TOOL_CONTROL
+        }
+    }
+}

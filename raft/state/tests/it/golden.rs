@@ -15,8 +15,8 @@ use crate::{oauth, vault};
 use tollbook_state::codec::{decode_batch, encode_batch};
 use tollbook_state::command::{
     Batch, BatchId, Cause, Clear, Command, CredentialId, DayKey, EVIDENCE, GrantRotate, HANDLES,
-    Handle, IntentFrom, LASTING, List, Micros, Outcome, Refused, Resealed, Scope, ServerPut,
-    Status, TokenHash, Transport, Upstream, VAULT, VaultCommand, Window,
+    Handle, IntentFrom, LASTING, List, Micros, Outcome, Refused, Resealed, Scope, ServerOption,
+    ServerPut, Status, TokenHash, Transport, Upstream, VAULT, VaultCommand, Window,
 };
 use tollbook_state::{Payload, Pruned, State, limits};
 
@@ -363,6 +363,23 @@ fn servers(actor: &str) -> [(&'static str, Command); 3] {
                     headers: vec![("authorization".to_owned(), "env:KEY".to_owned())],
                     transport: Transport::Events,
                     networks: vec!["10.0.0.0/8".to_owned()],
+                },
+                expected: 0,
+            }),
+        ),
+        (
+            "server_put_extended",
+            Command::ServerPut(ServerPut {
+                actor: actor.to_owned(),
+                server: SERVER,
+                name: "private".to_owned(),
+                upstream: Upstream::Extended {
+                    url: "https://mcp.example/mcp".to_owned(),
+                    headers: Vec::new(),
+                    transport: Transport::Streamable,
+                    networks: Vec::new(),
+                    passed: Vec::new(),
+                    options: vec![ServerOption::Ca("PEM".into())],
                 },
                 expected: 0,
             }),

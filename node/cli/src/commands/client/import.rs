@@ -301,6 +301,7 @@ impl ImportTarget {
         });
         let new = ServerNew {
             on_change: None,
+            ca: None,
             name: server.name().to_owned(),
             url: Some(whose(server.url())),
             program: None,

@@ -1,12 +1,14 @@
 //! `tollbook server set`: what the flags say of a server changes, all else stays.
 
+use std::path::PathBuf;
+
 use clap::{Args, ValueEnum};
 use http::Method;
 
 use tollbook_control::admin::api::{self, HeaderReference, OnChange, Program, ServerNew};
 
 use super::Transport;
-use super::{Failure, NodeArgs, Output, header, one_of, show, warn};
+use super::{Failure, NodeArgs, Output, header, one_of, read_ca, show, warn};
 
 #[derive(Args, Debug)]
 #[command(
@@ -44,6 +46,9 @@ struct ServerChanges {
     /// A network that its address must be in, in place of all that it had; may be repeated
     #[arg(long = "network", value_name = "CIDR", conflicts_with = "stdio")]
     networks: Vec<String>,
+    /// PEM file of the private CA that issued its certificate; no other CA is trusted for it
+    #[arg(long, value_name = "F", conflicts_with = "stdio")]
+    server_ca_file: Option<PathBuf>,
     /// A changed tool is held, kept if only its texts changed, or only noted
     #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
     on_change: Option<OnChange>,
@@ -64,9 +69,10 @@ struct ServerChanges {
     command: Vec<String>,
 }
 
-/// What a server can have several of.
+/// What `--without` can remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum ServerListSetting {
+    Ca,
     Env,
     Header,
     Network,
@@ -79,7 +85,8 @@ pub(super) fn run(set: ServerSetArgs, output: Output) -> Result<(), Failure> {
     let path = ["servers", &*set.name];
     let server: api::Server = client.get(&path)?;
     let revision = server.revision;
-    let new = changed(set.changes, server);
+    let ca = read_ca(set.changes.server_ca_file.as_deref())?;
+    let new = changed(set.changes, ca, server);
     // Whoever changed it meanwhile is not overruled.
     let server: api::Server = client.replace(Method::PUT, &path, revision, &new)?;
     for warning in &server.warnings {
@@ -89,10 +96,11 @@ pub(super) fn run(set: ServerSetArgs, output: Output) -> Result<(), Failure> {
 }
 
 /// The whole of what the server is to be. What fits neither kind of server the node refuses.
-fn changed(set: ServerChanges, mut server: api::Server) -> ServerNew {
+fn changed(set: ServerChanges, ca: Option<String>, mut server: api::Server) -> ServerNew {
     // Another kind of server takes nothing over.
     if set.stdio {
         server.url = None;
+        server.ca = None;
         server.headers.clear();
         server.networks.clear();
         server.pass_headers.clear();
@@ -126,6 +134,7 @@ fn changed(set: ServerChanges, mut server: api::Server) -> ServerNew {
     ServerNew {
         name: set.rename.unwrap_or(server.name),
         url: set.url.or(server.url),
+        ca: ca.or_else(|| server.ca.filter(|_| !without(ServerListSetting::Ca))),
         on_change: set.on_change,
         program,
         headers: instead(

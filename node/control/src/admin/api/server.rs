@@ -36,6 +36,9 @@ pub struct Server {
     /// Names of the clients' headers that it gets too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pass_headers: Vec<String>,
+    /// PEM certificates of the only CAs that are trusted for it; absent: the node's own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
     /// What happens when its tools change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_change: Option<OnChange>,

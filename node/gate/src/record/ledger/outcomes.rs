@@ -77,7 +77,7 @@ impl Ledger {
                 inspected: inspector.take_found(),
             },
         });
-        match tokio::time::timeout(self.deadlines.outcome, commit).await {
+        match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { .. })) => Ok(()),
             Ok(Ok(other)) => {
                 tracing::warn!(?other, "an outcome was not recorded");
@@ -164,7 +164,7 @@ impl Ledger {
 
     async fn put(&self, command: &Command) -> Result<(), Refusal> {
         let commit = self.replica.commit(command);
-        match tokio::time::timeout(self.deadlines.outcome, commit).await {
+        match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Put { .. })) => Ok(()),
             Ok(Ok(_) | Err(_)) | Err(_) => Err(Refusal::Unsettled),
         }

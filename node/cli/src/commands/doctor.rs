@@ -1,0 +1,89 @@
+//! `tollbook doctor`.
+
+mod bundle;
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use tollbook_control::admin::api::{Diagnoses, Diagnosis, DiagnosisLevel};
+use tollbook_control::doctor::check_directory;
+
+use super::{Exit, Failure, NodeArgs, Output, note, out};
+use crate::client::ClientError;
+use crate::text::shown;
+
+/// Look for problems on a node, and say what to do about each
+///
+/// Checks the configuration, file modes, clocks, the disk, file descriptors, Landlock, certificates,
+/// peers, upstream servers and the age of the last backup. If the node is not running, its data
+/// directory is still checked.
+#[derive(Args, Debug)]
+#[command(after_help = "Exits with 0 if it finds nothing, and 3 otherwise.\n\n\
+                        Examples:\n  tollbook doctor --dir /var/lib/tollbook\n  \
+                        tollbook doctor --bundle support.tar.gz")]
+pub(super) struct DoctorArgs {
+    /// Also write findings, settings, metrics and the recent process log to this .tar.gz file
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
+    #[command(flatten)]
+    node: NodeArgs,
+}
+
+pub(super) fn run(asked: DoctorArgs, output: Output) -> Result<Exit, Failure> {
+    let dir = asked.node.local_dir();
+    note("checking the node, its peers and its upstream servers");
+    let answer = asked.node.client().and_then(|client| {
+        let found: Diagnoses = client.get(&["doctor"])?;
+        Ok((found.findings, Some(client)))
+    });
+    let (findings, client) = match (answer, &dir) {
+        (Ok(answer), _) => answer,
+        (Err(error @ Failure::Client(ClientError::Problem(_))), _) | (Err(error), None) => {
+            return Err(error);
+        }
+        (Err(error), Some(dir)) => {
+            let message = format!("{error}. Only the data directory was checked");
+            let silent = Diagnosis::error("node", message);
+            ([vec![silent], check_directory(dir)].concat(), None)
+        }
+    };
+    if let Some(file) = &asked.bundle {
+        bundle::write(file, &findings, client.as_ref(), dir.as_ref())?;
+        note(&format!(
+            "wrote {}; it has host and user names, but no keys, tokens or audit records",
+            file.display()
+        ));
+    }
+    let exit = if findings.is_empty() {
+        Exit::Done
+    } else {
+        Exit::Negative
+    };
+    out::verdict(exit, print(findings, output, "no problems found"))
+}
+
+/// Prints findings, or `if_none`.
+pub(super) fn print(
+    findings: Vec<Diagnosis>,
+    output: Output,
+    if_none: &str,
+) -> Result<(), Failure> {
+    match output {
+        Output::Json => out::json(&Diagnoses { findings }),
+        Output::Jsonl => findings.iter().try_for_each(out::json),
+        Output::Table if findings.is_empty() => out::line(if_none),
+        Output::Table => findings.iter().try_for_each(print_one),
+    }
+}
+
+pub(super) fn print_one(finding: &Diagnosis) -> Result<(), Failure> {
+    let level = match finding.level {
+        DiagnosisLevel::Error => "error",
+        DiagnosisLevel::Warning => "warning",
+    };
+    out::line(&shown(
+        &format!("{level}[{}]: {}", finding.check, finding.message),
+        2000,
+    ))
+}

@@ -1,0 +1,110 @@
+//! `tollbook status`.
+
+use clap::Args;
+
+use tollbook_control::admin::api::{ClusterHealth, NodeHealth};
+use tollbook_gate::units::approximate_size;
+
+use super::{Exit, Failure, NodeArgs, Output, cluster, doctor, out};
+use crate::text::shown;
+
+/// Show the health of the node and its cluster on one screen
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Exits with 0 if healthy, 3 if degraded, and 1 if the node does not answer.\n\n\
+                        Example:\n  tollbook status --dir /var/lib/tollbook"
+)]
+pub(super) struct StatusArgs {
+    #[command(flatten)]
+    node: NodeArgs,
+}
+
+pub(super) fn run(asked: StatusArgs, output: Output) -> Result<Exit, Failure> {
+    let health: ClusterHealth = asked.node.client()?.get(&["health"])?;
+    let exit = if health.degraded {
+        Exit::Negative
+    } else {
+        Exit::Done
+    };
+    let printed = match output {
+        Output::Json | Output::Jsonl => out::json(&health),
+        Output::Table => print(&health),
+    };
+    out::verdict(exit, printed)
+}
+
+fn print(health: &ClusterHealth) -> Result<(), Failure> {
+    let minute = |time: &str| format!("{:.16} UTC", time.replace('T', " "));
+    let expires = health.certificate_expires.as_deref().map(minute);
+    let last_backup = health.last_backup.as_deref().map(minute);
+    let rows = [
+        (
+            "status",
+            if health.degraded {
+                "degraded"
+            } else {
+                "healthy"
+            }
+            .to_owned(),
+        ),
+        ("node", health.node.clone()),
+        ("url", health.url.clone()),
+        (
+            "tls",
+            expires.map_or_else(
+                || "off".to_owned(),
+                |end| format!("certificate expires {end}"),
+            ),
+        ),
+        ("audit log", health.origin.clone()),
+        (
+            "records",
+            format!("{}, of which {} are signed", health.records, health.signed),
+        ),
+        (
+            "last backup",
+            last_backup.unwrap_or_else(|| "none recorded".to_owned()),
+        ),
+    ];
+    out::object(Output::Table, health, &rows)?;
+    out::line("")?;
+    let heads = [
+        "node",
+        "role",
+        "state",
+        "lag",
+        "calls",
+        "disk free",
+        "version",
+    ];
+    out::list(Output::Table, &health.nodes, &heads, row)?;
+    if !health.findings.is_empty() {
+        out::line("")?;
+    }
+    health.findings.iter().try_for_each(doctor::print_one)
+}
+
+fn row(node: &NodeHealth) -> Vec<String> {
+    let state = match (node.up, node.ready) {
+        (false, _) => "down",
+        (true, false) => "not ready",
+        (true, true) => "ready",
+    };
+    let known = [
+        node.lag.map(|lag| lag.to_string()),
+        node.calls.map(|calls| calls.to_string()),
+        node.disk_free.map(approximate_size),
+        node.version
+            .as_ref()
+            .map(|version| shown(version.trim_start_matches("tollbook "), 60)),
+    ];
+    let first = [
+        shown(&node.name, 64),
+        cluster::role(node.role).to_owned(),
+        state.to_owned(),
+    ];
+    first
+        .into_iter()
+        .chain(known.map(|cell| out::or_dash(cell.as_deref())))
+        .collect()
+}

@@ -1,0 +1,118 @@
+//! Routes for operating one node: its settings, its health and its process log.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Extension, State};
+use axum::response::Response;
+use axum::routing::{get, post};
+use http::StatusCode;
+
+use tollbook_audit::Head;
+use tollbook_state::Micros;
+
+use super::api::{BackupRecorded, ClusterHealth, Diagnoses, DiagnosisLevel, NodeHealth};
+use super::guard::Actor;
+use super::problem::AdminRefusal;
+use super::{Plane, cluster, respond};
+use crate::times::time;
+use crate::{doctor, process_log};
+
+pub(super) fn routes() -> Router<Arc<Plane>> {
+    Router::new()
+        .route("/config", get(settings))
+        .route("/config/reload", post(reload))
+        .route("/health", get(health))
+        .route("/doctor", get(diagnose))
+        .route("/process-log", get(recent_log))
+        .route("/backup/completed", post(backup_completed))
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, AdminRefusal> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_panicked| AdminRefusal::Internal)
+}
+
+async fn settings(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+    let settings = blocking(move || plane.reloader.settings()).await?;
+    respond::object(StatusCode::OK, &settings, None)
+}
+
+async fn reload(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+) -> Result<Response, AdminRefusal> {
+    let reloaded = blocking(move || plane.reloader.reload(&admin.0)).await??;
+    respond::object(StatusCode::OK, &reloaded, None)
+}
+
+async fn health(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+    let reports = plane.probe.ask_all().await;
+    let findings = doctor::quick(&plane.probe, &reports);
+    let nodes = cluster::shown(&plane, &reports).nodes.into_iter();
+    let nodes = nodes.map(|node| NodeHealth {
+        ready: node.up && node.not_ready.is_empty(),
+        name: node.name,
+        role: node.role,
+        up: node.up,
+        lag: node.lag,
+        calls: node.calls,
+        disk_free: node.disk_free,
+        version: node.version,
+    });
+    let expires = plane
+        .gate
+        .door
+        .tls()
+        .map(|tls| tls.validity().1.saturating_mul(1_000_000));
+    let last_backup = reports
+        .values()
+        .filter_map(|node| node.last_backup_us)
+        .max();
+    let signed = *plane.book.signed.borrow();
+    let health = ClusterHealth {
+        degraded: findings
+            .iter()
+            .any(|one| one.level == DiagnosisLevel::Error),
+        node: plane.identity.config.node.name.clone(),
+        origin: plane.identity.config.cluster.origin.clone(),
+        url: plane.gate.door.base_url.clone(),
+        certificate_expires: expires.map(Micros).map(time),
+        records: plane
+            .replica
+            .read(|state| state.head().map_or(0, Head::size)),
+        signed,
+        last_backup: last_backup.map(Micros).map(time),
+        nodes: nodes.collect(),
+        findings,
+    };
+    respond::object(StatusCode::OK, &health, None)
+}
+
+async fn diagnose(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+    // It syncs the disk and dials every server, so only a few may run at once.
+    let permit = Arc::clone(&plane.readers).try_acquire_owned();
+    let _permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
+    let findings = doctor::thorough(&plane.probe, &plane.reloader).await;
+    respond::object(StatusCode::OK, &Diagnoses { findings }, None)
+}
+
+async fn recent_log() -> Response {
+    respond::text(
+        StatusCode::OK,
+        "text/plain; charset=utf-8",
+        process_log::recent(),
+    )
+}
+
+/// Only the command that makes a backup knows that it is whole and verified.
+async fn backup_completed(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+    let identity = Arc::clone(&plane.identity);
+    let now = identity.clock.wall();
+    let recorded = blocking(move || identity.dir.record_backup(now)).await?;
+    recorded.map_err(AdminRefusal::BackupTime)?;
+    *plane.identity.last_backup.lock() = Some(now);
+    respond::object(StatusCode::OK, &BackupRecorded { time: time(now) }, None)
+}

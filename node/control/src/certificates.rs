@@ -1,0 +1,100 @@
+//! The certificate and CA files that a configuration names, and the host names that follow from it.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use http::Uri;
+
+use tollbook_gate::door::{Door, Tls, TlsError};
+use tollbook_gate::inbound::OwnNames;
+use tollbook_upstream::clock::Clock;
+use tollbook_upstream::tls::{PrivateCa, TlsFileError};
+
+use crate::config::Config;
+
+/// A file of `[tls]`, or a CA file, cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum CertificateFault {
+    /// The node's own certificate or key.
+    #[error(transparent)]
+    Own(#[from] TlsError),
+    /// A CA file, with the key of its setting.
+    #[error("`{0}`: {1}")]
+    Ca(&'static str, TlsFileError),
+}
+
+/// The content of those files.
+#[derive(Clone, Debug)]
+pub struct Certificates {
+    /// What clients are shown.
+    pub(crate) own: Option<Tls>,
+    pub(crate) upstream_ca: Option<PrivateCa>,
+    pub(crate) provider_ca: Option<PrivateCa>,
+}
+
+impl Certificates {
+    /// Reads them. Blocks.
+    pub fn read(config: &Config) -> Result<Self, CertificateFault> {
+        let ca = |key, file: &Option<String>| {
+            let read = file.as_ref().map(|file| PrivateCa::read(Path::new(file)));
+            read.transpose()
+                .map_err(|error| CertificateFault::Ca(key, error))
+        };
+        let files = config.tls.certificate.as_ref().zip(config.tls.key.as_ref());
+        let own = files.map(|(certificate, key)| Tls::read(certificate.as_ref(), key.as_ref()));
+        Ok(Self {
+            own: own.transpose()?,
+            upstream_ca: ca("upstream.ca_file", &config.upstream.ca_file)?,
+            provider_ca: ca("people.ca_file", &config.people.ca_file)?,
+        })
+    }
+
+    /// How clients reach a node that listens on `data`. A certificate that they would reject does
+    /// not stop the node: it may be needed for its cluster's quorum.
+    pub(crate) fn door(&self, config: &Config, data: SocketAddr, clock: Clock) -> Door {
+        let own = self.own.as_ref();
+        if let Some(Err(error)) = own.map(|tls| tls.check_acceptable(clock.wall())) {
+            tracing::error!("{error}");
+        }
+        let public_url = config.http.public_url.clone();
+        let base_url = public_url.unwrap_or_else(|| own_url(data, own));
+        Door::new(names(config, data, own.cloned()), base_url, clock)
+    }
+}
+
+/// The listener's address, or a name from the certificate if that does not cover the address.
+fn own_url(data: SocketAddr, certificate: Option<&Tls>) -> String {
+    let Some(tls) = certificate else {
+        return format!("http://{data}");
+    };
+    let is_covered = tls.covers(&data.ip().to_string());
+    match tls.dns_names().first().filter(|_| !is_covered) {
+        Some(name) => format!("https://{name}:{}", data.port()),
+        None => format!("https://{data}"),
+    }
+}
+
+/// The allowed hosts: loopback names, the listeners' addresses, the public URLs, the names in the
+/// certificate, and `http.allowed_hosts`.
+pub(crate) fn names(config: &Config, data: SocketAddr, certificate: Option<Tls>) -> OwnNames {
+    let Config { http, people, .. } = config;
+    let mut hosts = ["localhost", "127.0.0.1", "::1"]
+        .map(str::to_owned)
+        .to_vec();
+    if !data.ip().is_unspecified() {
+        hosts.push(data.ip().to_string());
+    }
+    hosts.push(config.listen.data.host().to_owned());
+    let local_sso = people.listen.iter().filter(|listen| listen.is_loopback());
+    hosts.extend(local_sso.map(|listen| listen.host().to_owned()));
+    let urls = http.public_url.iter().chain(&people.url);
+    hosts.extend(urls.filter_map(|url| Some(url.parse::<Uri>().ok()?.host()?.to_owned())));
+    hosts.extend(certificate.iter().flat_map(Tls::dns_names));
+    hosts.extend(http.allowed_hosts.iter().cloned());
+    let plain = |host: &String| host.trim_matches(['[', ']']).to_ascii_lowercase();
+    OwnNames {
+        hosts: hosts.iter().map(plain).collect(),
+        origins: http.allowed_origins.clone(),
+        certificate,
+    }
+}

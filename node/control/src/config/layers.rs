@@ -1,0 +1,287 @@
+//! Builds a [`Config`] from files and the environment, and remembers where each value came from.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::Path;
+
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+use tollbook_gate::token::Token;
+use tollbook_upstream::saved::plain;
+
+use super::{Config, ConfigError, GivenValue, KEYS, Setting, ValueOrigin, keys};
+use crate::near::nearest;
+
+/// A configuration whose later layers override its earlier ones.
+#[derive(Clone, Debug, Default)]
+pub struct ConfigLayers {
+    /// The result so far.
+    pub config: Config,
+    /// By key, for all that do not have their default.
+    sources: BTreeMap<String, ValueOrigin>,
+    /// The first file: a missing key belongs there.
+    first_file: Option<String>,
+}
+
+impl ConfigLayers {
+    /// Applies a TOML file.
+    pub fn file(self, path: &Path) -> Result<Self, ConfigError> {
+        let name = path.display().to_string();
+        let bytes = std::fs::read(path).map_err(|source| ConfigError::Read {
+            path: name.clone(),
+            source,
+        })?;
+        let bytes = plain(&bytes);
+        let text = str::from_utf8(&bytes).map_err(|error| ConfigError::Syntax {
+            place: place(&name, &bytes, error.valid_up_to()),
+            message: "the text is not UTF-8".to_owned(),
+        })?;
+        self.text(&name, text)
+    }
+
+    /// Applies the text of a file called `name`.
+    pub(super) fn text(mut self, name: &str, text: &str) -> Result<Self, ConfigError> {
+        self.first_file.get_or_insert_with(|| name.to_owned());
+        let place = |at: usize| place(name, text.as_bytes(), at);
+        let table = DeTable::parse(text).map_err(|error| ConfigError::Syntax {
+            place: place(error.span().map_or(0, |span| span.start)),
+            message: error.message().to_owned(),
+        })?;
+        for (section, body) in table.get_ref() {
+            let at = place(section.span().start);
+            let section = section.get_ref();
+            let Some(body) = body.get_ref().as_table().filter(|_| keys::section(section)) else {
+                return Err(unknown(at, "section", section, &keys::sections()));
+            };
+            for (name, value) in body {
+                let Some(key) = keys::find(section, name.get_ref()) else {
+                    let at = place(name.span().start);
+                    return Err(unknown(at, "key", name.get_ref(), &keys::names(section)));
+                };
+                let source = place(value.span().start);
+                self.set(key, &given(value.get_ref()), source, shown(value))?;
+            }
+        }
+        Ok(self)
+    }
+
+    /// Applies the variables `TOLLBOOK_<SECTION>_<KEY>`, as `variable` gives them.
+    pub fn environment(
+        mut self,
+        variable: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<Self, ConfigError> {
+        for key in KEYS {
+            let name = key.variable();
+            let Some(value) = variable(&name) else {
+                continue;
+            };
+            let text = value.to_string_lossy();
+            let given = match key.value {
+                keys::SettingValue::Count(_) | keys::SettingValue::Count32(_) => {
+                    GivenValue::Whole(&text)
+                }
+                keys::SettingValue::List(..) => GivenValue::List(
+                    text.split(',')
+                        .map(str::trim)
+                        .filter(|s| !s.is_empty())
+                        .collect(),
+                ),
+                keys::SettingValue::Switch(_) => match &*text {
+                    "true" => GivenValue::Truth(true),
+                    "false" => GivenValue::Truth(false),
+                    _ => GivenValue::Odd,
+                },
+                keys::SettingValue::Address(_)
+                | keys::SettingValue::Format(_)
+                | keys::SettingValue::Mode(_)
+                | keys::SettingValue::OptionAddress(_)
+                | keys::SettingValue::OptionBytes(_)
+                | keys::SettingValue::OptionText(..)
+                | keys::SettingValue::Retention(_)
+                | keys::SettingValue::Size(_)
+                | keys::SettingValue::Text(..)
+                | keys::SettingValue::Time(_) => GivenValue::Text(&text),
+            };
+            self.set(key, &given, ValueOrigin::Variable(name), text.to_string())?;
+        }
+        Ok(self)
+    }
+
+    fn set(
+        &mut self,
+        key: &Setting,
+        given: &GivenValue<'_>,
+        place: ValueOrigin,
+        found: String,
+    ) -> Result<(), ConfigError> {
+        let Err(wanted) = self.config.set(key, given) else {
+            self.sources.insert(key.to_string(), place);
+            return Ok(());
+        };
+        // These settings say where a secret is, so a wrong value is likely the secret itself.
+        let names_secret = ["key", "secret_file", "join_token_file"].contains(&key.name);
+        let is_hidden = names_secret || Token::parse(found.trim()).is_ok();
+        Err(ConfigError::Value {
+            place,
+            key: key.to_string(),
+            found: if is_hidden { "…".to_owned() } else { found },
+            wanted,
+        })
+    }
+
+    /// Where a key got its value; none: it has its default.
+    pub fn source(&self, key: &str) -> Option<&ValueOrigin> {
+        self.sources.get(key)
+    }
+
+    fn place_of(&self, key: &str) -> ValueOrigin {
+        self.source(key)
+            .cloned()
+            .unwrap_or_else(|| ValueOrigin::File {
+                path: self
+                    .first_file
+                    .clone()
+                    .unwrap_or_else(|| "configuration".to_owned()),
+                line: None,
+            })
+    }
+
+    /// Checks that the configuration says which node of which cluster this is.
+    pub fn with_identity(self) -> Result<Self, ConfigError> {
+        let missing = if self.config.node.id == 0 {
+            "node.id"
+        } else if self.config.cluster.origin.is_empty() {
+            "cluster.origin"
+        } else {
+            return Ok(self);
+        };
+        Err(ConfigError::Missing {
+            place: self.place_of(missing),
+            key: missing,
+        })
+    }
+
+    /// Checks the settings that depend on each other.
+    pub fn consistent(self) -> Result<Self, ConfigError> {
+        let Config {
+            listen, bootstrap, ..
+        } = &self.config;
+        if listen.data == listen.admin && listen.data.port() != 0 {
+            return Err(ConfigError::AddressTwice {
+                place: self.place_of("listen.admin"),
+                key: "listen.admin",
+                other: "listen.data",
+            });
+        }
+        if let Some((key, needed_by)) = self.missing() {
+            let place = self.place_of(needed_by);
+            return Err(ConfigError::Missing { place, key });
+        }
+        if let Some(entry) = bootstrap.repeated() {
+            return Err(ConfigError::Value {
+                place: self.place_of("bootstrap.nodes"),
+                key: "bootstrap.nodes".to_owned(),
+                found: entry.to_owned(),
+                wanted: "each name and each address once",
+            });
+        }
+        Ok(self)
+    }
+
+    /// A key that is not set, and the key that needs it.
+    fn missing(&self) -> Option<(&'static str, &'static str)> {
+        let Config {
+            tls,
+            people,
+            bootstrap,
+            ..
+        } = &self.config;
+        let has_certificate = tls.certificate.is_some();
+        let is_public = people.listen.as_ref().is_some_and(|at| !at.is_loopback());
+        let needs = [
+            (
+                has_certificate && tls.key.is_none(),
+                "tls.key",
+                "tls.certificate",
+            ),
+            (
+                tls.key.is_some() && !has_certificate,
+                "tls.certificate",
+                "tls.key",
+            ),
+            (
+                tls.admin && !has_certificate,
+                "tls.certificate",
+                "tls.admin",
+            ),
+            (
+                is_public && people.url.is_none(),
+                "people.url",
+                "people.listen",
+            ),
+            (
+                people.url.is_some() && people.listen.is_none(),
+                "people.listen",
+                "people.url",
+            ),
+            (
+                bootstrap.nodes.len() > 1 && bootstrap.secret_file.is_none(),
+                "bootstrap.secret_file",
+                "bootstrap.nodes",
+            ),
+        ];
+        let found = needs.into_iter().find(|(is_missing, ..)| *is_missing);
+        found.map(|(_, key, needed_by)| (key, needed_by))
+    }
+}
+
+/// The file and the line of byte `at`.
+fn place(name: &str, text: &[u8], at: usize) -> ValueOrigin {
+    let line_ends = text.iter().take(at).filter(|byte| **byte == b'\n');
+    ValueOrigin::File {
+        path: name.to_owned(),
+        line: Some(line_ends.count() + 1),
+    }
+}
+
+fn unknown(place: ValueOrigin, what: &'static str, found: &str, known: &[&str]) -> ConfigError {
+    let advice = match nearest(found, known.iter().copied()) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None => format!("known here: {}", known.join(", ")),
+    };
+    ConfigError::Unknown {
+        place,
+        what,
+        found: found.to_owned(),
+        advice,
+    }
+}
+
+fn given<'a>(value: &'a DeValue<'_>) -> GivenValue<'a> {
+    match value {
+        DeValue::Array(items) => {
+            let texts: Option<Vec<&str>> =
+                items.iter().map(|item| item.get_ref().as_str()).collect();
+            texts.map_or(GivenValue::Odd, GivenValue::List)
+        }
+        DeValue::Integer(whole) if whole.radix() == 10 => GivenValue::Whole(whole.as_str()),
+        DeValue::String(text) => GivenValue::Text(text),
+        DeValue::Boolean(truth) => GivenValue::Truth(*truth),
+        DeValue::Datetime(_) | DeValue::Float(_) | DeValue::Integer(_) | DeValue::Table(_) => {
+            GivenValue::Odd
+        }
+    }
+}
+
+fn shown(value: &Spanned<DeValue<'_>>) -> String {
+    match value.get_ref() {
+        DeValue::String(text) => text.to_string(),
+        DeValue::Integer(whole) => whole.as_str().to_owned(),
+        DeValue::Float(float) => float.as_str().to_owned(),
+        DeValue::Boolean(flag) => flag.to_string(),
+        DeValue::Datetime(time) => time.to_string(),
+        DeValue::Array(_) => "a list".to_owned(),
+        DeValue::Table(_) => "a table".to_owned(),
+    }
+}

@@ -1,0 +1,88 @@
+//! Which files a node's configuration is read from.
+//!
+//! `serve --config FILE` adds a file to the directory's own. The node records that file's path, so
+//! that commands which are given only the directory read the same settings.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use super::{CONFIG, Dir, DirError, io_error, read_bytes, remove, write_whole};
+use crate::config::{Config, ConfigLayers};
+
+const RECORD: &str = "config.path";
+
+/// The file that overrides the directory's `tollbook.toml`.
+#[derive(Clone, Debug)]
+pub(super) enum ConfigFile {
+    /// The one that the node was last started with, if any.
+    Recorded,
+    /// This one, or none.
+    Given(Option<PathBuf>),
+}
+
+impl Dir {
+    /// The same directory, with this file over its own configuration, or with none.
+    #[must_use]
+    pub fn with_config_file(self, file: Option<&Path>) -> Self {
+        let absolute = |file: &Path| std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+        Self {
+            config_file: ConfigFile::Given(file.map(absolute)),
+            ..self
+        }
+    }
+
+    /// Whether `init` or `join` has finished here.
+    pub fn is_initialized(&self) -> Result<bool, DirError> {
+        let path = self.path(CONFIG);
+        path.try_exists()
+            .map_err(|source| io_error("read", &path, source))
+    }
+
+    /// Reads the configuration files and the environment.
+    pub fn config(&self) -> Result<Config, DirError> {
+        Ok(self.config_layers()?.config)
+    }
+
+    /// The same, with the source of each value.
+    pub fn config_layers(&self) -> Result<ConfigLayers, DirError> {
+        let own = ConfigLayers::default().file(&self.path(CONFIG))?;
+        Ok(self.over(own)?.with_identity()?)
+    }
+
+    /// The settings of a node that has no data directory yet.
+    pub fn config_before_init(&self) -> Result<ConfigLayers, DirError> {
+        self.over(ConfigLayers::default())
+    }
+
+    fn over(&self, mut layers: ConfigLayers) -> Result<ConfigLayers, DirError> {
+        if let Some(file) = self.config_file()? {
+            layers = layers.file(&file)?;
+        }
+        Ok(layers
+            .environment(|name| std::env::var_os(name))?
+            .consistent()?)
+    }
+
+    /// The file that overrides the directory's own, if there is one.
+    pub fn config_file(&self) -> Result<Option<PathBuf>, DirError> {
+        let record = self.path(RECORD);
+        match &self.config_file {
+            ConfigFile::Given(file) => Ok(file.clone()),
+            ConfigFile::Recorded if !record.exists() => Ok(None),
+            ConfigFile::Recorded => Ok(Some(OsStr::from_bytes(&read_bytes(&record)?).into())),
+        }
+    }
+
+    /// Records the file that the node runs with. Blocks.
+    pub(crate) fn record_config_file(&self) -> Result<(), DirError> {
+        let record = self.path(RECORD);
+        match &self.config_file {
+            ConfigFile::Given(Some(file)) => {
+                write_whole(&record, file.as_os_str().as_bytes(), 0o644)
+            }
+            ConfigFile::Given(None) => remove(&record),
+            ConfigFile::Recorded => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Health checks for `tollbook status` and `tollbook doctor`. Each finding says what is wrong and
+//! what to do. A healthy node has none.
+
+mod cluster;
+mod disk;
+mod files;
+mod servers;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use tollbook_raft::NodeId;
+
+pub use self::files::{check_config, check_directory};
+pub(crate) use self::servers::unreachable;
+use crate::cluster::status::{NodeReport, Probe};
+use crate::reload::Reloader;
+
+const DAY_SECONDS: u64 = 86_400;
+
+/// One finding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Diagnosis {
+    /// How serious it is.
+    pub level: DiagnosisLevel,
+    /// The check that found it, such as `certificate`. These names are stable.
+    pub check: String,
+    /// What is wrong, and what to do.
+    pub message: String,
+}
+
+/// How serious a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DiagnosisLevel {
+    /// Calls fail, redundancy is lost, or the node would not start again.
+    Error,
+    /// Everything works, but needs attention.
+    Warning,
+}
+
+impl Diagnosis {
+    /// A finding of the level [`DiagnosisLevel::Error`].
+    pub fn error(check: &str, message: impl Into<String>) -> Self {
+        Self {
+            level: DiagnosisLevel::Error,
+            check: check.to_owned(),
+            message: message.into(),
+        }
+    }
+
+    fn warning(check: &str, message: impl Into<String>) -> Self {
+        Self {
+            level: DiagnosisLevel::Warning,
+            ..Self::error(check, message)
+        }
+    }
+}
+
+/// The checks that need only what the nodes report: cheap enough for every `status`.
+pub(crate) fn quick(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<Diagnosis> {
+    let mut found = cluster::check(probe, reports);
+    let now = probe.identity.clock.wall();
+    found.extend(
+        probe
+            .gate
+            .door
+            .tls()
+            .and_then(|tls| files::check_dates(&tls, now)),
+    );
+    found.sort_by_key(|one| one.level);
+    found
+}
+
+/// All checks, on a running node.
+pub(crate) async fn thorough(probe: &Probe, reloader: &Arc<Reloader>) -> Vec<Diagnosis> {
+    let reports = probe.ask_all().await;
+    let mut found = quick(probe, &reports);
+    let last_backup = reports
+        .values()
+        .filter_map(|node| node.last_backup_us)
+        .max();
+    let reloader = Arc::clone(reloader);
+    let local = tokio::task::spawn_blocking(move || {
+        let identity = &reloader.identity;
+        let mut found = check_directory(&identity.dir);
+        found.extend(files::check_pending(&reloader.settings()));
+        found.extend(files::check_descriptors(&identity.config));
+        found.extend(disk::check_backup(
+            &identity.dir,
+            last_backup,
+            identity.clock.wall(),
+        ));
+        found
+    });
+    let (local, servers) = tokio::join!(local, servers::check(&probe.gate));
+    let failed = "the checks of files and disk failed; see the process log";
+    let local = local.unwrap_or_else(|_panicked| vec![Diagnosis::error("node", failed)]);
+    for one in local.into_iter().chain(servers) {
+        // The certificate in use and the one in the file are usually the same.
+        if !found.contains(&one) {
+            found.push(one);
+        }
+    }
+    found.sort_by_key(|one| one.level);
+    found
+}

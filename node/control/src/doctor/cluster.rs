@@ -1,0 +1,170 @@
+//! Checks of the cluster, from what its nodes report about themselves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tollbook_raft::{Member, NodeId};
+use tollbook_state::Micros;
+
+use super::{DAY_SECONDS, Diagnosis};
+use crate::cluster::status::{NodeReport, Probe};
+use crate::times::time;
+
+/// A leader stops writing at five seconds.
+const CLOCK_MICROS_MAX: u64 = 2_000_000;
+/// Nodes renew their peer certificates ten days before the end.
+const PEER_CERTIFICATE_DAYS_MIN: u64 = 7;
+
+pub(super) fn check(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<Diagnosis> {
+    let (status, now) = (probe.cluster.status(), probe.identity.clock.wall());
+    let (mut found, mut answered) = (Vec::new(), Vec::new());
+    for (id, member) in &status.members {
+        let name = member.peer.name.as_str();
+        let Some(report) = reports.get(id) else {
+            let message = format!(
+                "node `{name}` does not answer; start it, and check that UDP reaches {}. If it is \
+                 gone for good, run `tollbook cluster remove {name}`",
+                member.peer.peer_address
+            );
+            found.push(Diagnosis::error("peers", message));
+            continue;
+        };
+        found.extend(
+            report
+                .not_ready
+                .iter()
+                .map(|reason| not_ready(name, reason)),
+        );
+        found.extend(check_clock(member));
+        found.extend(check_peer_certificate(name, report, now));
+        answered.push((name, report));
+    }
+    // A removed node is not among its own members.
+    if !status.members.contains_key(&status.node) {
+        found.push(not_ready(&probe.identity.config.node.name, "removed"));
+    }
+    let listed = probe.identity.config.bootstrap.members();
+    let is_member = |name: &str| status.members.values().any(|one| one.peer.name == name);
+    found.extend(listed.filter(|(name, _)| !is_member(name)).map(|(name, _)| {
+        let message = format!(
+            "`bootstrap.nodes` lists `{name}`, which is not a member; its process log says why"
+        );
+        Diagnosis::error("peers", message)
+    }));
+    if status.members.values().filter(|one| one.voter).count() == 2 {
+        let message = "the cluster has two voters, so it stops if either fails; add a third node";
+        found.push(Diagnosis::warning("peers", message));
+    }
+    let log_time = probe.cluster.read(tollbook_state::State::now);
+    if log_time.0.saturating_sub(now.0) > 3 * CLOCK_MICROS_MAX {
+        let message = format!(
+            "this machine's clock is behind the audit log, whose time is {}; synchronise the clock \
+             with NTP",
+            time(log_time)
+        );
+        found.push(Diagnosis::warning("clock", message));
+    }
+    found.extend(check_versions(&answered));
+    found.extend(check_settings(&answered));
+    found
+}
+
+fn not_ready(name: &str, reason: &str) -> Diagnosis {
+    let (check, why) = match reason {
+        "catching_up" => (
+            "peers",
+            "it is far behind the leader; if that lasts, check its disk and network",
+        ),
+        "clock" => ("clock", "its clock jumped; synchronise it with NTP"),
+        "disk_full" => (
+            "disk_space",
+            "its disk is nearly full; enlarge it, or run `tollbook audit prune`",
+        ),
+        "draining" => (
+            "readiness",
+            "it is drained or stopping; restart it to take calls again",
+        ),
+        "learner" => (
+            "peers",
+            "it has no vote; run `tollbook cluster promote` with its name",
+        ),
+        "no_quorum" => (
+            "peers",
+            "it reaches no quorum; start the other nodes, or see `tollbook recover --help`",
+        ),
+        "policy" => (
+            "readiness",
+            "it cannot compile an active policy; its process log names the policy",
+        ),
+        "removed" => ("peers", "it was removed from the cluster; stop it"),
+        "sealed" => (
+            "readiness",
+            "it cannot decrypt the stored credentials; see `tollbook seal status`",
+        ),
+        _ => ("readiness", "its process log says why"),
+    };
+    Diagnosis::error(
+        check,
+        format!("node `{name}` is not ready (`{reason}`): {why}"),
+    )
+}
+
+fn check_clock(member: &Member) -> Option<Diagnosis> {
+    let ahead = member.heard?.ahead_us;
+    let message = format!(
+        "the clock of node `{}` is {} ms {} this node's; synchronise both with NTP",
+        member.peer.name,
+        ahead.unsigned_abs() / 1000,
+        if ahead < 0 { "behind" } else { "ahead of" }
+    );
+    (ahead.unsigned_abs() > CLOCK_MICROS_MAX).then(|| Diagnosis::warning("clock", message))
+}
+
+fn check_peer_certificate(name: &str, report: &NodeReport, now: Micros) -> Option<Diagnosis> {
+    let soon = now
+        .0
+        .saturating_add(PEER_CERTIFICATE_DAYS_MIN * DAY_SECONDS * 1_000_000);
+    let expires = &report.certificate_expires;
+    let message = format!(
+        "the peer certificate of node `{name}` expires at {expires} and was not renewed; see its \
+         process log, or run `tollbook cluster renew-authority`"
+    );
+    // RFC 3339 times in UTC sort as text.
+    (*expires < time(Micros(soon))).then(|| Diagnosis::warning("certificate", message))
+}
+
+/// Each node with its value, if they are not all the same.
+fn differing(values: &[(&str, &str)]) -> Option<String> {
+    let distinct: BTreeSet<&str> = values.iter().map(|(_, value)| *value).collect();
+    let each = values
+        .iter()
+        .map(|(node, value)| format!("{value} on `{node}`"));
+    (distinct.len() > 1).then(|| each.collect::<Vec<_>>().join(", "))
+}
+
+fn check_versions(nodes: &[(&str, &NodeReport)]) -> Option<Diagnosis> {
+    let versions: Vec<_> = nodes
+        .iter()
+        .map(|(name, report)| (*name, &*report.software))
+        .collect();
+    let message = format!(
+        "the nodes run different versions: {}; finish the upgrade",
+        differing(&versions)?
+    );
+    Some(Diagnosis::warning("versions", message))
+}
+
+fn check_settings(nodes: &[(&str, &NodeReport)]) -> Vec<Diagnosis> {
+    let keys: BTreeSet<&String> = nodes
+        .iter()
+        .flat_map(|(_, report)| report.settings.keys())
+        .collect();
+    let check = |key: &String| {
+        let values = nodes
+            .iter()
+            .filter_map(|(name, report)| Some((*name, &**report.settings.get(key)?)));
+        let values = differing(&values.collect::<Vec<_>>())?;
+        let message = format!("`{key}` differs between nodes: {values}; set it alike on all nodes");
+        Some(Diagnosis::warning("settings", message))
+    };
+    keys.into_iter().filter_map(check).collect()
+}

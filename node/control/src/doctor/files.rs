@@ -1,0 +1,188 @@
+//! Checks of the configuration, the certificates, file modes and the process's limits. All block.
+
+use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use rustix::process::{Resource, getrlimit};
+use tracing::level_filters::LevelFilter;
+
+use tollbook_gate::door::Tls;
+use tollbook_state::Micros;
+use tollbook_storage::{Paths, Rocks};
+use tollbook_upstream::clock::Clock;
+use tollbook_upstream::program::check_landlock;
+use tollbook_upstream::tls::utc;
+use tollbook_upstream::with_causes;
+
+use super::{DAY_SECONDS, Diagnosis, disk};
+use crate::certificates::Certificates;
+use crate::config::{Config, ProgramMode};
+use crate::dir::{Dir, DirError};
+use crate::reload::SettingsInUse;
+
+/// A certificate is reported this long before its end, or in the last fifth of a shorter life.
+const RENEW_WITHIN_SECONDS: u64 = 14 * DAY_SECONDS;
+/// Descriptors for storage, peers, upstream servers and the admin API.
+const OTHER_DESCRIPTORS: u64 = 1024;
+
+/// All checks that need no running node.
+pub fn check_directory(dir: &Dir) -> Vec<Diagnosis> {
+    let of_dir = |check, error: &DirError| Diagnosis::error(check, with_causes(error));
+    let opened = Dir::open(dir.root()).map(drop);
+    if let Err(error @ (DirError::Missing { .. } | DirError::Io { .. })) = &opened {
+        return vec![of_dir("data_directory", error)];
+    }
+    let exposed = dir.exposed_secrets();
+    let mut found: Vec<_> = exposed
+        .iter()
+        .map(|error| of_dir("file_modes", error))
+        .collect();
+    let marks = [dir.check_undiverged(), dir.check_not_rolled_back()];
+    let marks = marks.iter().filter_map(|mark| mark.as_ref().err());
+    found.extend(marks.map(|error| of_dir("data_directory", error)));
+    let paths = Paths {
+        database: dir.db(),
+        segments: dir.log(),
+    };
+    if let Err(error) = Rocks::check_not_newer(&paths) {
+        found.push(Diagnosis::error("data_directory", with_causes(&error)));
+    }
+    let own_file = dir.root().join("tollbook.toml");
+    let config_files = [Some(own_file), dir.config_file().ok().flatten()];
+    let config_files = config_files.into_iter().flatten();
+    found.extend(config_files.filter_map(|file| check_mode(&file, 0o002, "changed", "o-w")));
+    match dir.config() {
+        Ok(config) => {
+            found.extend(check_config(&config));
+            let key = config.tls.key.as_ref().map(Path::new);
+            found.extend(key.and_then(|key| check_mode(key, 0o004, "read", "o=")));
+            found.extend(check_sandbox(&config));
+            found.extend(disk::check_space(dir, &config, Clock::default().wall()));
+        }
+        Err(error) => found.push(of_dir("configuration", &error)),
+    }
+    found.extend(disk::check_latency(dir));
+    found
+}
+
+/// What is wrong with a configuration that parses, or with the certificate files that it names.
+pub fn check_config(config: &Config) -> Vec<Diagnosis> {
+    let mut found = Vec::new();
+    match Certificates::read(config) {
+        Ok(read) => found.extend(
+            read.own
+                .and_then(|tls| check_dates(&tls, Clock::default().wall())),
+        ),
+        Err(error) => found.push(Diagnosis::error("certificate", error.to_string())),
+    }
+    let has_tls = config.tls.certificate.is_some();
+    let listeners = [
+        ("listen.data", Some(&config.listen.data), has_tls),
+        ("listen.admin", Some(&config.listen.admin), config.tls.admin),
+        ("people.listen", config.people.listen.as_ref(), has_tls),
+    ];
+    for (key, address, has_tls) in listeners {
+        // A host name may resolve to a loopback address; the node checks that when it starts.
+        let ip = address.and_then(|at| at.host().trim_matches(['[', ']']).parse::<IpAddr>().ok());
+        if ip.is_some_and(|ip| !ip.is_loopback()) && !has_tls && !config.http.plain_from_others {
+            let message = format!(
+                "`{key}` accepts other machines without TLS; configure `[tls]`, or set \
+                 `http.allow_plain_http_from_other_machines` behind a proxy that has TLS"
+            );
+            found.push(Diagnosis::error("configuration", message));
+        }
+    }
+    found.extend(check_log_level(&config.log.level));
+    found
+}
+
+/// The log library takes an unknown word for a module's name, and then logs nothing else.
+fn check_log_level(filter: &str) -> Option<Diagnosis> {
+    let is_level = |word: &str| word.trim().parse::<LevelFilter>().is_ok();
+    let is_module = |word: &str| word.contains(['_', ':', '[']) || word.trim() == "tollbook";
+    let wrong = filter.split(',').find(|part| match part.rsplit_once('=') {
+        Some((_, level)) => !is_level(level),
+        None => !is_level(part) && !is_module(part),
+    })?;
+    let message = format!(
+        "`log.level` has `{wrong}`, which is not a level; use `error`, `warn`, `info`, `debug` or \
+         `trace`"
+    );
+    Some(Diagnosis::warning("configuration", message))
+}
+
+pub(super) fn check_dates(tls: &Tls, now: Micros) -> Option<Diagnosis> {
+    if let Err(error) = tls.check_acceptable(now) {
+        return Some(Diagnosis::error("certificate", error.to_string()));
+    }
+    let (start, end) = tls.validity();
+    let notice = RENEW_WITHIN_SECONDS.min(end.saturating_sub(start) / 5);
+    let message = format!(
+        "the TLS certificate expires on {}; replace its file with a renewed one, which needs no \
+         restart",
+        utc(end)
+    );
+    (end.saturating_sub(now.0 / 1_000_000) < notice)
+        .then(|| Diagnosis::warning("certificate", message))
+}
+
+fn check_mode(file: &Path, forbidden: u32, verb: &str, change: &str) -> Option<Diagnosis> {
+    let mode = file.metadata().ok()?.permissions().mode();
+    let file = file.display();
+    let message = format!("`{file}` can be {verb} by every user; run `chmod {change} {file}`");
+    (mode & forbidden != 0).then(|| Diagnosis::warning("file_modes", message))
+}
+
+fn check_sandbox(config: &Config) -> Option<Diagnosis> {
+    match config.programs.mode {
+        ProgramMode::Off => None,
+        ProgramMode::Confined => check_landlock().err().map(|_| {
+            Diagnosis::error(
+                "landlock",
+                "Landlock is not available, so no stdio server can start; use Linux 5.13 or newer \
+                 with `landlock` in its `lsm=` list, and allow the `landlock_*` system calls in \
+                 the service unit or the container's seccomp profile",
+            )
+        }),
+        ProgramMode::Unconfined => Some(Diagnosis::warning(
+            "landlock",
+            "stdio servers run without a sandbox and can read this node's keys; set \
+             `programs.mode = \"confined\"`",
+        )),
+    }
+}
+
+pub(super) fn check_pending(settings: &SettingsInUse) -> Option<Diagnosis> {
+    let pending = || settings.settings.iter().filter(|one| one.pending.is_some());
+    let keys: Vec<&str> = pending().map(|one| one.key.as_str()).collect();
+    let remedy = if pending().all(|one| one.reloadable) {
+        "run `tollbook config reload`"
+    } else {
+        "restart the node"
+    };
+    let message = format!(
+        "the configuration has changes that are not applied: `{}`; {remedy}",
+        keys.join("`, `")
+    );
+    (!keys.is_empty()).then(|| Diagnosis::warning("configuration", message))
+}
+
+/// Of this process, so only the node itself can run it.
+pub(super) fn check_descriptors(config: &Config) -> Option<Diagnosis> {
+    let limit = getrlimit(Resource::Nofile).current?;
+    let needed = (config.limits.connections as u64).saturating_add(OTHER_DESCRIPTORS);
+    let open = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count) as u64;
+    let problem = if open > limit / 10 * 8 {
+        format!("the node has {open} files open, and its limit is {limit}")
+    } else if limit < needed {
+        format!("the node may open {limit} files, and `limits.connections` needs {needed}")
+    } else {
+        return None;
+    };
+    let remedy = "raise the limit (`LimitNOFILE=` in the service unit, or `ulimit -n`) and restart";
+    Some(Diagnosis::warning(
+        "descriptors",
+        format!("{problem}; {remedy}"),
+    ))
+}

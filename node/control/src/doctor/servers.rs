@@ -1,0 +1,67 @@
+//! Checks that this node can reach each upstream server. It connects, and sends no request.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+
+use tollbook_gate::gate::Gate;
+use tollbook_state::command::Upstream;
+use tollbook_upstream::routes::Route;
+use tollbook_upstream::{ConnectFailure, with_causes};
+
+use super::Diagnosis;
+use crate::config::ProgramMode;
+
+const AT_ONCE: usize = 64;
+/// For all servers together: commands wait 60 seconds for an answer.
+const CHECKED_WITHIN: Duration = Duration::from_secs(30);
+
+pub(super) async fn check(gate: &Gate) -> Vec<Diagnosis> {
+    let servers: Vec<(String, Upstream)> = gate.replica.read(|state| {
+        let all = state.servers();
+        all.map(|server| (server.name.clone(), server.upstream.clone()))
+            .collect()
+    });
+    let total = servers.len();
+    let checks = stream::iter(servers)
+        .map(|(name, upstream)| async move { unreachable(gate, &name, &upstream).await })
+        .buffer_unordered(AT_ONCE)
+        .take_until(tokio::time::sleep(CHECKED_WITHIN));
+    let mut results: Vec<Option<String>> = checks.collect().await;
+    results.sort();
+    let unchecked = total - results.len();
+    let late =
+        format!("{unchecked} servers were not checked in time; fix the others and run this again");
+    let late = (unchecked > 0).then(|| Diagnosis::warning("upstream", late));
+    let failed = results.into_iter().flatten();
+    failed
+        .map(|message| Diagnosis::error("upstream", message))
+        .chain(late)
+        .collect()
+}
+
+/// Why this node cannot reach a server, and what to do; none if it can.
+pub(crate) async fn unreachable(gate: &Gate, name: &str, upstream: &Upstream) -> Option<String> {
+    let route = match Route::new(upstream) {
+        Ok(route) => route,
+        Err(error) => return Some(format!("server `{name}`: {}", with_causes(&error))),
+    };
+    let Some(target) = route.target() else {
+        let message = format!(
+            "server `{name}` is a stdio server, and this node runs none; set `programs.mode = \
+             \"confined\"` and restart it"
+        );
+        return (gate.servers.mode() == ProgramMode::Off).then_some(message);
+    };
+    let failure = gate.servers.probe(target).await.err()?;
+    let remedy = if matches!(failure, ConnectFailure::Tls(_)) {
+        ""
+    } else {
+        "; check that it runs, its URL, DNS, the firewall and `upstream.proxy`"
+    };
+    // Without the path, which may hold a key.
+    let (host, port, why) = (target.host(), target.port(), with_causes(&failure));
+    Some(format!(
+        "server `{name}` cannot be reached at {host}:{port}: {why}{remedy}"
+    ))
+}

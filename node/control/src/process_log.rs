@@ -1,0 +1,85 @@
+//! The most recent lines of the process log, kept in memory for `tollbook doctor --bundle`.
+
+use std::collections::VecDeque;
+use std::io;
+
+use parking_lot::Mutex;
+
+use tollbook_gate::token::Token;
+
+const LINES_MAX: usize = 2000;
+const LINE_CHARS_MAX: usize = 2000;
+
+/// A process has one log, whichever nodes it runs.
+static RECENT: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
+
+/// A log writer that adds each write to [`recent`] as one line.
+#[derive(Clone, Copy, Debug)]
+pub struct RecentLog;
+
+impl io::Write for RecentLog {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let line = without_secrets(String::from_utf8_lossy(bytes).trim_end());
+        let mut recent = RECENT.lock();
+        if recent.len() == LINES_MAX {
+            recent.pop_front();
+        }
+        recent.push_back(line.chars().take(LINE_CHARS_MAX).collect());
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The lines, oldest first.
+pub(crate) fn recent() -> String {
+    RECENT
+        .lock()
+        .iter()
+        .map(|line| format!("{line}\n"))
+        .collect()
+}
+
+/// A log line that may leave the machine. Tollbook logs no secret itself, but a line can quote a
+/// stdio server's stderr (the field `words`), or a path into which a client pasted its token.
+pub fn without_secrets(line: &str) -> String {
+    let quoted = [" words=", "\"words\":"].map(|field| line.find(field));
+    let end = quoted.into_iter().flatten().min().unwrap_or(line.len());
+    let mut rest = line.get(..end).unwrap_or_default();
+    let mut kept = String::new();
+    while let Some((before, after)) = rest.find("tb").map(|at| rest.split_at(at)) {
+        let word = after.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        let (word, next) = after.split_at(word.unwrap_or(after.len()));
+        kept.push_str(before);
+        kept.push_str(if Token::parse(word).is_ok() {
+            "[token]"
+        } else {
+            word
+        });
+        rest = next;
+    }
+    kept + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tollbook_gate::token::TokenClass;
+
+    #[test]
+    fn tokens_and_a_servers_stderr_are_removed() {
+        let token = Token::generate(TokenClass::Grant).unwrap();
+        let line = format!("outbound to `/mcp/{}/`: tbg_", token.expose());
+        assert_eq!(without_secrets(&line), "outbound to `/mcp/[token]/`: tbg_");
+        assert_eq!(
+            without_secrets("ended status=1 words=\"key 7\""),
+            "ended status=1"
+        );
+        assert_eq!(
+            without_secrets(r#"{"status":1,"words":"key 7"}"#),
+            r#"{"status":1,"#
+        );
+    }
+}

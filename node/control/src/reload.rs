@@ -1,0 +1,258 @@
+//! Applies a changed configuration, or a renewed certificate, to a running node.
+//!
+//! A reload reads and checks everything first. It then applies all changes or none.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use tollbook_gate::door::Tls;
+use tollbook_gate::gate::Gate;
+use tollbook_upstream::with_causes;
+
+use crate::certificates::{CertificateFault, Certificates, names};
+use crate::config::{Config, ConfigLayers, Setting};
+use crate::dir::DirError;
+use crate::identity::Identity;
+
+/// Between two looks at the files of the certificate and its key.
+const CERTIFICATE_CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// Why a reload changed nothing.
+#[derive(Debug, thiserror::Error)]
+pub enum ReloadError {
+    /// A configuration file has an error.
+    #[error("nothing was reloaded")]
+    Files(#[from] DirError),
+    /// A certificate, key or CA file.
+    #[error("nothing was reloaded")]
+    Certificate(#[from] CertificateFault),
+    /// These settings changed, and cannot be applied to a running node.
+    #[error(
+        "nothing was reloaded, because these changes need a restart: `{}`; restart the node, or \
+         undo them and reload again",
+        .0.join("`, `")
+    )]
+    Restart(Vec<String>),
+}
+
+/// A reload that was applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reloaded {
+    /// The settings whose values changed.
+    pub changed: Vec<String>,
+}
+
+/// All settings of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingsInUse {
+    /// In the order of the reference.
+    pub settings: Vec<SettingInUse>,
+    /// Why the files cannot be read at present, if they cannot.
+    pub error: Option<String>,
+}
+
+/// One setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingInUse {
+    /// As `limits.body_bytes`.
+    pub key: String,
+    /// As TOML; none: it is not set.
+    pub value: Option<String>,
+    /// `default`, a file with its line, or an environment variable.
+    pub source: String,
+    /// Whether a reload can change it.
+    pub reloadable: bool,
+    /// What the files say now, if that differs: a value as TOML, or `not set`.
+    pub pending: Option<String>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Reloader {
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) gate: Arc<Gate>,
+    data: SocketAddr,
+    /// What is in use. Held for the whole of a reload, so that two do not interleave.
+    certificates: Mutex<Certificates>,
+    log_level: watch::Sender<String>,
+}
+
+impl ReloadError {
+    /// The stable code.
+    pub(crate) fn code(&self) -> &'static str {
+        match self {
+            Self::Files(error) => error.code(),
+            Self::Certificate(_) => "TB-NODE-TLS",
+            Self::Restart(_) => "TB-CONFIG-RESTART",
+        }
+    }
+}
+
+impl SettingsInUse {
+    /// The settings of `active`, compared with `on_disk`.
+    pub fn of(active: &ConfigLayers, on_disk: &Config) -> Self {
+        let pairs = active.config.values().zip(on_disk.values());
+        let settings = pairs.map(|((setting, value), (_, next))| {
+            let key = setting.to_string();
+            let source = active.source(&key);
+            SettingInUse {
+                source: source.map_or_else(|| "default".to_owned(), ToString::to_string),
+                reloadable: setting.is_reloadable(),
+                pending: (next != value).then(|| next.unwrap_or_else(|| "not set".to_owned())),
+                key,
+                value,
+            }
+        });
+        Self {
+            settings: settings.collect(),
+            error: None,
+        }
+    }
+}
+
+impl Reloader {
+    pub(crate) fn new(
+        identity: Arc<Identity>,
+        gate: Arc<Gate>,
+        certificates: Certificates,
+        data: SocketAddr,
+    ) -> Self {
+        Self {
+            log_level: watch::Sender::new(identity.config.log.level.clone()),
+            identity,
+            gate,
+            data,
+            certificates: Mutex::new(certificates),
+        }
+    }
+
+    /// `log.level`, for the process that writes the log.
+    pub fn log_level(&self) -> watch::Receiver<String> {
+        self.log_level.subscribe()
+    }
+
+    /// The settings in use, and how the files differ from them. Blocks.
+    pub(crate) fn settings(&self) -> SettingsInUse {
+        let active = self.identity.active.lock().clone();
+        match self.identity.dir.config() {
+            Ok(on_disk) => SettingsInUse::of(&active, &on_disk),
+            Err(error) => SettingsInUse {
+                error: Some(with_causes(&error)),
+                ..SettingsInUse::of(&active, &active.config)
+            },
+        }
+    }
+
+    /// Reads the configuration again and applies it. `by` says in the log who asked. Blocks.
+    pub fn reload(&self, by: &str) -> Result<Reloaded, ReloadError> {
+        let result = self.apply();
+        match &result {
+            Ok(Reloaded { changed }) => {
+                let changed = changed.join(", ");
+                tracing::info!(by, changed, "the configuration was reloaded");
+            }
+            Err(error) => tracing::error!(by, "{}", with_causes(error)),
+        }
+        result
+    }
+
+    fn apply(&self) -> Result<Reloaded, ReloadError> {
+        let mut in_use = self.certificates.lock();
+        let next = self.identity.dir.config_layers()?;
+        let certificates = Certificates::read(&next.config)?;
+        let active = self.identity.active.lock().config.values();
+        let differing = active
+            .zip(next.config.values())
+            .filter(|(old, new)| old.1 != new.1);
+        let changed: Vec<&Setting> = differing.map(|((key, _), _)| key).collect();
+        let restart = needing_restart(&changed, &in_use, &certificates);
+        if !restart.is_empty() {
+            return Err(ReloadError::Restart(restart));
+        }
+        // The last step that can fail.
+        self.show(&next.config, &mut in_use, certificates.own)?;
+        self.gate.set_deadlines(next.config.deadlines);
+        self.log_level.send_replace(next.config.log.level.clone());
+        *self.identity.active.lock() = next;
+        let changed = changed.iter().map(ToString::to_string).collect();
+        Ok(Reloaded { changed })
+    }
+
+    /// Shows clients `next` and the hosts of `config`. A certificate that clients accept is never
+    /// replaced by one that they reject.
+    fn show(
+        &self,
+        config: &Config,
+        in_use: &mut Certificates,
+        next: Option<Tls>,
+    ) -> Result<(), ReloadError> {
+        let now = self.identity.clock.wall();
+        if let Some((old, new)) = in_use.own.as_ref().zip(next.as_ref())
+            && old.leaf() != new.leaf()
+        {
+            if old.check_acceptable(now).is_ok() {
+                new.check_acceptable(now).map_err(CertificateFault::Own)?;
+            }
+            // Both, and before the change, so that a command never meets one that is not listed.
+            let both = [new, old].into_iter().map(|tls| tls.leaf().as_ref());
+            self.identity.dir.record_certificates(both)?;
+            tracing::info!("clients are shown the new certificate");
+        }
+        self.gate
+            .door
+            .replace(names(config, self.data, next.clone()));
+        in_use.own = next;
+        Ok(())
+    }
+
+    /// Reads the certificate again whenever its files change, until the node stops.
+    pub(crate) async fn watch_certificate(self: Arc<Self>) {
+        if self.gate.door.tls().is_none() {
+            return;
+        }
+        let (mut seen, mut last_error) = (None, String::new());
+        while !self.gate.health.stops_within(CERTIFICATE_CHECK_EVERY).await {
+            let this = Arc::clone(&self);
+            let renewed = tokio::task::spawn_blocking(move || {
+                let mut in_use = this.certificates.lock();
+                let modified = in_use.own.as_ref().map(Tls::modified);
+                if modified != seen {
+                    let next = in_use.own.as_ref().map(Tls::read_again).transpose();
+                    let config = this.identity.active.lock().config.clone();
+                    this.show(&config, &mut in_use, next.map_err(CertificateFault::Own)?)?;
+                }
+                Ok::<_, ReloadError>(modified)
+            });
+            match renewed.await {
+                Ok(Ok(modified)) => (seen, last_error) = (modified, String::new()),
+                // Tried again at the next look: the two files are written one after the other.
+                Ok(Err(error)) if with_causes(&error) != last_error => {
+                    last_error = with_causes(&error);
+                    tracing::warn!("the old certificate stays in use; {last_error}");
+                }
+                Ok(Err(_)) | Err(_) => {}
+            }
+        }
+    }
+}
+
+/// The settings that differ in a way which a running node cannot follow.
+fn needing_restart(changed: &[&Setting], old: &Certificates, new: &Certificates) -> Vec<String> {
+    let fixed = changed.iter().filter(|key| !key.is_reloadable());
+    let mut keys: Vec<String> = fixed.map(ToString::to_string).collect();
+    for (key, differs) in [
+        ("tls.certificate", old.own.is_some() != new.own.is_some()),
+        ("upstream.ca_file", old.upstream_ca != new.upstream_ca),
+        ("people.ca_file", old.provider_ca != new.provider_ca),
+    ] {
+        if differs && !keys.iter().any(|listed| listed == key) {
+            keys.push(key.to_owned());
+        }
+    }
+    keys
+}

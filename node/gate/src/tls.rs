@@ -1,0 +1,235 @@
+//! The certificate that clients are shown: loading it, its names and its dates.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{InconsistentKeys, ServerConfig};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+use webpki::{EndEntityCert, KeyUsage};
+
+use tollbook_state::Micros;
+use tollbook_upstream::tls::{TlsFileError, read_certificates, read_key, utc};
+
+/// Why a certificate cannot be shown to clients, or would be rejected by them.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// The certificate file.
+    #[error("`tls.certificate`: {0}")]
+    CertificateFile(TlsFileError),
+    /// The key file.
+    #[error("`tls.key`: {0}")]
+    KeyFile(TlsFileError),
+    /// A kind of key that the TLS library lacks.
+    #[error(
+        "the key in `{}` is of a kind that is not supported; use RSA with 2048 to 4096 bits, \
+         ECDSA with P-256 or P-384, or Ed25519",
+        .0.display()
+    )]
+    KeyKind(PathBuf),
+    /// The key belongs to no certificate of the file.
+    #[error(
+        "the key in `{}` does not belong to the certificate in `{}`; give the key that this \
+         certificate was requested with",
+        key.display(), certificate.display()
+    )]
+    Mismatch {
+        /// The certificate file.
+        certificate: PathBuf,
+        /// The key file.
+        key: PathBuf,
+    },
+    /// The key belongs to a later certificate of the file.
+    #[error(
+        "the certificates in `{}` are in the wrong order; put the server's certificate first, \
+         then the CA that issued it",
+        .0.display()
+    )]
+    Order(PathBuf),
+    /// Not X.509 version 3.
+    #[error(
+        "the first certificate in `{}` is damaged, or is not X.509 version 3; reissue it with a \
+         subject alternative name",
+        .0.display()
+    )]
+    Unreadable(PathBuf),
+    /// Only a common name.
+    #[error(
+        "the certificate in `{}` has no subject alternative name, so clients reject it; reissue it \
+         with `subjectAltName=DNS:<host>`",
+        .0.display()
+    )]
+    NoName(PathBuf),
+    /// Past its end.
+    #[error(
+        "the certificate in `{}` expired on {date}, so clients reject it; replace the file with a \
+         renewed certificate, which needs no restart",
+        path.display()
+    )]
+    Expired {
+        /// The certificate file.
+        path: PathBuf,
+        /// Its end.
+        date: String,
+    },
+    /// Before its start.
+    #[error(
+        "the certificate in `{}` is not valid before {date}, so clients reject it; check this \
+         machine's clock",
+        path.display()
+    )]
+    NotYetValid {
+        /// The certificate file.
+        path: PathBuf,
+        /// Its start.
+        date: String,
+    },
+}
+
+/// A certificate chain with its key, as the files were when they were read. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Tls {
+    config: Arc<ServerConfig>,
+    leaf: Arc<CertificateDer<'static>>,
+    files: Arc<[PathBuf; 2]>,
+    /// Seconds since 1970.
+    not_before: u64,
+    not_after: u64,
+}
+
+impl Tls {
+    /// Reads both files and checks that they belong together. Blocks.
+    pub fn read(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
+        let chain = read_certificates(certificate).map_err(TlsError::CertificateFile)?;
+        let private = read_key(key).map_err(TlsError::KeyFile)?;
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let signer = provider.key_provider.load_private_key(private);
+        let signer = signer.map_err(|_| TlsError::KeyKind(key.to_owned()))?;
+        let unreadable = || TlsError::Unreadable(certificate.to_owned());
+        let leaf = chain.first().cloned().ok_or_else(unreadable)?;
+        let fits = |one: &CertificateDer<'static>| {
+            CertifiedKey::new(vec![one.clone()], Arc::clone(&signer)).keys_match()
+        };
+        match fits(&leaf) {
+            Ok(()) => {}
+            Err(_) if chain.iter().any(|one| fits(one).is_ok()) => {
+                return Err(TlsError::Order(certificate.to_owned()));
+            }
+            Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
+                let (certificate, key) = (certificate.to_owned(), key.to_owned());
+                return Err(TlsError::Mismatch { certificate, key });
+            }
+            Err(_) => return Err(unreadable()),
+        }
+        let (not_before, not_after) = validity(&leaf);
+        let certified = SingleCertAndKey::from(CertifiedKey::new(chain, signer));
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(|_| unreadable())?
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(certified));
+        // One protocol, one reading: no client needs another.
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(Self {
+            config: Arc::new(config),
+            leaf: Arc::new(leaf),
+            files: Arc::new([certificate.to_owned(), key.to_owned()]),
+            not_before,
+            not_after,
+        })
+    }
+
+    /// Reads the same files again. Blocks.
+    pub fn read_again(&self) -> Result<Self, TlsError> {
+        let [certificate, key] = &*self.files;
+        Self::read(certificate, key)
+    }
+
+    /// When each of the two files was last modified. Blocks.
+    pub fn modified(&self) -> [Option<SystemTime>; 2] {
+        let modified = |path: &PathBuf| std::fs::metadata(path).ok()?.modified().ok();
+        self.files.each_ref().map(modified)
+    }
+
+    /// Fails if all clients would reject the certificate: for its dates, or for having no name.
+    pub fn check_acceptable(&self, now: Micros) -> Result<(), TlsError> {
+        let ([path, _], now) = ((*self.files).clone(), now.0 / 1_000_000);
+        if now > self.not_after {
+            let date = utc(self.not_after);
+            Err(TlsError::Expired { path, date })
+        } else if now < self.not_before {
+            let date = utc(self.not_before);
+            Err(TlsError::NotYetValid { path, date })
+        } else if self.has_no_name() {
+            Err(TlsError::NoName(path))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// webpki lists a certificate's names and addresses when it rejects a name.
+    fn has_no_name(&self) -> bool {
+        let leaf = EndEntityCert::try_from(&*self.leaf).ok();
+        let both = leaf.zip(ServerName::try_from("name.invalid").ok());
+        both.is_some_and(|(leaf, name)| {
+            let verdict = leaf.verify_is_valid_for_subject_name(&name);
+            matches!(verdict, Err(webpki::Error::CertNotValidForName(names)) if names.presented.is_empty())
+        })
+    }
+
+    /// The start and the end of its validity, in seconds since 1970.
+    pub fn validity(&self) -> (u64, u64) {
+        (self.not_before, self.not_after)
+    }
+
+    /// The server's own certificate.
+    pub fn leaf(&self) -> &CertificateDer<'static> {
+        &self.leaf
+    }
+
+    /// The DNS names of the certificate in lower case, without wildcard names.
+    pub fn dns_names(&self) -> Vec<String> {
+        let Ok(leaf) = EndEntityCert::try_from(&*self.leaf) else {
+            return Vec::new();
+        };
+        let exact = leaf.valid_dns_names().filter(|name| !name.starts_with('*'));
+        exact.map(str::to_ascii_lowercase).collect()
+    }
+
+    /// Whether the certificate is valid for a host name or an IP address.
+    pub fn covers(&self, host: &str) -> bool {
+        let leaf = EndEntityCert::try_from(&*self.leaf).ok();
+        let both = leaf.zip(ServerName::try_from(host).ok());
+        both.is_some_and(|(leaf, name)| leaf.verify_is_valid_for_subject_name(&name).is_ok())
+    }
+
+    /// The handshake.
+    pub async fn accept(&self, stream: TcpStream) -> std::io::Result<TlsStream<TcpStream>> {
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.config));
+        acceptor.accept(stream).await
+    }
+}
+
+/// webpki has no accessor for the dates, but names them in its errors for a time outside of them.
+fn validity(certificate: &CertificateDer<'_>) -> (u64, u64) {
+    let error_at = |seconds| {
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let leaf = EndEntityCert::try_from(certificate).ok()?;
+        let usage = KeyUsage::server_auth();
+        leaf.verify_for_usage(&[], &[], &[], time, usage, None, None)
+            .err()
+    };
+    let start = match error_at(0) {
+        Some(webpki::Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),
+        Some(_) | None => 0,
+    };
+    let end = match error_at(u64::MAX) {
+        Some(webpki::Error::CertExpired { not_after, .. }) => not_after.as_secs(),
+        Some(_) | None => u64::MAX,
+    };
+    (start, end)
+}

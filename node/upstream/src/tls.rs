@@ -1,0 +1,12 @@
+//! TLS for outgoing connections: which CAs are trusted, reading certificate files, and explaining a
+//! failed handshake.
+
+mod files;
+mod handshake;
+mod trust;
+
+pub use self::files::{TlsFileError, TlsFileFault, read_certificates, read_key};
+pub use self::handshake::{explain_handshake, utc};
+#[cfg(test)]
+pub(crate) use self::trust::tls_config;
+pub use self::trust::{PrivateCa, ServerTrust, trust};

@@ -1,0 +1,63 @@
+//! The cause of a failed TLS handshake and its remedy, in plain words.
+
+use std::io;
+
+use jiff::Timestamp;
+use rustls::{CertificateError, Error};
+
+/// Why a client's handshake failed. `name_ca` says how this caller names a private CA, such as
+/// "give its CA with `--ca-file`".
+pub fn explain_handshake(error: &io::Error, name_ca: &str) -> String {
+    let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref());
+    match of_tls {
+        Some(Error::InvalidCertificate(fault)) => certificate(fault, name_ca),
+        Some(Error::InvalidMessage(_)) => {
+            "the port does not speak TLS; check the port, or use `http://`".to_owned()
+        }
+        Some(Error::PeerIncompatible(_) | Error::AlertReceived(_)) => format!(
+            "{error}; the server must offer TLS 1.2 or 1.3 with a modern cipher suite, and must \
+             not require a client certificate"
+        ),
+        Some(_) | None => format!("{error}; check that the port speaks TLS"),
+    }
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the rare faults keep the library's words"
+)]
+fn certificate(fault: &CertificateError, name_ca: &str) -> String {
+    match fault {
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
+            "the issuer of its certificate is not trusted; {name_ca}, and check that the server \
+             sends its intermediate certificates"
+        ),
+        CertificateError::ExpiredContext { not_after, .. } => format!(
+            "its certificate expired on {}; renew it",
+            utc(not_after.as_secs())
+        ),
+        CertificateError::NotValidYetContext { not_before, .. } => format!(
+            "its certificate is not valid before {}; check this machine's clock",
+            utc(not_before.as_secs())
+        ),
+        CertificateError::NotValidForNameContext { expected, .. } => format!(
+            "its certificate is not valid for `{}`; connect by a name in the certificate, or \
+             reissue it with that subject alternative name",
+            expected.to_str()
+        ),
+        CertificateError::Other(other) if other.to_string().contains("CaUsedAsEndEntity") => {
+            "it presents a CA certificate as its own; reissue it with \
+             `basicConstraints=CA:FALSE`"
+                .to_owned()
+        }
+        other => format!("its certificate is not valid: {other}"),
+    }
+}
+
+/// A certificate's date, given in seconds since 1970, as `2026-06-30 14:00 UTC`.
+pub fn utc(seconds: u64) -> String {
+    let time = seconds.try_into().ok();
+    let time = time.and_then(|seconds| Timestamp::from_second(seconds).ok());
+    let time = time.unwrap_or(Timestamp::MAX);
+    time.strftime("%Y-%m-%d %H:%M UTC").to_string()
+}
