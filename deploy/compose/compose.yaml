@@ -14,6 +14,7 @@ x-node: &node
   restart: unless-stopped
   # A node drains in-flight calls for up to 30 s.
   stop_grace_period: 90s
+  # The status covers the whole cluster: while one node is down, all three show as unhealthy.
   healthcheck:
     test: [CMD, tollbook, status]
     interval: 5s

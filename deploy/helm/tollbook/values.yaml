@@ -1,5 +1,5 @@
-# 1, 3 or 5 nodes. Three tolerate one failure and five tolerate two. Changing the number later does
-# not change the cluster's membership; see docs/containers.md first.
+# 1, 3 or 5 nodes. Three tolerate one failure and five tolerate two. Changing the number later takes
+# further steps; see docs/containers.md first.
 replicas: 3
 
 image:
