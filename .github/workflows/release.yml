@@ -1,0 +1,62 @@
+# Pushing a tag such as v0.2.0 builds and tests the packages, and drafts a release for a maintainer
+# to publish. Nothing comes from a cache.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions: {}
+
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - name: Check that the tag names this version
+        run: |
+          version=$(cargo pkgid --package tollbook | sed 's/.*[@#]//')
+          test "$GITHUB_REF_NAME" = "v$version"
+          grep -F "$version" CHANGELOG.md
+      - run: make lint test
+      - run: make deploy-test
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: dist
+          if-no-files-found: error
+
+  # Only this job can write, and it runs no code from the repository or its dependencies.
+  draft:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      attestations: write
+      contents: write
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist
+          path: dist
+      - run: sha256sum --check SHA256SUMS
+        working-directory: dist
+      - uses: actions/attest-build-provenance@v2
+        with:
+          subject-path: dist/*
+      - name: Draft the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag \
+            --title "Tollbook ${GITHUB_REF_NAME#v}" \
+            --notes "See [CHANGELOG.md]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
