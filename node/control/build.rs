@@ -1,4 +1,5 @@
-//! Records the commit that is being built. `TOLLBOOK_COMMIT` names it where there is no git history.
+//! Records the commit that is being built. `TOLLBOOK_COMMIT` names it where there is no git
+//! history.
 
 use std::path::Path;
 use std::process::Command;

@@ -11,9 +11,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use tollbook_gate::door::Door;
 use tollbook_raft::NodeId;
 
-pub use self::files::{check_config, check_directory};
+pub use self::files::{check_bootstrap, check_config, check_directory};
 pub(crate) use self::servers::unreachable;
 use crate::cluster::status::{NodeReport, Probe};
 use crate::reload::Reloader;
@@ -70,8 +71,20 @@ pub(crate) fn quick(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Ve
             .tls()
             .and_then(|tls| files::check_dates(&tls, now)),
     );
+    found.extend(check_url(&probe.gate.door));
     found.sort_by_key(|one| one.level);
     found
+}
+
+/// The URL is chosen at the start, perhaps from a certificate that has been replaced since.
+fn check_url(door: &Door) -> Option<Diagnosis> {
+    let url = url::Url::parse(&door.base_url).ok()?;
+    let message = format!(
+        "endpoints begin with {}, which the new certificate does not cover; restart the node, or \
+         set `http.public_url`",
+        door.base_url
+    );
+    (!door.names().knows_name(url.domain()?)).then(|| Diagnosis::warning("certificate", message))
 }
 
 /// All checks, on a running node.
@@ -86,7 +99,7 @@ pub(crate) async fn thorough(probe: &Probe, reloader: &Arc<Reloader>) -> Vec<Dia
     let local = tokio::task::spawn_blocking(move || {
         let identity = &reloader.identity;
         let mut found = check_directory(&identity.dir);
-        found.extend(files::check_pending(&reloader.settings()));
+        found.extend(files::check_pending(&reloader));
         found.extend(files::check_descriptors(&identity.config));
         found.extend(disk::check_backup(
             &identity.dir,

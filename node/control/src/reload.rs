@@ -15,7 +15,7 @@ use tollbook_gate::gate::Gate;
 use tollbook_upstream::with_causes;
 
 use crate::certificates::{CertificateFault, Certificates, names};
-use crate::config::{Config, ConfigLayers, Setting};
+use crate::config::{Config, ConfigLayers, Setting, UnknownLevel};
 use crate::dir::DirError;
 use crate::identity::Identity;
 
@@ -31,6 +31,9 @@ pub enum ReloadError {
     /// A certificate, key or CA file.
     #[error("nothing was reloaded")]
     Certificate(#[from] CertificateFault),
+    /// It would silence the process log.
+    #[error("nothing was reloaded")]
+    Level(#[from] UnknownLevel),
     /// These settings changed, and cannot be applied to a running node.
     #[error(
         "nothing was reloaded, because these changes need a restart: `{}`; restart the node, or \
@@ -88,6 +91,7 @@ impl ReloadError {
         match self {
             Self::Files(error) => error.code(),
             Self::Certificate(_) => "TB-NODE-TLS",
+            Self::Level(_) => "TB-CONFIG-VALUE",
             Self::Restart(_) => "TB-CONFIG-RESTART",
         }
     }
@@ -161,15 +165,34 @@ impl Reloader {
         result
     }
 
+    /// The changes in the files that a reload would refuse, if the files can be read. Blocks.
+    pub(crate) fn needing_restart(&self) -> Vec<String> {
+        let restart = self.identity.dir.config().ok().and_then(|next| {
+            let certificates = Certificates::read(&next).ok()?;
+            let changed = self.changed(&next);
+            Some(needing_restart(
+                &changed,
+                &self.certificates.lock(),
+                &certificates,
+            ))
+        });
+        restart.unwrap_or_default()
+    }
+
+    fn changed(&self, next: &Config) -> Vec<&'static Setting> {
+        let active = self.identity.active.lock().config.values();
+        let differing = active
+            .zip(next.values())
+            .filter(|(old, new)| old.1 != new.1);
+        differing.map(|((key, _), _)| key).collect()
+    }
+
     fn apply(&self) -> Result<Reloaded, ReloadError> {
         let mut in_use = self.certificates.lock();
         let next = self.identity.dir.config_layers()?;
         let certificates = Certificates::read(&next.config)?;
-        let active = self.identity.active.lock().config.values();
-        let differing = active
-            .zip(next.config.values())
-            .filter(|(old, new)| old.1 != new.1);
-        let changed: Vec<&Setting> = differing.map(|((key, _), _)| key).collect();
+        next.config.log.check_level()?;
+        let changed = self.changed(&next.config);
         let restart = needing_restart(&changed, &in_use, &certificates);
         if !restart.is_empty() {
             return Err(ReloadError::Restart(restart));

@@ -177,7 +177,10 @@ impl Tls {
         let both = leaf.zip(ServerName::try_from("name.invalid").ok());
         both.is_some_and(|(leaf, name)| {
             let verdict = leaf.verify_is_valid_for_subject_name(&name);
-            matches!(verdict, Err(webpki::Error::CertNotValidForName(names)) if names.presented.is_empty())
+            let Err(webpki::Error::CertNotValidForName(names)) = verdict else {
+                return false;
+            };
+            names.presented.is_empty()
         })
     }
 

@@ -59,7 +59,7 @@ pub enum RouteError {
     #[error("the server's CA certificate cannot be used")]
     Ca(#[source] TlsFileFault),
     /// A private CA for a server without TLS.
-    #[error("a CA certificate needs an `https` URL; change the URL, or remove the CA")]
+    #[error("a CA certificate needs an `https` URL; change the URL, or add `--without ca`")]
     CaWithoutTls,
     /// A header.
     #[error("a header of the server's definition cannot be used")]

@@ -6,12 +6,10 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
-use tollbook_control::admin::api::{Diagnosis, DiagnosisLevel, Reloaded, SettingsInUse};
-use tollbook_control::cluster::bootstrap;
+use tollbook_control::admin::api::{DiagnosisLevel, Reloaded, SettingsInUse};
 use tollbook_control::config::ConfigLayers;
 use tollbook_control::dir::Dir;
-use tollbook_control::doctor::check_config;
-use tollbook_upstream::with_causes;
+use tollbook_control::doctor::{check_bootstrap, check_config};
 
 use super::{Exit, Failure, NodeArgs, Output, doctor, note, out, warn};
 use crate::client::ClientError;
@@ -89,9 +87,11 @@ fn check(asked: ConfigCheckArgs, output: Output) -> Result<Exit, Failure> {
         ..NodeArgs::default()
     };
     let (layers, is_initialized) = read(&node, asked.config)?;
+    // A data directory's own file, checked by itself, is no file for a new node.
+    let is_initialized = is_initialized || layers.clone().with_identity().is_ok();
     let mut findings = check_config(&layers.config);
-    if !is_initialized && let Err(error) = bootstrap::check(&layers.config) {
-        findings.push(Diagnosis::error("configuration", with_causes(&error)));
+    if !is_initialized {
+        findings.extend(check_bootstrap(&layers.config));
     }
     let is_wrong = findings
         .iter()

@@ -15,9 +15,9 @@ use crate::text::shown;
 
 /// Look for problems on a node, and say what to do about each
 ///
-/// Checks the configuration, file modes, clocks, the disk, file descriptors, Landlock, certificates,
-/// peers, upstream servers and the age of the last backup. If the node is not running, its data
-/// directory is still checked.
+/// Checks the configuration, file modes, clocks, the disk, file descriptors, Landlock,
+/// certificates, peers, upstream servers and the age of the last backup. If the node is not
+/// running, its data directory is still checked.
 #[derive(Args, Debug)]
 #[command(after_help = "Exits with 0 if it finds nothing, and 3 otherwise.\n\n\
                         Examples:\n  tollbook doctor --dir /var/lib/tollbook\n  \

@@ -16,6 +16,9 @@ pub(super) struct LogLevel(reload::Handle<EnvFilter, Registry>);
 impl LogLevel {
     /// Starts the log: to stderr, and to the memory that support bundles read.
     pub(super) fn start(config: &LogConfig) -> Self {
+        if let Err(error) = config.check_level() {
+            super::say(&format!("warning: {error}"));
+        }
         let (filter, handle) = reload::Layer::new(filter(&config.level));
         let stderr = fmt::layer()
             .with_ansi(std::io::stderr().is_terminal())

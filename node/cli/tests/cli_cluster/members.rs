@@ -60,7 +60,7 @@ fn the_status_of_a_cluster_of_one_says_how_its_node_does() {
     for head in ["ID", "NAME", "ROLE", "APPLIED", "LAG", "CLOCK", "BOOK"] {
         assert!(lines[0].contains(head), "{table}");
     }
-    for cell in ["leader", "yes", "whole", &version] {
+    for cell in ["leader", "yes", "whole", version] {
         assert!(lines[1].contains(cell), "{table}");
     }
     assert!(text(&shown.stderr).contains(origin), "{shown:?}");

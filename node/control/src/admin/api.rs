@@ -138,7 +138,7 @@ pub struct ServerNew {
     /// Names of the clients' headers that go along to an URL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pass_headers: Vec<String>,
-    /// PEM certificates of the only CAs that are trusted for it; absent: the node's own.
+    /// PEM certificates of the only CAs that are trusted for it. Absent: as before. Empty: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
     /// What happens when its tools change; absent: `hold` for a new server, else as before.

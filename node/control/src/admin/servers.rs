@@ -128,12 +128,18 @@ async fn put(
     plane: &Plane,
     admin: Actor,
     id: ServerId,
-    new: api::ServerNew,
+    mut new: api::ServerNew,
     expected: u64,
     held_to: Option<u64>,
 ) -> Result<api::Server, AdminRefusal> {
     respond::check_name("server", &new.name)?;
     let (name, on_change) = (new.name.clone(), new.on_change);
+    // A client from before private CAs sends none, and must not remove one by that.
+    let stored_ca = |state: &ClusterState| Some(state.server(&id)?.upstream.ca()?.to_owned());
+    let ca = new
+        .ca
+        .or_else(|| new.url.as_ref().and_then(|_| plane.replica.read(stored_ca)));
+    new.ca = ca.filter(|pem| !pem.is_empty());
     let upstream = upstream(plane, new)?;
     // What the data plane could not use never gets into the book.
     let route = Route::new(&upstream).map_err(AdminRefusal::ServerInvalid)?;
@@ -245,14 +251,9 @@ async fn commit(
         .gate
         .tasks
         .spawn(async move { survey(&gate, id).await });
-    let surveyed = tokio::time::timeout(TOOLS_WAIT, asking).await;
-    let is_listed = matches!(surveyed, Ok(Ok(Ok(()))));
-    let unreachable = if is_listed {
-        None
-    } else {
-        doctor::unreachable(&plane.gate, &name, &upstream).await
-    };
-    if let Ok(Ok(Err(reason))) = surveyed {
+    let mut unreachable = None;
+    if let Ok(Ok(Err(reason))) = tokio::time::timeout(TOOLS_WAIT, asking).await {
+        unreachable = doctor::unreachable(&plane.gate, &name, &upstream).await;
         tracing::info!(
             server = name,
             reason,

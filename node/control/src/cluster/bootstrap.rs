@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use serde_json::json;
+use zeroize::Zeroizing;
 
 use tollbook_raft::{
     Authority, CERTIFICATE_LIFE, CertError, Fingerprint, JoinHook, PeerIdentity, PeerKey,
@@ -51,6 +52,18 @@ pub enum BootstrapError {
     /// The node does not know which entry is its own.
     #[error("`bootstrap.nodes` does not list `{0}`; set `node.name` to one of its names")]
     NotListed(String),
+    /// Settings that would override the identity which initialisation writes.
+    #[error(
+        "a new node gets `node.id` and `cluster.origin` when it is initialised; remove them here, \
+         and name the audit log with `bootstrap.origin`"
+    )]
+    Identity,
+    /// Other machines could not reach it.
+    #[error(
+        "`bootstrap.nodes` lists this node at {0}, but `listen.peer` is a loopback address; set it \
+         to `0.0.0.0:{port}`", port = .0.port()
+    )]
+    Loopback(Address),
     /// The peer address does not resolve.
     #[error("`listen.peer` is `{0}`, which is not an address of this machine")]
     Listen(Address),
@@ -72,8 +85,15 @@ struct Newcomer<'a> {
 /// Checks that `[bootstrap]` would work for this node. Blocks.
 pub fn check(settings: &Config) -> Result<(), BootstrapError> {
     let (bootstrap, name) = (&settings.bootstrap, &settings.node.name);
-    if bootstrap.nodes.len() > 1 && bootstrap.address_of(name).is_none() {
-        return Err(BootstrapError::NotListed(name.clone()));
+    if settings.node.id != 0 || !settings.cluster.origin.is_empty() {
+        return Err(BootstrapError::Identity);
+    }
+    if bootstrap.nodes.len() > 1 {
+        let own = bootstrap.address_of(name);
+        let own = own.ok_or_else(|| BootstrapError::NotListed(name.clone()))?;
+        if settings.listen.peer.is_loopback() && !own.is_loopback() {
+            return Err(BootstrapError::Loopback(own));
+        }
     }
     Ok(ClusterSecret::read(bootstrap).map(drop)?)
 }
@@ -91,8 +111,7 @@ pub async fn initialize(root: &Path, settings: &Config) -> Result<(), BootstrapE
         "node-1".to_owned()
     };
     own.listen.advertise_peer = settings.bootstrap.address_of(&own.node.name);
-    let (making, key) = Making::resume(root, &own.node.name)?;
-    let _lock = making.dir().lock()?;
+    let (making, key, _lock) = Making::resume(root, &own.node.name)?;
     let mut welcome = None;
     if let Some(secret) = ClusterSecret::read(&settings.bootstrap)? {
         let advertised = settings.listen.advertise_peer.as_ref();
@@ -225,11 +244,17 @@ impl Newcomer<'_> {
         }
         let first = bootstrap.members().next().map(|(name, _)| name);
         if reasons.is_empty() && first == Some(self.joiner.name) {
-            return Ok(None);
+            if matches!(self.join_token(), Ok(None)) {
+                return Ok(None);
+            }
+            let reason = "this node has a join token, and no listed node is a member";
+            reasons.push(format!(
+                "{reason}; remove the token to create a new cluster"
+            ));
         }
         if reasons.is_empty() {
             reasons.push(format!(
-                "`{}` creates it once it reaches all listed nodes on their UDP ports (`listen.peer`)",
+                "`{}` creates it once it reaches the UDP port (`listen.peer`) of each node",
                 first.unwrap_or_default()
             ));
         }
@@ -250,7 +275,8 @@ impl Newcomer<'_> {
         Ok(is_member.then_some(ca))
     }
 
-    async fn join(&self, at: &str, ca: Fingerprint) -> Result<Welcome, String> {
+    /// Read each time, so that a token can be supplied while the node waits.
+    fn join_token(&self) -> Result<Option<Zeroizing<String>>, String> {
         let file = self
             .settings
             .bootstrap
@@ -262,7 +288,11 @@ impl Newcomer<'_> {
             .map(read_value)
             .transpose();
         let text = text.map_err(|error| with_causes(&error))?;
-        let joined = if let Some(text) = text.filter(|text| !text.is_empty()) {
+        Ok(text.filter(|text| !text.is_empty()))
+    }
+
+    async fn join(&self, at: &str, ca: Fingerprint) -> Result<Welcome, String> {
+        let joined = if let Some(text) = self.join_token()? {
             let invitation = Invitation::parse(&text);
             let invitation =
                 invitation.map_err(|error| format!("`bootstrap.join_token_file`: {error}"))?;

@@ -262,7 +262,8 @@ pub(crate) struct Entrance {
 }
 
 impl Entrance {
-    /// Reads the cluster secret, if one is configured. It may be deleted once all nodes have joined.
+    /// Reads the cluster secret, if one is configured. It may be deleted once all nodes have
+    /// joined.
     pub(crate) fn new(replica: Replica, members: Members, identity: Arc<Identity>) -> Self {
         let secret = ClusterSecret::read(&identity.config.bootstrap).unwrap_or_else(|error| {
             tracing::info!(%error, "this node admits new members by join token only");

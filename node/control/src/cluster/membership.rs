@@ -88,7 +88,8 @@ pub(crate) async fn keep_address(
     }
 }
 
-/// Asks for a vote, if `bootstrap.nodes` lists this node. The leader refuses until it has caught up.
+/// Asks for a vote, if `bootstrap.nodes` lists this node. The leader refuses until it has caught
+/// up.
 pub(crate) async fn promote_self(
     identity: Arc<Identity>,
     members: Members,

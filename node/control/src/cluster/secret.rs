@@ -2,11 +2,11 @@
 //!
 //! The secret is never sent, and no key of the cluster is derived from it. It authenticates two
 //! messages. A *greeting* asks a node whether it is new or a member; a member's answer vouches for
-//! the fingerprint of the cluster CA. A *proof* then takes the place of a join token, on a connection
-//! that is verified against that fingerprint.
+//! the fingerprint of the cluster CA. A *proof* then takes the place of a join token, on a
+//! connection that is verified against that fingerprint.
 //!
-//! Each admission uses up one single-use join token, named after the node id that it gives. There is
-//! none for an id above the length of the list, so the secret is worthless once all have joined.
+//! Each admission uses up one single-use join token, named after the node id that it gives. There
+//! is none for an id above the length of the list, so the secret is worthless once all have joined.
 
 use std::path::Path;
 
@@ -26,6 +26,7 @@ use crate::identity::Identity;
 pub(super) const PROOF_PREFIX: &str = "bootstrap:";
 /// Whoever intercepts a greeting can try secrets offline, so a short one is refused.
 const SECRET_CHARS_MIN: usize = 32;
+const NO_ROOM: &str = "the cluster has no room for another join token";
 const MISMATCH: &str = "the cluster secret, or the first entry of `bootstrap.nodes`, differs \
                         between the two nodes; give all nodes the same";
 
@@ -137,7 +138,8 @@ impl ClusterSecret {
         json.map(Bytes::from).map_err(|error| error.to_string())
     }
 
-    /// Whether the node `name` is a member, by its answer on a connection with a certificate of `ca`.
+    /// Whether the node `name` is a member, by its answer on a connection with a certificate of
+    /// `ca`.
     pub(super) fn read_answer(
         &self,
         to: &Greeting,
@@ -229,7 +231,7 @@ impl SecretAdmission<'_> {
         match self.replica.commit(&Command::JoinTokenPut(put)).await {
             // A conflict: another member has just made the same token.
             Ok(CommandResult::Put { .. } | CommandResult::Conflict { .. }) => Ok((id, hash)),
-            Ok(_) => Err("the cluster has no room for another join token".to_owned()),
+            Ok(_) => Err(NO_ROOM.to_owned()),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -253,17 +255,28 @@ impl SecretAdmission<'_> {
             state.highest_node(),
             self.identity.config.bootstrap.nodes.len(),
         );
-        let id = format!("bootstrap{:03}", admitted.saturating_add(1));
-        let id = id.as_bytes().try_into().ok().map(JoinTokenId);
-        let id = id.filter(|_| usize::try_from(admitted).is_ok_and(|admitted| admitted < listed));
-        let id = id.ok_or_else(|| {
-            format!(
+        if !usize::try_from(admitted).is_ok_and(|admitted| admitted < listed) {
+            return Err(format!(
                 "the cluster has already admitted the {listed} nodes of `bootstrap.nodes`; to \
                  replace one, run `tollbook cluster remove NAME` and `tollbook cluster token` on a \
                  member, and put the token into this node's `bootstrap.join_token_file`"
-            )
-        })?;
-        Ok((id, state.join_tokens().any(|token| token.id == id)))
+            ));
+        }
+        // A token that has expired unused cannot be renewed, so the place gets a second one.
+        let ids = (0..10).filter_map(|attempt| {
+            let id = format!("bootstr{:04}{attempt}", admitted.saturating_add(1));
+            id.as_bytes().try_into().ok().map(JoinTokenId)
+        });
+        let stored = |id| state.join_tokens().find(|token| token.id == id);
+        let is_valid =
+            |id: &JoinTokenId| stored(*id).is_some_and(|token| state.now() < token.expires);
+        let valid = ids.clone().find(is_valid).map(|id| (id, true));
+        let unused = || {
+            ids.clone()
+                .find(|id| stored(*id).is_none())
+                .map(|id| (id, false))
+        };
+        valid.or_else(unused).ok_or_else(|| NO_ROOM.to_owned())
     }
 }
 

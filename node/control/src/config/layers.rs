@@ -230,6 +230,11 @@ impl ConfigLayers {
                 "bootstrap.secret_file",
                 "bootstrap.nodes",
             ),
+            (
+                bootstrap.join_token_file.is_some() && bootstrap.nodes.is_empty(),
+                "bootstrap.nodes",
+                "bootstrap.join_token_file",
+            ),
         ];
         let found = needs.into_iter().find(|(is_missing, ..)| *is_missing);
         found.map(|(_, key, needed_by)| (key, needed_by))

@@ -12,12 +12,15 @@ use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::PeerKey;
 
 use super::{ADMIN_HASHES, ADMIN_TOKEN, CONFIG, KEYS, LOG_KEY, SESSION_KEY, TRUST};
-use super::{AdminHashes, ClusterKeys, Dir, DirError};
+use super::{AdminHashes, ClusterKeys, Dir, DirError, Lock};
 use super::{io_error, make_dir, read_if_there, remove, write_whole};
 use crate::config::Config;
 
-/// The peer key of a node that is waiting to join.
-const JOINING_KEY: &str = "keys/joining.key";
+/// The peer key of a node that initialises itself. It is the first file written and is removed at
+/// the end, so it marks a directory as unfinished.
+const JOINING_KEY: &str = "joining.key";
+/// These do not make a directory used: a new file system's folder, and a cut-off first write.
+const LEFTOVERS: [&str; 2] = ["lost+found", "joining.key.new"];
 
 /// A directory that is being made. Dropped before it is finished, what was made is taken away; what
 /// cannot be removed stays, and the next attempt names it.
@@ -48,31 +51,32 @@ impl Making {
     /// As [`Making::begin`], for a node that initialises itself and may be restarted at any point.
     /// It continues an unfinished directory and never removes one, so that a node which the cluster
     /// has admitted asks again with the same keys. Returns the key for its peer certificate too.
-    pub fn resume(root: &Path, name: &str) -> Result<(Self, PeerKey), DirError> {
+    pub fn resume(root: &Path, name: &str) -> Result<(Self, PeerKey, Lock), DirError> {
         let dir = Dir::at(root);
-        let is_unfinished = root.join(KEYS).exists()
-            && !dir.is_initialized()?
-            && is_empty(&dir.db())?
-            && is_empty(&dir.log())?;
-        if is_unfinished {
-            dir.remove_peer_keys()?;
-        } else {
+        let path = dir.path(JOINING_KEY);
+        if !path.exists() {
             dir.make_root()?;
         }
+        let lock = dir.lock()?;
+        let unfinished = read_if_there(&path)?;
+        let is_unused = match unfinished {
+            Some(_) => !dir.is_initialized()? && !dir.has_started(),
+            None => is_empty(root)?,
+        };
+        if !is_unused {
+            return Err(DirError::NotEmpty { path: root.into() });
+        }
+        let key = unfinished.map_or_else(PeerKey::generate, |text| PeerKey::from_pem(&text));
+        let key = key.map_err(|error| io_error("make", &path, io::Error::other(error)))?;
+        write_whole(&path, key.to_pem().as_bytes(), 0o600)?;
+        dir.remove_peer_keys()?;
         let making = Self {
             dir,
             made_root: false,
             keep: true,
         };
         making.make_folders(name)?;
-        let path = making.dir.path(JOINING_KEY);
-        let key = match read_if_there(&path)? {
-            Some(text) => PeerKey::from_pem(&text),
-            None => PeerKey::generate(),
-        };
-        let key = key.map_err(|error| io_error("make", &path, io::Error::other(error)))?;
-        write_whole(&path, key.to_pem().as_bytes(), 0o600)?;
-        Ok((making, key))
+        Ok((making, key, lock))
     }
 
     fn make_folders(&self, name: &str) -> Result<(), DirError> {
@@ -155,11 +159,8 @@ impl Dir {
     }
 }
 
-/// Whether a folder is missing or empty. A new file system's `lost+found` does not count.
 fn is_empty(folder: &Path) -> Result<bool, DirError> {
-    let mut entries = match fs::read_dir(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
-        read => read.map_err(|source| io_error("read", folder, source))?,
-    };
-    Ok(entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")))
+    let mut entries = fs::read_dir(folder).map_err(|source| io_error("read", folder, source))?;
+    let is_leftover = |entry: fs::DirEntry| LEFTOVERS.iter().any(|name| entry.file_name() == *name);
+    Ok(entries.all(|entry| entry.is_ok_and(is_leftover)))
 }

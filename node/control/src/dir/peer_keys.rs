@@ -85,6 +85,11 @@ impl Dir {
         remove(&self.path(NEXT_AUTHORITY))
     }
 
+    /// Whether a node was ever started from this directory, or that cannot be told.
+    pub(super) fn has_started(&self) -> bool {
+        self.path(STARTS).try_exists().unwrap_or(true)
+    }
+
     /// Removes the CA and the certificate that an unfinished initialisation left.
     pub(super) fn remove_peer_keys(&self) -> Result<(), DirError> {
         remove(&self.path(AUTHORITY))?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tollbook_raft::{Member, NodeId};
-use tollbook_state::Micros;
+use tollbook_state::{Micros, State};
 
 use super::{DAY_SECONDS, Diagnosis};
 use crate::cluster::status::{NodeReport, Probe};
@@ -42,11 +42,15 @@ pub(super) fn check(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Ve
     if !status.members.contains_key(&status.node) {
         found.push(not_ready(&probe.identity.config.node.name, "removed"));
     }
-    let listed = probe.identity.config.bootstrap.members();
+    let bootstrap = &probe.identity.config.bootstrap;
+    let admitted = probe.cluster.read(State::highest_node) as usize;
     let is_member = |name: &str| status.members.values().any(|one| one.peer.name == name);
-    found.extend(listed.filter(|(name, _)| !is_member(name)).map(|(name, _)| {
+    let absent = bootstrap.members().filter(|(name, _)| !is_member(name));
+    // Once the cluster has formed, a listed node that is no member was removed on purpose.
+    let awaited = absent.filter(|_| admitted < bootstrap.nodes.len());
+    found.extend(awaited.map(|(name, _)| {
         let message = format!(
-            "`bootstrap.nodes` lists `{name}`, which is not a member; its process log says why"
+            "node `{name}` of `bootstrap.nodes` has not joined; start it, and see its process log"
         );
         Diagnosis::error("peers", message)
     }));
@@ -54,7 +58,7 @@ pub(super) fn check(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Ve
         let message = "the cluster has two voters, so it stops if either fails; add a third node";
         found.push(Diagnosis::warning("peers", message));
     }
-    let log_time = probe.cluster.read(tollbook_state::State::now);
+    let log_time = probe.cluster.read(State::now);
     if log_time.0.saturating_sub(now.0) > 3 * CLOCK_MICROS_MAX {
         let message = format!(
             "this machine's clock is behind the audit log, whose time is {}; synchronise the clock \

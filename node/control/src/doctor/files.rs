@@ -1,11 +1,11 @@
 //! Checks of the configuration, the certificates, file modes and the process's limits. All block.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
-use tracing::level_filters::LevelFilter;
 
 use tollbook_gate::door::Tls;
 use tollbook_state::Micros;
@@ -17,9 +17,10 @@ use tollbook_upstream::with_causes;
 
 use super::{DAY_SECONDS, Diagnosis, disk};
 use crate::certificates::Certificates;
+use crate::cluster::bootstrap;
 use crate::config::{Config, ProgramMode};
 use crate::dir::{Dir, DirError};
-use crate::reload::SettingsInUse;
+use crate::reload::Reloader;
 
 /// A certificate is reported this long before its end, or in the last fifth of a shorter life.
 const RENEW_WITHIN_SECONDS: u64 = 14 * DAY_SECONDS;
@@ -93,23 +94,14 @@ pub fn check_config(config: &Config) -> Vec<Diagnosis> {
             found.push(Diagnosis::error("configuration", message));
         }
     }
-    found.extend(check_log_level(&config.log.level));
-    found
-}
-
-/// The log library takes an unknown word for a module's name, and then logs nothing else.
-fn check_log_level(filter: &str) -> Option<Diagnosis> {
-    let is_level = |word: &str| word.trim().parse::<LevelFilter>().is_ok();
-    let is_module = |word: &str| word.contains(['_', ':', '[']) || word.trim() == "tollbook";
-    let wrong = filter.split(',').find(|part| match part.rsplit_once('=') {
-        Some((_, level)) => !is_level(level),
-        None => !is_level(part) && !is_module(part),
-    })?;
-    let message = format!(
-        "`log.level` has `{wrong}`, which is not a level; use `error`, `warn`, `info`, `debug` or \
-         `trace`"
+    found.extend(
+        config
+            .log
+            .check_level()
+            .err()
+            .map(|error| Diagnosis::error("configuration", error.to_string())),
     );
-    Some(Diagnosis::warning("configuration", message))
+    found
 }
 
 pub(super) fn check_dates(tls: &Tls, now: Micros) -> Option<Diagnosis> {
@@ -153,10 +145,27 @@ fn check_sandbox(config: &Config) -> Option<Diagnosis> {
     }
 }
 
-pub(super) fn check_pending(settings: &SettingsInUse) -> Option<Diagnosis> {
+/// Of a node that is not initialised yet: the secret is worthless once all nodes have joined.
+pub fn check_bootstrap(config: &Config) -> Vec<Diagnosis> {
+    let refused = bootstrap::check(config).err();
+    let refused = refused.map(|error| Diagnosis::error("configuration", with_causes(&error)));
+    let files = config
+        .bootstrap
+        .secret_file
+        .iter()
+        .chain(&config.bootstrap.join_token_file);
+    let exposed = files.filter_map(|file| check_mode(file.as_ref(), 0o004, "read", "o="));
+    refused.into_iter().chain(exposed).collect()
+}
+
+pub(super) fn check_pending(reloader: &Reloader) -> Option<Diagnosis> {
+    let settings = reloader.settings();
     let pending = || settings.settings.iter().filter(|one| one.pending.is_some());
-    let keys: Vec<&str> = pending().map(|one| one.key.as_str()).collect();
-    let remedy = if pending().all(|one| one.reloadable) {
+    let restart = reloader.needing_restart();
+    let mut keys: BTreeSet<&str> = pending().map(|one| one.key.as_str()).collect();
+    keys.extend(restart.iter().map(String::as_str));
+    let keys = Vec::from_iter(keys);
+    let remedy = if restart.is_empty() {
         "run `tollbook config reload`"
     } else {
         "restart the node"

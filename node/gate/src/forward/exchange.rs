@@ -475,7 +475,8 @@ impl<'a> Exchange<'a> {
     }
 
     fn not_sent(&self, reason: &NotSent) -> JudgedReply {
-        tracing::info!(reason = %with_causes(reason), server = self.server(), "a call was not sent");
+        let why = with_causes(reason);
+        tracing::info!(reason = %why, server = self.server(), "a call was not sent");
         let not_sent = |cause, refusal| JudgedReply::unsent(Status::NotSent, cause, refusal);
         let lacks = |cause, why| not_sent(cause, Refusal::Unsent { why });
         match reason {

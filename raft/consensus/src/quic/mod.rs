@@ -189,7 +189,7 @@ impl Quic {
     /// Answers requests to join and nothing else, for a node that is not a member yet. Must be
     /// called on a tokio runtime, in place of [`PeerTransport::serve`].
     pub fn serve_joins_only(&self) {
-        self.serve(Arc::new(NoPeers));
+        self.serve(Arc::new(JoinsOnly));
     }
 
     /// Where it listens, with the port that the system has chosen.
@@ -242,9 +242,9 @@ impl Quic {
 }
 
 /// Knows no peer, so no peer's message reaches it.
-struct NoPeers;
+struct JoinsOnly;
 
-impl Service for NoPeers {
+impl Service for JoinsOnly {
     fn knows(&self, _from: NodeId, _key: &[u8; 32]) -> bool {
         false
     }

@@ -336,7 +336,7 @@ fn cluster_commands(actor: String) -> [(&'static str, Command); 9] {
 }
 
 /// Servers that are reached otherwise than by plain HTTP.
-fn servers(actor: &str) -> [(&'static str, Command); 3] {
+fn servers(actor: &str) -> [(&'static str, Command); 4] {
     [
         (
             "server_put_program",

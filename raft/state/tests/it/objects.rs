@@ -4,7 +4,8 @@ use crate::world::{
     DIGEST, GRANT, SERVER, World, allow, grant_put, intent, limit, policy_put, server_put,
 };
 use tollbook_state::command::{
-    Command, GrantId, GrantPut, Micros, PolicyDigest, Refused, Scope, ServerId, ServerPut, Window,
+    Command, GrantId, GrantPut, Micros, OnChange, PolicyDigest, Refused, SERVER_OPTIONS, Scope,
+    ServerId, ServerOption, ServerPut, ToolCommand, Transport, Upstream, Window,
 };
 use tollbook_state::{CommandResult, Rejection, limits};
 
@@ -318,4 +319,31 @@ fn counted_refusals_become_one_record_each() {
         (&"grant0000001".into(), &3.into())
     );
     assert!(unnamed.get("grant").is_none());
+}
+
+#[test]
+fn a_server_with_a_ca_needs_its_cluster_version_in_both_commands_and_is_bounded() {
+    let with_ca = |bytes: usize| ServerPut {
+        upstream: Upstream::Extended {
+            url: "https://mcp.example/".into(),
+            headers: Vec::new(),
+            transport: Transport::Streamable,
+            networks: Vec::new(),
+            passed: Vec::new(),
+            options: vec![ServerOption::Ca("c".repeat(bytes).into())],
+        },
+        expected: 1,
+        ..server_put()
+    };
+    let pinned: Command = ToolCommand::ServerPut(with_ca(1), OnChange::Hold).into();
+    assert_eq!(pinned.version(), SERVER_OPTIONS);
+    assert_eq!(Command::ServerPut(with_ca(1)).version(), SERVER_OPTIONS);
+    let mut world = World::of_version(SERVER_OPTIONS);
+    let too_large = world.one(Command::ServerPut(with_ca(limits::CA_BYTES + 1)));
+    assert!(
+        matches!(too_large, CommandResult::Rejected(_)),
+        "{too_large:?}"
+    );
+    let largest = world.one(Command::ServerPut(with_ca(limits::CA_BYTES)));
+    assert_eq!(largest, put(2, true));
 }

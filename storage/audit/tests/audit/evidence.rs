@@ -141,7 +141,8 @@ fn reports_are_as_they_were() {
             .and_then(|(from, to)| text.get(from..to))
             .unwrap_or("");
         let text = text.replacen(style, "", usize::from(!style.is_empty()));
-        let text = text.replace(env!("CARGO_PKG_VERSION"), "VERSION");
+        let program = concat!("tollbook-audit ", env!("CARGO_PKG_VERSION"));
+        let text = text.replace(program, "tollbook-audit VERSION");
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/audit/golden");
         let path = path.join(format!("evidence.{}", format.name()));
         if std::env::var_os(WRITE).is_some() {

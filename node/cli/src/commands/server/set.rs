@@ -100,7 +100,6 @@ fn changed(set: ServerChanges, ca: Option<String>, mut server: api::Server) -> S
     // Another kind of server takes nothing over.
     if set.stdio {
         server.url = None;
-        server.ca = None;
         server.headers.clear();
         server.networks.clear();
         server.pass_headers.clear();
@@ -134,7 +133,7 @@ fn changed(set: ServerChanges, ca: Option<String>, mut server: api::Server) -> S
     ServerNew {
         name: set.rename.unwrap_or(server.name),
         url: set.url.or(server.url),
-        ca: ca.or_else(|| server.ca.filter(|_| !without(ServerListSetting::Ca))),
+        ca: ca.or_else(|| without(ServerListSetting::Ca).then(String::new)),
         on_change: set.on_change,
         program,
         headers: instead(

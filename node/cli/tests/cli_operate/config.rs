@@ -1,0 +1,185 @@
+//! `config check`, `config show` and `config reload`.
+
+use std::io::Read as _;
+use std::time::Duration;
+
+use rustix::process::{Signal, kill_process};
+use serde_json::{Value, json};
+
+use crate::machine::{Machine, assert_has, eventually, ran, tollbook};
+
+fn setting(machine: &Machine, key: &str) -> Value {
+    let all = machine.json("config show");
+    let mut all = all.as_array().unwrap().iter();
+    all.find(|one| one["key"] == key).unwrap().clone()
+}
+
+#[test]
+fn show_names_the_source_of_each_value_that_the_node_uses() {
+    let mut machine = Machine::new();
+    machine.configure("[limits]\nbody_bytes = \"1.5 MiB\"\nheaders = 50\n");
+    machine.start_with(|serve| _ = serve.env("TOLLBOOK_LIMITS_HEADERS", "60"));
+    let site = machine.path("site.toml");
+    for (key, value, source) in [
+        ("limits.body_bytes", "\"1536KiB\"", format!("{site}:6")),
+        (
+            "limits.headers",
+            "60",
+            "environment variable TOLLBOOK_LIMITS_HEADERS".to_owned(),
+        ),
+        ("limits.calls", "4096", "default".to_owned()),
+        ("node.id", "1", machine.path("data/tollbook.toml:11")),
+    ] {
+        let found = setting(&machine, key);
+        assert_eq!(
+            (&found["value"], &found["source"]),
+            (&json!(value), &json!(source))
+        );
+    }
+    // Stopped, the files are read: also the one that only `serve` was told of.
+    machine.stop();
+    assert_eq!(
+        setting(&machine, "limits.headers")["source"],
+        format!("{site}:7")
+    );
+    // What the first start was given was not copied into the data directory.
+    machine.configure("");
+    assert_eq!(setting(&machine, "limits.body_bytes")["source"], "default");
+}
+
+#[test]
+fn a_reload_takes_effect_without_a_restart() {
+    let machine = Machine::serving("");
+    assert!(!machine.allows_host("mcp.example"));
+    machine.configure(
+        "[http]\nallowed_hosts = [\"mcp.example\"]\n[deadlines]\nhead = \"0.5s\"\n\
+         [log]\nlevel = \"info,tollbook_gate=debug\"\n",
+    );
+    assert_eq!(setting(&machine, "deadlines.head")["pending"], "\"500ms\"");
+    let changed = json!(["http.allowed_hosts", "log.level", "deadlines.head"]);
+    assert_eq!(machine.json("config reload")["changed"], changed);
+    assert!(machine.allows_host("mcp.example"));
+    // An idle connection was kept for 30 s before.
+    let mut idle = machine.connect("data");
+    idle.set_read_timeout(Some(Duration::from_secs(20)))
+        .unwrap();
+    idle.read_to_end(&mut Vec::new()).unwrap();
+    machine.await_log("DEBUG");
+
+    machine.configure("");
+    kill_process(machine.pid(), Signal::HUP).unwrap();
+    eventually(|| {
+        (!machine.allows_host("mcp.example"))
+            .then_some(())
+            .ok_or_else(|| machine.log())
+    });
+}
+
+#[test]
+fn a_reload_applies_everything_or_nothing() {
+    let machine = Machine::serving("");
+    let good = "[http]\nallowed_hosts = [\"mcp.example\"]\n";
+    for (rest, code, part) in [
+        (
+            "[log]\nlevel = \"warning\"\n",
+            "TB-CONFIG-VALUE",
+            "`warning`, which is not a level",
+        ),
+        (
+            "[limits]\ncalls = 7\n",
+            "TB-CONFIG-RESTART",
+            "need a restart: `limits.calls`",
+        ),
+        (
+            "[limits]\ncalls = \"7\"\n",
+            "TB-CONFIG-VALUE",
+            "site.toml:8: `limits.calls`",
+        ),
+        (
+            "[limits\n",
+            "TB-CONFIG-SYNTAX",
+            "site.toml:7: not valid TOML",
+        ),
+        (
+            "[upstream]\nca_file = \"/missing\"\n",
+            "TB-NODE-TLS",
+            "`upstream.ca_file`",
+        ),
+    ] {
+        machine.configure(&format!("{good}{rest}"));
+        let refused = machine.run("config reload");
+        assert_eq!(refused.code, 2, "{refused:?}");
+        assert_has(
+            &refused.stderr,
+            &format!("error[{code}]: nothing was reloaded"),
+        );
+        assert_has(&refused.stderr, part);
+        assert!(!machine.allows_host("mcp.example"));
+    }
+    machine.configure("[log]\nlevle = \"debug\"\n");
+    kill_process(machine.pid(), Signal::HUP).unwrap();
+    machine.await_log("site.toml:6: unknown key `levle`; did you mean `level`?");
+    assert_eq!(machine.run("status").code, 0);
+}
+
+#[test]
+fn check_needs_no_data_directory_and_names_the_line() {
+    let machine = Machine::new();
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let cases: [(Vec<u8>, i32, &str); 10] = [
+        (
+            b"[cluster]\norigin = \"a\"\n".to_vec(),
+            2,
+            "name the audit log with `bootstrap.origin`",
+        ),
+        (
+            b"[bootstrap]\njoin_token_file = \"/t\"\n".to_vec(),
+            2,
+            "`bootstrap.nodes` is missing",
+        ),
+        (
+            b"[bootstrap]\nsecret_file = \"/s\"\nnodes = [\"node=a:1\", \"b=b:1\"]".to_vec(),
+            2,
+            "set it to `0.0.0.0:1`",
+        ),
+        (Vec::new(), 0, "the configuration is valid"),
+        (
+            utf16("\u{feff}[deadlines]\r\ncall = \"1h30m\"\r\n"),
+            0,
+            "is valid",
+        ),
+        (
+            b"\n# caf\xe9\n".to_vec(),
+            2,
+            "file.toml:2: not valid TOML: the text is not UTF-8",
+        ),
+        (
+            b"[tls]\nkey = \"/k\"\n".to_vec(),
+            2,
+            "file.toml:2: `tls.certificate` is missing",
+        ),
+        (
+            b"[listen]\ndata = \"0.0.0.0:1\"\n".to_vec(),
+            2,
+            "other machines without TLS",
+        ),
+        (
+            b"[log]\nlevel = \"verbose\"\n".to_vec(),
+            2,
+            "`verbose`, which is not a level",
+        ),
+        (
+            b"[seal]\nkey = \"hunter2\"\n".to_vec(),
+            2,
+            "`seal.key` cannot be `…`",
+        ),
+    ];
+    for (content, code, part) in cases {
+        let file = machine.write("file.toml", content);
+        let checked = ran(tollbook()
+            .env_remove("TOLLBOOK_DIR")
+            .args(["config", "check", "--config", &file]));
+        assert_eq!(checked.code, code, "{checked:?}");
+        assert_has(&(checked.stdout + &checked.stderr), part);
+    }
+}

@@ -1,0 +1,311 @@
+//! `status` and `doctor`: nothing on a healthy cluster, and each planted fault by name.
+
+use std::fs::{self, File, Permissions};
+use std::io::Read as _;
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+use std::time::{Duration, UNIX_EPOCH};
+
+use flate2::read::GzDecoder;
+use rustix::process::{Resource, Rlimit, prlimit};
+
+use tollbook_upstream::clock::Clock;
+
+use crate::certificates::Ca;
+use crate::machine::{Machine, assert_has, eventually, ran};
+
+/// Waits until `doctor` finds something in this check, with these words, and nothing in any other.
+#[track_caller]
+fn assert_finds(machine: &Machine, check: &str, parts: &[&str]) {
+    eventually(|| {
+        let found = machine.run("doctor");
+        let is_of_check = |line: &str| line.contains(&format!("[{check}]: "));
+        let is_named = parts.iter().all(|part| found.stdout.contains(part));
+        let is_right = found.code == 3 && is_named && found.stdout.lines().all(is_of_check);
+        is_right
+            .then_some(())
+            .ok_or_else(|| format!("{check} {parts:?}: {found:?}"))
+    });
+    println!("found [{check}]: {parts:?}");
+}
+
+#[track_caller]
+fn assert_clean(machine: &Machine) {
+    eventually(|| {
+        let found = machine.run("doctor");
+        let is_clean = (found.code, &*found.stdout) == (0, "no problems found\n");
+        is_clean.then_some(()).ok_or_else(|| format!("{found:?}"))
+    });
+}
+
+/// Starts the node with a fault of `data/faults.c`.
+fn start_with_fault(machine: &mut Machine, fault: &str) {
+    let source = machine.write("faults.c", include_str!("data/faults.c"));
+    let library = machine.path("faults.so");
+    let compiled = ran(Command::new("cc").args(["-shared", "-fPIC", "-o", &library, &source]));
+    assert_eq!(compiled.code, 0, "{compiled:?}");
+    machine.start_with(|serve| _ = serve.env("LD_PRELOAD", library).env("PLANTED_FAULT", fault));
+}
+
+fn chmod(path: &str, mode: u32) {
+    fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+}
+
+#[test]
+fn faults_of_a_cluster() {
+    let mut nodes = Machine::cluster();
+    nodes.iter().for_each(assert_clean);
+    let [first, _, third] = &mut nodes[..] else {
+        panic!("three nodes");
+    };
+    assert_has(&first.run("status").stdout, "status       healthy");
+    third.kill();
+    assert_finds(first, "peers", &["node `n2` does not answer; start it"]);
+    let status = first.run("status");
+    assert_eq!(status.code, 3);
+    assert_has(&status.stdout, "status       degraded");
+    assert_eq!(third.run("status").code, 1);
+
+    third.configure("[limits]\nbody_bytes = \"1MiB\"\n");
+    third.start();
+    assert_finds(
+        first,
+        "settings",
+        &["`limits.body_bytes` differs", "\"1MiB\" on `n2`"],
+    );
+    assert_has(&first.run("status").stdout, "warning[settings]");
+
+    third.configure("");
+    start_with_fault(third, "clock_ahead");
+    assert_finds(
+        first,
+        "clock",
+        &["the clock of node `n2`", "ahead of", "NTP"],
+    );
+    assert_eq!(third.run("cluster drain").code, 0);
+    assert_has(
+        &first.run("doctor").stdout,
+        "error[readiness]: node `n2` is not ready (`draining`)",
+    );
+}
+
+#[test]
+fn faults_of_configuration_and_files() {
+    let mut machine = Machine::serving("");
+    assert_clean(&machine);
+    machine.configure("[limits]\ncalls = many\n");
+    assert_finds(&machine, "configuration", &["site.toml:6: not valid TOML"]);
+    machine.configure("[limits]\ncalls = 7\n");
+    assert_finds(
+        &machine,
+        "configuration",
+        &["not applied: `limits.calls`; restart"],
+    );
+    machine.configure("");
+    let key = machine.path("data/keys/log.key");
+    chmod(&key, 0o644);
+    assert_finds(&machine, "file_modes", &["log.key", "chmod go="]);
+    // A stopped node is a finding, and its directory is still checked.
+    machine.stop();
+    let found = machine.run("doctor").stdout;
+    assert_has(&found, "error[node]: the node in");
+    assert_has(&found, "error[file_modes]");
+}
+
+#[test]
+fn faults_of_certificates() {
+    let (mut machine, ca) = (Machine::new(), Ca::new("ca"));
+    machine.configure(&ca.issue(&["a.example"], -1).install(&machine, "tls"));
+    machine.start();
+    assert_finds(
+        &machine,
+        "certificate",
+        &["expired on", "renewed certificate"],
+    );
+    assert_eq!(machine.run("status").code, 3);
+    ca.issue(&["a.example"], 5).install(&machine, "tls");
+    assert_finds(
+        &machine,
+        "certificate",
+        &["warning[certificate]: the TLS certificate expires on"],
+    );
+    ca.issue(&["a.example"], 90).install(&machine, "tls");
+    assert_clean(&machine);
+    chmod(&machine.path("tls.key"), 0o644);
+    assert_finds(
+        &machine,
+        "file_modes",
+        &["tls.key` can be read by every user"],
+    );
+    chmod(&machine.path("tls.key"), 0o640);
+    machine.write("tls.key", ca.issue(&["a.example"], 90).key.serialize_pem());
+    assert_finds(
+        &machine,
+        "certificate",
+        &["does not belong to the certificate"],
+    );
+}
+
+#[test]
+fn faults_of_upstream_servers() {
+    let (machine, ca) = (Machine::serving(""), Ca::new("ca"));
+    let ca_file = machine.write("ca.pem", ca.pem());
+    let good = ca.issue(&["127.0.0.1"], 90).serve();
+    machine.json(&format!(
+        "server add s --url {good} --server-ca-file {ca_file}"
+    ));
+    assert_clean(&machine);
+    let expired = ca.issue(&["127.0.0.1"], -1).serve();
+    machine.json(&format!("server set s --url {expired}"));
+    assert_finds(
+        &machine,
+        "upstream",
+        &["server `s`", "its certificate expired on"],
+    );
+    machine.json(&format!("server set s --url {good} --without ca"));
+    assert_finds(
+        &machine,
+        "upstream",
+        &["is not trusted", "--server-ca-file"],
+    );
+    let closed = TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap();
+    machine.json(&format!("server set s --url http://{closed}/mcp"));
+    assert_finds(
+        &machine,
+        "upstream",
+        &["did not take the connection", "check that it runs"],
+    );
+}
+
+#[test]
+fn faults_of_the_disk() {
+    let mut machine = Machine::serving("");
+    // A day's records of a third of the free space. The file is sparse, so it uses none.
+    let disk = rustix::fs::statvfs(machine.dir()).unwrap();
+    let grown = machine.path("data/log/seg/planted");
+    File::create(&grown)
+        .unwrap()
+        .set_len(disk.f_bavail * disk.f_frsize / 3)
+        .unwrap();
+    assert_finds(
+        &machine,
+        "disk_space",
+        &["the disk is full in about", "audit prune"],
+    );
+    fs::remove_file(grown).unwrap();
+    start_with_fault(&mut machine, "slow_disk");
+    assert_finds(&machine, "disk_latency", &["a disk sync takes", "SSD"]);
+    machine.configure("[limits]\ndisk_reserve = \"9000TiB\"\n");
+    machine.start();
+    assert_finds(
+        &machine,
+        "disk_space",
+        &["`disk_full`", "so calls are refused"],
+    );
+}
+
+#[test]
+fn faults_of_the_system() {
+    let mut machine = Machine::serving("[programs]\nmode = \"unconfined\"\n");
+    assert_finds(&machine, "landlock", &["without a sandbox"]);
+    machine.configure("[programs]\nmode = \"confined\"\n");
+    start_with_fault(&mut machine, "no_landlock");
+    assert_finds(
+        &machine,
+        "landlock",
+        &["Landlock is not available", "Linux 5.13"],
+    );
+    machine.configure("");
+    machine.start();
+    let (current, maximum) = (Some(1024), Some(1024));
+    prlimit(
+        Some(machine.pid()),
+        Resource::Nofile,
+        Rlimit { current, maximum },
+    )
+    .unwrap();
+    assert_finds(
+        &machine,
+        "descriptors",
+        &["may open 1024 files", "LimitNOFILE"],
+    );
+}
+
+#[test]
+fn a_missing_or_old_backup_is_found() {
+    let mut machine = Machine::serving("");
+    let month_ago = Clock::default().wall().0 - 30 * 86_400_000_000;
+    let key = File::open(machine.path("data/keys/log.key")).unwrap();
+    key.set_modified(UNIX_EPOCH + Duration::from_micros(month_ago))
+        .unwrap();
+    assert_finds(&machine, "backup", &["no backup is recorded", "30 days"]);
+    machine.json(&format!("backup create {}", machine.path("backup")));
+    machine.start();
+    assert_clean(&machine);
+    machine.write("data/last-backup", month_ago.to_string());
+    machine.start();
+    assert_finds(
+        &machine,
+        "backup",
+        &["the last backup is 30 days old", "backup create"],
+    );
+}
+
+#[test]
+fn the_bundle_has_reports_and_no_secret() {
+    let (mut machine, ca) = (Machine::new(), Ca::new("ca"));
+    let issued = ca.issue(&["a.example"], 90);
+    let settings = issued.install(&machine, "tls") + "[log]\nlevel = \"info,tollbook=trace\"\n";
+    machine.configure(&settings);
+    machine.start();
+    let value = machine.write("value", "upstream-credential-canary");
+    chmod(&value, 0o600);
+    machine.json(&format!("credential set key --from file:{value}"));
+    machine.json("server add s --url http://127.0.0.1:9/mcp?key=query-canary");
+    let grant = machine.json("grant create g --server s");
+    let token = grant["token"].as_str().unwrap();
+    // A client that has its token in the wrong place, which the log then quotes.
+    ca.request(&machine, "a.example", token).unwrap();
+    let bundle = machine.path("support.tar.gz");
+    assert_eq!(machine.run(&format!("doctor --bundle {bundle}")).code, 3);
+
+    let mut archive = tar::Archive::new(GzDecoder::new(File::open(&bundle).unwrap()));
+    let mut all = String::new();
+    for mut entry in archive.entries().unwrap().map(Result::unwrap) {
+        all += &format!("\n{}\n", entry.path().unwrap().display());
+        entry.read_to_string(&mut all).unwrap();
+    }
+    for part in [
+        "findings.json\n",
+        "server `s` cannot be reached",
+        "metrics.txt\n",
+        "tollbook_build_info",
+        "config.json\n",
+        "limits.body_bytes",
+        "process.log\n",
+        "asks for the host `[token]`",
+        "status.json\n",
+        "cluster.json\n",
+        "version.txt\n",
+    ] {
+        assert_has(&all, part);
+    }
+    let files = [
+        "data/admin.token",
+        "data/keys/log.key",
+        "data/keys/seal.key",
+        "tls.key",
+    ];
+    let files = files.map(|name| fs::read_to_string(machine.path(name)).unwrap());
+    for secret in files
+        .iter()
+        .flat_map(|text| text.lines())
+        .chain([token, "canary"])
+    {
+        assert!(!all.contains(secret), "{secret}");
+    }
+}

@@ -1,0 +1,283 @@
+//! One node as a package or a container runs it: `serve --init --config`, in a folder of its own.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "a test's files and waits need no durability or node clock"
+)]
+
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::net::{TcpStream, UdpSocket};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tempfile::TempDir;
+
+pub(crate) const SECRET: &str = "0123456789abcdef0123456789abcdef-cluster";
+
+pub(crate) struct Machine {
+    home: TempDir,
+    /// The start of its configuration file.
+    fixed: String,
+    child: Option<Child>,
+}
+
+/// A command that has ended.
+#[derive(Debug)]
+pub(crate) struct Ran {
+    pub(crate) code: i32,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
+}
+
+#[track_caller]
+pub(crate) fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "no `{part}` in: {text}");
+}
+
+/// Tries until `attempt` succeeds; its last error is the failure.
+#[track_caller]
+pub(crate) fn eventually(mut attempt: impl FnMut() -> Result<(), String>) {
+    let began = Instant::now();
+    while let Err(why) = attempt() {
+        assert!(began.elapsed() < Duration::from_secs(60), "{why}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// The binary, with no node named by the environment or by an installed package.
+pub(crate) fn tollbook() -> Command {
+    let mut command = Command::new(crate::binary::path());
+    for name in [
+        "TOLLBOOK_ADDR",
+        "TOLLBOOK_CONFIG",
+        "TOLLBOOK_TOKEN_FILE",
+        "TOLLBOOK_CA_FILE",
+    ] {
+        command.env_remove(name);
+    }
+    command.env("TOLLBOOK_DIR", "").stdin(Stdio::null());
+    command
+}
+
+pub(crate) fn ran(command: &mut Command) -> Ran {
+    let output = command.output().unwrap();
+    Ran {
+        code: output.status.code().unwrap(),
+        stdout: String::from_utf8(output.stdout).unwrap(),
+        stderr: String::from_utf8(output.stderr).unwrap(),
+    }
+}
+
+/// `count` UDP ports that were free a moment ago.
+pub(crate) fn free_ports(count: usize) -> Vec<u16> {
+    let sockets: Vec<_> = (0..count)
+        .map(|_| UdpSocket::bind("127.0.0.1:0").unwrap())
+        .collect();
+    sockets
+        .iter()
+        .map(|socket| socket.local_addr().unwrap().port())
+        .collect()
+}
+
+impl Machine {
+    fn with_peer_port(port: u16) -> Self {
+        let listen = "[listen]\ndata = \"127.0.0.1:0\"\nadmin = \"127.0.0.1:0\"\n";
+        Self {
+            home: TempDir::new().unwrap(),
+            fixed: format!("{listen}peer = \"127.0.0.1:{port}\"\n"),
+            child: None,
+        }
+    }
+
+    /// A single node that is not started yet. Its own settings begin at line 5.
+    pub(crate) fn new() -> Self {
+        let machine = Self::with_peer_port(0);
+        machine.configure("");
+        machine
+    }
+
+    /// A single node that serves.
+    pub(crate) fn serving(settings: &str) -> Self {
+        let mut machine = Self::new();
+        machine.configure(settings);
+        machine.start();
+        machine
+    }
+
+    /// Node `n<at>` of the cluster whose nodes have these peer ports. It is not started yet.
+    pub(crate) fn member(at: usize, ports: &[u16], secret: &str) -> Self {
+        let mut machine = Self::with_peer_port(ports[at]);
+        let entry = |(at, port)| format!("n{at}=127.0.0.1:{port}");
+        let nodes: Vec<String> = ports.iter().enumerate().map(entry).collect();
+        let secret = machine.write("secret", format!("\u{feff}{secret}\r\n"));
+        let token = machine.path("join-token");
+        machine.fixed += &format!(
+            "[node]\nname = \"n{at}\"\n[bootstrap]\nnodes = {nodes:?}\nsecret_file = {secret:?}\n\
+             join_token_file = {token:?}\n"
+        );
+        machine.configure("");
+        machine
+    }
+
+    /// Three nodes that have formed a healthy cluster.
+    pub(crate) fn cluster() -> Vec<Self> {
+        let ports = free_ports(3);
+        let mut all: Vec<_> = (0..3).map(|at| Self::member(at, &ports, SECRET)).collect();
+        all.iter_mut().rev().for_each(|one| one.spawn(|_| ()));
+        all.iter().for_each(Self::await_healthy);
+        all
+    }
+
+    pub(crate) fn path(&self, name: &str) -> String {
+        self.home.path().join(name).to_str().unwrap().to_owned()
+    }
+
+    pub(crate) fn dir(&self) -> PathBuf {
+        self.home.path().join("data")
+    }
+
+    /// Writes a file, and returns its path.
+    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> String {
+        let path = self.path(name);
+        fs::write(&path, content).unwrap();
+        path
+    }
+
+    pub(crate) fn configure(&self, settings: &str) {
+        self.write("site.toml", format!("{}{settings}", self.fixed));
+    }
+
+    pub(crate) fn serve(&self) -> Command {
+        let mut command = tollbook();
+        command.args([
+            "serve",
+            "--init",
+            "--config",
+            &self.path("site.toml"),
+            "--dir",
+        ]);
+        command.arg(self.dir());
+        command
+    }
+
+    /// Starts the process with a new log, and does not wait for it.
+    pub(crate) fn spawn(&mut self, prepare: impl FnOnce(&mut Command)) {
+        self.kill();
+        let mut command = self.serve();
+        prepare(command.stderr(File::create(self.path("log")).unwrap()));
+        self.child = Some(command.spawn().unwrap());
+    }
+
+    pub(crate) fn start(&mut self) {
+        self.start_with(|_| ());
+    }
+
+    pub(crate) fn start_with(&mut self, prepare: impl FnOnce(&mut Command)) {
+        self.spawn(prepare);
+        self.await_log("ready data=");
+    }
+
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.path("log")).unwrap()
+    }
+
+    #[track_caller]
+    pub(crate) fn await_log(&self, part: &str) {
+        eventually(|| {
+            let log = self.log();
+            assert!(!log.contains("error[TB-"), "{log}");
+            log.contains(part)
+                .then_some(())
+                .ok_or_else(|| format!("no `{part}` in: {log}"))
+        });
+    }
+
+    #[track_caller]
+    pub(crate) fn await_healthy(&self) {
+        eventually(|| {
+            let status = self.run("status");
+            (status.code == 0)
+                .then_some(())
+                .ok_or_else(|| format!("{status:?}\n{}", self.log()))
+        });
+    }
+
+    pub(crate) fn pid(&self) -> Pid {
+        Pid::from_child(self.child.as_ref().unwrap())
+    }
+
+    /// Stops it in good order.
+    pub(crate) fn stop(&mut self) {
+        kill_process(self.pid(), Signal::TERM).unwrap();
+        let status = self.child.take().unwrap().wait().unwrap();
+        assert!(status.success(), "{status}: {}", self.log());
+    }
+
+    pub(crate) fn kill(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            drop(child.kill());
+            drop(child.wait());
+        }
+    }
+
+    /// Runs a command against this node. Its arguments are separated by spaces.
+    pub(crate) fn run(&self, arguments: &str) -> Ran {
+        ran(tollbook()
+            .args(arguments.split(' '))
+            .arg("--dir")
+            .arg(self.dir()))
+    }
+
+    /// The JSON that a command prints, whatever it exits with.
+    pub(crate) fn json(&self, arguments: &str) -> Value {
+        let ran = self.run(&format!("{arguments} --output json"));
+        serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{arguments}: {ran:?}"))
+    }
+
+    /// The URL of a listener: `data` or `admin`.
+    pub(crate) fn url(&self, listener: &str) -> String {
+        let run: Value =
+            serde_json::from_slice(&fs::read(self.dir().join("run")).unwrap()).unwrap();
+        run[listener].as_str().unwrap().to_owned()
+    }
+
+    /// A TCP connection to a listener.
+    pub(crate) fn connect(&self, listener: &str) -> TcpStream {
+        let port: u16 = self
+            .url(listener)
+            .rsplit(':')
+            .next()
+            .unwrap()
+            .parse()
+            .unwrap();
+        TcpStream::connect(("127.0.0.1", port)).unwrap()
+    }
+
+    /// Whether the plain data listener accepts requests for this host.
+    pub(crate) fn allows_host(&self, host: &str) -> bool {
+        let (mut stream, mut answer) = (self.connect("data"), String::new());
+        stream.write_all(request_for(host).as_bytes()).unwrap();
+        stream.read_to_string(&mut answer).unwrap();
+        is_allowed(&answer)
+    }
+}
+
+pub(crate) fn request_for(host: &str) -> String {
+    format!("GET /nothing HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")
+}
+
+/// Of the answer to [`request_for`]: the host is checked before the path.
+pub(crate) fn is_allowed(answer: &str) -> bool {
+    let status = answer.split(' ').nth(1).unwrap_or_default();
+    assert!(["403", "404"].contains(&status), "{answer}");
+    status == "404"
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}

@@ -1,0 +1,18 @@
+//! Operating real nodes: configuration and reload, TLS, cluster formation, `status` and `doctor`.
+
+#[path = "../binary/mod.rs"]
+mod binary;
+#[cfg(test)]
+mod bootstrap;
+#[cfg(test)]
+mod certificates;
+#[cfg(test)]
+mod config;
+#[cfg(test)]
+mod doctor;
+#[cfg(test)]
+mod machine;
+#[cfg(test)]
+mod service;
+#[cfg(test)]
+mod tls;

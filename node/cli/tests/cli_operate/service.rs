@@ -1,0 +1,126 @@
+//! What a service manager and a package rely on.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use tollbook_control::version::{COMMIT, SOFTWARE, VERSION};
+
+use crate::machine::{Machine, assert_has, ran, tollbook};
+
+#[test]
+fn systemd_is_told_of_the_start_of_progress_and_of_the_stop() {
+    let mut machine = Machine::new();
+    let path = machine.path("notify");
+    let socket = UnixDatagram::bind(&path).unwrap();
+    socket
+        .set_read_timeout(Some(Duration::from_secs(60)))
+        .unwrap();
+    let receive = |wanted: &str| loop {
+        let mut message = [0; 512];
+        let length = socket.recv(&mut message).unwrap();
+        if message[..length].starts_with(wanted.as_bytes()) {
+            break;
+        }
+    };
+    machine.spawn(|serve| {
+        // The watchdog is for one process, which only the shell knows before it starts the node.
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", "WATCHDOG_PID=$$ exec \"$@\"", "sh"]);
+        shell.arg(serve.get_program()).args(serve.get_args());
+        shell
+            .env("NOTIFY_SOCKET", &path)
+            .env("WATCHDOG_USEC", "400000");
+        *serve = shell;
+    });
+    receive("READY=1");
+    assert_eq!(machine.run("status").code, 0);
+    (0..3).for_each(|_| receive("WATCHDOG=1"));
+    rustix::process::kill_process(machine.pid(), rustix::process::Signal::TERM).unwrap();
+    receive("STOPPING=1");
+}
+
+fn snapshot(folder: &Path, files: &mut BTreeMap<PathBuf, (u64, SystemTime)>) {
+    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let about = entry.metadata().unwrap();
+        files.insert(entry.path(), (about.len(), about.modified().unwrap()));
+        if about.is_dir() {
+            snapshot(&entry.path(), files);
+        }
+    }
+}
+
+#[test]
+fn a_newer_data_directory_is_refused_and_left_unchanged() {
+    let mut machine = Machine::serving("");
+    machine.stop();
+    let format = fs::read_to_string(machine.path("data/db/FORMAT")).unwrap();
+    assert_eq!(format.trim(), tollbook_storage::FORMAT.to_string());
+    machine.write(
+        "data/db/FORMAT",
+        format!("{}\n", tollbook_storage::FORMAT + 1),
+    );
+    let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
+    snapshot(&machine.dir(), &mut before);
+    let refused = ran(&mut machine.serve());
+    assert_eq!(refused.code, 1);
+    assert_has(&refused.stderr, "error[TB-NODE-OLD]");
+    snapshot(&machine.dir(), &mut after);
+    assert_eq!(before, after);
+}
+
+#[test]
+fn init_takes_a_new_volume_and_never_a_directory_with_other_content() {
+    let mut machine = Machine::new();
+    fs::create_dir_all(machine.dir().join("lost+found")).unwrap();
+    machine.start();
+    machine.stop();
+    // Without its own file this is a damaged node, and not a new one.
+    fs::remove_file(machine.dir().join("tollbook.toml")).unwrap();
+    // Also with nothing but its keys left, as in the middle of a restore by hand.
+    for folder in ["db", "log"] {
+        fs::remove_dir_all(machine.dir().join(folder)).unwrap();
+    }
+    let key = fs::read(machine.path("data/keys/log.key")).unwrap();
+    assert_has(&ran(&mut machine.serve()).stderr, "error[TB-DIR-NOT-EMPTY]");
+    assert_eq!(fs::read(machine.path("data/keys/log.key")).unwrap(), key);
+}
+
+#[test]
+fn the_metrics_and_the_audit_log_name_version_and_commit() {
+    let machine = Machine::serving("");
+    assert_has(
+        &machine
+            .run("audit search --kind node --output jsonl")
+            .stdout,
+        SOFTWARE,
+    );
+    let token = fs::read_to_string(machine.path("data/admin.token")).unwrap();
+    let mut curl = std::process::Command::new("curl");
+    curl.args([
+        "-sS",
+        "--oauth2-bearer",
+        token.trim(),
+        &(machine.url("admin") + "/metrics"),
+    ]);
+    let expected = format!("tollbook_build_info{{version=\"{VERSION}\",commit=\"{COMMIT}\"}} 1");
+    assert_has(&ran(&mut curl).stdout, &expected);
+}
+
+#[test]
+fn man_pages_and_completions_cover_the_commands() {
+    let machine = Machine::new();
+    assert_eq!(ran(tollbook().args(["man", &machine.path("man")])).code, 0);
+    let page = fs::read_to_string(machine.path("man/tollbook-config-reload.1")).unwrap();
+    assert_has(&page, "all of it or nothing");
+    let script = machine.write(
+        "script",
+        ran(tollbook().args(["completion", "bash"])).stdout,
+    );
+    let complete = "source \"$0\"; COMP_WORDS=(tollbook doc); COMP_CWORD=1; \
+                    _tollbook tollbook doc tollbook; echo \"${COMPREPLY[@]}\"";
+    let completed = ran(std::process::Command::new("bash").args(["-c", complete, &script]));
+    assert_eq!(completed.stdout, "doctor\n");
+}
