@@ -1,4 +1,5 @@
-//! Tool control in an upgrade: it is refused while a member is old, and its rows outlast a restart.
+//! Features in an upgrade: the newest one is refused while a member is old, and what is stored
+//! afterwards outlasts a restart.
 
 use serde_json::Value;
 
@@ -16,21 +17,36 @@ fn apply(node: &Node) -> Result<String, PeerError> {
     node.command(&["policy", "apply", "asks", &file.to_string_lossy()])
 }
 
+/// Adds a server with a private CA, which the previous release does not know.
+fn add_server_with_ca(node: &Node) -> Result<String, PeerError> {
+    // Any CA certificate will do, and only that is read from this file.
+    let ca = node.dir.join("keys/ca.pem");
+    let ca = format!("--server-ca-file={}", ca.display());
+    node.command(&[
+        "server",
+        "add",
+        "private",
+        "--url=https://127.0.0.1:9/",
+        &ca,
+    ])
+}
+
 /// The refusal names each old member.
 pub(super) fn is_refused(new: &Node, old: &[Node]) -> Option<String> {
-    let said = apply(new)
+    let said = add_server_with_ca(new)
         .err()
         .map(|error| error.to_string())
         .unwrap_or_default();
     let unnamed = old.iter().find(|node| !said.contains(&node.name))?;
     Some(format!(
-        "new words were not refused because of {}: {said}",
+        "a private CA was not refused because of {}: {said}",
         unnamed.name
     ))
 }
 
-/// Leaves a sum, a role and a request that waits.
+/// Leaves a private CA, a sum, a role and a request that waits.
 pub(super) fn write(node: &Node, calls: &Calls) -> Result<Holder, PeerError> {
+    add_server_with_ca(node)?;
     apply(node)?;
     let token = node.command(&["admin", "add", "bob", "--role", "approver"])?;
     nodes::scratch(&node.dir.with_file_name("bob.token"), &token)?;
@@ -42,7 +58,7 @@ pub(super) fn write(node: &Node, calls: &Calls) -> Result<Holder, PeerError> {
     }
 }
 
-/// This node has all three.
+/// This node has all four.
 pub(super) fn are_kept(
     node: &Node,
     calls: &Calls,
@@ -60,5 +76,7 @@ pub(super) fn are_kept(
         .command(&["approval", "show", id, &token])?
         .contains("number");
     let has_sum = calls.at(&node.data).call(holder) == CallAnswer::Denied;
-    Ok((!has_arguments || !has_sum).then(|| format!("{} lost a request or a sum", node.name)))
+    let server = node.command(&["server", "show", "private", "--output=json"])?;
+    let has_all = has_arguments && has_sum && server.contains("BEGIN CERTIFICATE");
+    Ok((!has_all).then(|| format!("{} lost a request, a sum or a CA", node.name)))
 }
