@@ -75,4 +75,5 @@ def tarball() -> Results:
 def cargo_install() -> Results:
     binary = Path(os.environ["CARGO_INSTALLED"])
     assert binary.exists(), "`cargo install` failed; its messages are above"
+    assert os.environ["COMMIT"][:12] in run(binary, "version"), "the binary is of another commit"
     yield f"the demo passes outside the checkout: {demo_without_checkout(binary)}"
