@@ -194,7 +194,6 @@ const WRONG: &[(&[&str], i32, &str)] = &[
     ),
     (&["serve"], 2, "error[TB-USAGE]"),
     (&["serve", "--dir", "/nowhere"], 2, "error[TB-DIR-MISSING]"),
-    (&["grant", "list"], 2, "error[TB-CLIENT-NO-NODE]"),
     (
         &["grant", "list", "--addr", "http://127.0.0.1:1"],
         2,

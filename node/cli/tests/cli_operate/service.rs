@@ -110,6 +110,13 @@ fn the_metrics_and_the_audit_log_name_version_and_commit() {
 }
 
 #[test]
+fn an_empty_variable_keeps_commands_away_from_a_packaged_node() {
+    let refused = ran(tollbook().args(["grant", "list"]));
+    assert_eq!(refused.code, 2);
+    assert_has(&refused.stderr, "error[TB-CLIENT-NO-NODE]");
+}
+
+#[test]
 fn man_pages_and_completions_cover_the_commands() {
     let machine = Machine::new();
     assert_eq!(ran(tollbook().args(["man", &machine.path("man")])).code, 0);

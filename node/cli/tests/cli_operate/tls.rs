@@ -195,6 +195,11 @@ fn a_server_is_trusted_by_its_own_ca_alone() {
         machine.json("server set own --on-change note")["ca"],
         ca.pem()
     );
+    let (backup, mut restored) = (machine.path("backup"), Machine::new());
+    machine.json(&format!("backup create {backup}"));
+    restored.json(&format!("backup restore {backup} --grants keep"));
+    restored.start();
+    assert_eq!(restored.json("server show own")["ca"], ca.pem());
     machine.write("ca.pem", other.pem());
     assert_has(
         &machine.run("doctor").stdout,
