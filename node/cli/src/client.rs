@@ -89,6 +89,12 @@ pub enum ClientError {
         /// Its directory.
         dir: String,
     },
+    /// The node has not joined its cluster yet, so it has no admin listener.
+    #[error("the node in `{dir}` has not joined its cluster yet; its process log says why")]
+    NotJoined {
+        /// Its directory.
+        dir: String,
+    },
     /// An address but no token.
     #[error("which token? give `--token-file F` with a file that holds an admin token")]
     NoToken,
@@ -386,7 +392,7 @@ impl ClientError {
             Self::Connect { .. } => "TB-CLIENT-CONNECT",
             Self::Dir(error) => error.code(),
             Self::NoNode => "TB-CLIENT-NO-NODE",
-            Self::NotRunning { .. } => "TB-CLIENT-NOT-RUNNING",
+            Self::NotJoined { .. } | Self::NotRunning { .. } => "TB-CLIENT-NOT-RUNNING",
             Self::NoToken => "TB-CLIENT-NO-TOKEN",
             Self::Problem(problem) => &problem.code,
             Self::Runtime(_) => "TB-CLIENT-RUNTIME",

@@ -79,6 +79,10 @@ fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), ClientError> {
         // After a crash another program may have that port by now, which must not get the token.
         Some(run) if !run.is_alive() => return Err(not_running()),
         Some(run) => base(&run.admin)?,
+        None if dir.is_joining() => {
+            let dir = dir.root().display().to_string();
+            return Err(ClientError::NotJoined { dir });
+        }
         None => {
             let config = dir.config()?;
             let admin = &config.listen.admin;

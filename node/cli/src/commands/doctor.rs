@@ -39,7 +39,11 @@ pub(super) fn run(asked: DoctorArgs, output: Output) -> Result<Exit, Failure> {
     });
     let (findings, client) = match (answer, &dir) {
         (Ok(answer), _) => answer,
-        (Err(error @ Failure::Client(ClientError::Problem(_))), _) | (Err(error), None) => {
+        (
+            Err(error @ Failure::Client(ClientError::Problem(_) | ClientError::NotJoined { .. })),
+            _,
+        )
+        | (Err(error), None) => {
             return Err(error);
         }
         (Err(error), Some(dir)) => {

@@ -196,6 +196,7 @@ fn of_client(error: &ClientError) -> Exit {
             Exit::Failed
         }
         ClientError::Connect { .. }
+        | ClientError::NotJoined { .. }
         | ClientError::NotRunning { .. }
         | ClientError::Timeout { .. }
         | ClientError::Tls { .. } => Exit::Failed,

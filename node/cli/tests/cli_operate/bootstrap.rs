@@ -63,6 +63,10 @@ fn only_a_listed_node_with_the_secret_is_admitted() {
     stranger.spawn(|_| ());
     first.await_log("the cluster secret, or the first entry of `bootstrap.nodes`, differs");
     assert!(!first.dir().join("tollbook.toml").exists());
+    assert_has(
+        &first.run("status").stderr,
+        "has not joined its cluster yet",
+    );
     stranger.stop();
     // A restart while it waits loses nothing.
     first.spawn(|_| ());

@@ -137,6 +137,11 @@ impl Drop for Making {
 }
 
 impl Dir {
+    /// Whether `serve --init` has begun here and has not finished.
+    pub fn is_joining(&self) -> bool {
+        self.path(JOINING_KEY).exists()
+    }
+
     /// True if the root did not exist.
     fn make_root(&self) -> Result<bool, DirError> {
         let root = &self.root;
