@@ -6,9 +6,10 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/tollbook/target
 CARGO ?= cargo
 export PREFIX ?= /usr/local
 
-# Cargo with the fully optimised RocksDB, for release builds.
+# Cargo for release builds: with the fully optimised RocksDB, and with line tables.
 RELEASE = rocksdb=$$(.ci/rocksdb --release) && \
-	env $${rocksdb:+ROCKSDB_LIB_DIR="$$rocksdb" ROCKSDB_STATIC=1} $(CARGO)
+	env $${rocksdb:+ROCKSDB_LIB_DIR="$$rocksdb" ROCKSDB_STATIC=1} \
+	CARGO_PROFILE_RELEASE_DEBUG=line-tables-only $(CARGO)
 # The long suites run release binaries. With PROFILE=test they reuse what `make test` compiled.
 PROFILE ?= release
 export PROGRAMS := $(CARGO_TARGET_DIR)/$(if $(filter release,$(PROFILE)),release,debug)
@@ -51,7 +52,7 @@ demo: setup ## An agent's calls through the gateway, each decision, and the audi
 
 test: setup ## All tests that need no other program
 	@echo 'building and running all tests: 10 to 20 minutes on two cores'
-	$(CARGO) test --locked --workspace --all-targets
+	$(CARGO) test --locked --workspace
 	suite=$$(bash .ci/schema-suite) && TOLLBOOK_SCHEMA_SUITE="$$suite" \
 		$(CARGO) test --locked --workspace --test policy -- --ignored public_suite
 

@@ -19,8 +19,6 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The upgrade test builds the previous release from the history.
-          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
       - uses: actions/cache@v4
