@@ -7,7 +7,7 @@
 //!   Nothing else here touches a disk.
 //!
 //! ```
-//! use tollbook_clients::{Client, Does, Link, read, variable};
+//! use tollbook_clients::{Client, Does, GateLink, read, variable};
 //!
 //! let text = r#"{ "mcpServers": { "github": {
 //!   "url": "https://mcp.example/", "headers": { "Authorization": "Bearer 12345" } } } }"#;
@@ -17,7 +17,7 @@
 //! };
 //! assert_eq!(server.headers(), ["Authorization: Bearer {stored:github.authorization}"]);
 //! let edited = import.edit(|server| {
-//!     Some(Link {
+//!     Some(GateLink {
 //!         endpoint: "https://gate.example/mcp/1/".to_owned(),
 //!         variable: variable(server.name()),
 //!         program: "/usr/bin/tollbook".to_owned(),
