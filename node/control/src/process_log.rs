@@ -5,7 +5,7 @@ use std::io;
 
 use parking_lot::Mutex;
 
-use tollbook_gate::token::Token;
+use tollbook_gate::token::{TOKEN_CHARS, Token};
 
 const LINES_MAX: usize = 2000;
 const LINE_CHARS_MAX: usize = 2000;
@@ -50,15 +50,16 @@ pub fn without_secrets(line: &str) -> String {
     let mut rest = line.get(..end).unwrap_or_default();
     let mut kept = String::new();
     while let Some((before, after)) = rest.find("tb").map(|at| rest.split_at(at)) {
-        let word = after.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        let (word, next) = after.split_at(word.unwrap_or(after.len()));
-        kept.push_str(before);
-        kept.push_str(if Token::parse(word).is_ok() {
-            "[token]"
+        let is_token = after
+            .get(..TOKEN_CHARS)
+            .is_some_and(|text| Token::parse(text).is_ok());
+        let (shown, length) = if is_token {
+            ("[token]", TOKEN_CHARS)
         } else {
-            word
-        });
-        rest = next;
+            ("tb", 2)
+        };
+        kept.extend([before, shown]);
+        rest = after.get(length..).unwrap_or_default();
     }
     kept + rest
 }
@@ -71,6 +72,10 @@ mod tests {
     #[test]
     fn tokens_and_a_servers_stderr_are_removed() {
         let token = Token::generate(TokenClass::Grant).unwrap();
+        assert_eq!(
+            without_secrets(&format!("outbox_{}x", token.expose())),
+            "outbox_[token]x"
+        );
         let line = format!("outbound to `/mcp/{}/`: tbg_", token.expose());
         assert_eq!(without_secrets(&line), "outbound to `/mcp/[token]/`: tbg_");
         assert_eq!(
