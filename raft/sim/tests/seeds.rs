@@ -5,7 +5,7 @@ use std::path::Path;
 
 use tollbook_sim::{Fault, Outcome, Setting, run};
 
-/// CI runs more: `make sim`.
+/// `make sim`, which is part of `make nightly`, runs more.
 const SEEDS: u64 = 40;
 
 fn holds(seed: u64, setting: &Setting) -> Outcome {

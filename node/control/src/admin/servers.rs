@@ -141,7 +141,7 @@ async fn put(
         .or_else(|| new.url.as_ref().and_then(|_| plane.replica.read(stored_ca)));
     new.ca = ca.filter(|pem| !pem.is_empty());
     let upstream = upstream(plane, new)?;
-    // What the data plane could not use never gets into the book.
+    // What the data plane could not use is never committed.
     let route = Route::new(&upstream).map_err(AdminRefusal::ServerInvalid)?;
     if upstream.ca().is_some() {
         check_version(plane, upstream.version())?;
