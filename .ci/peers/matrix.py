@@ -1,5 +1,5 @@
-"""Real clients and real servers that are programs, each with each, through the gate. Writes what came
-of it to docs/peers.md; a cell that is not `yes` fails. Started by `run`."""
+"""Tests each published client with each published server through the gateway, and writes the table
+in docs/reference/compatibility.md. A cell that is not `yes` fails the run. Started by `run`."""
 
 import http.server
 import json
@@ -25,7 +25,7 @@ NODE = shutil.which("node")
 CLIENTS = {
     "npm sdk 1.32, legacy": ["ts", "legacy"],
     "npm client 2.4, 2026-07-28": ["ts", "modern"],
-    "npm sdk 1.32, stdio by `tollbook connect`": ["ts", "stdio"],
+    "npm sdk 1.32, stdio through `tollbook connect`": ["ts", "stdio"],
     "PyPI mcp 2.3, 2026-07-28": ["py", "modern"],
     "PyPI mcp 2.3, legacy": ["py", "legacy"],
     "PyPI fastmcp 4.1": ["py", "fastmcp"],
@@ -95,7 +95,7 @@ def servers(work, web):
 
 
 class Sse:
-    """A server that is no program to the gate, but one of 2024-11-05 behind HTTP."""
+    """A server that the gateway reaches over the HTTP+SSE transport of 2024-11-05."""
 
     def __init__(self, command):
         self.command = command
@@ -232,7 +232,7 @@ def main():
         rows = run(work)
     finally:
         shutil.rmtree(work)
-    lines = [" | ".join(["| server", *CLIENTS, ""]).rstrip(), "|" + "---|" * (len(CLIENTS) + 1)]
+    lines = [" | ".join(["| Server", *CLIENTS, ""]).rstrip(), "|" + "---|" * (len(CLIENTS) + 1)]
     lines += ["| " + " | ".join(row) + " |" for row in rows]
     text = PAGE.read_text()
     begin, end = "<!-- made by .ci/peers/matrix.py -->\n", "<!-- end -->"

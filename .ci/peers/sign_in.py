@@ -1,5 +1,6 @@
 """Real clients sign in through Chromium at npm's `oidc-provider`, and call: on three nodes behind a
-balancer with TLS. The administrator's commands are those of docs/oauth.md. Started by `run`."""
+balancer with TLS. The administrator's commands come from sso.md, upstream-oauth.md and offboard.md
+in docs/how-to. Started by `run`."""
 
 import contextlib
 import json
@@ -33,6 +34,15 @@ def free_ports(count: int) -> list[int]:
 PROVIDER, NOTES, SHOP, BALANCER, SUITE_PORT, *NODES = free_ports(8)
 GATE = f"https://127.0.0.1:{BALANCER}"
 CALLBACK = f"http://127.0.0.1:{NOTES}/callback"
+LOOPBACK = "127.0.0.0/8"
+OAUTH_FLAGS = f"--auth-network {LOOPBACK} --parameter prompt=consent"
+# What the manual shows, and what this test runs in its place.
+REPLACEMENTS = {
+    "https://login.example.com": f"http://localhost:{PROVIDER}",
+    "https://notes.example.com": f"http://127.0.0.1:{NOTES}",
+    "anna@example.com": "pat@acme.example",
+    "server connect-oauth notes": f"server connect-oauth notes {OAUTH_FLAGS}",
+}
 
 
 def run(*command: str) -> str:
@@ -78,9 +88,6 @@ def start_company() -> None:
         CHROMIUM=shutil.which("chromium") or sys.exit("`chromium` is missing"),
         SSL_CERT_FILE=os.path.abspath("root.pem"),
         NODE_EXTRA_CA_CERTS=os.path.abspath("root.pem"),
-        ISSUER=f"http://localhost:{PROVIDER}",
-        NETWORK="127.0.0.0/8",
-        NOTES_URL=f"http://127.0.0.1:{NOTES}/mcp",
         CLIENT_SECRET=os.urandom(16).hex(),
     )
     ports = {"provider": PROVIDER, "notes": NOTES, "shop": SHOP, "balancer": BALANCER}
@@ -99,7 +106,7 @@ def start_nodes() -> None:
             shell(f"""tollbook cluster token --dir a >join
                 tollbook join {first} --dir {name} --name {name} --token-file join {anywhere}""")
         with open(f"{name}/tollbook.toml", "a") as settings:
-            settings.write(f'\n[people]\nlisten = "127.0.0.1:{port}"\nurl = "{GATE}"\n')
+            settings.write(f'\n[sso]\nlisten = "127.0.0.1:{port}"\nurl = "{GATE}"\n')
             settings.write('account_check = "1s"\n')
         start(name, "tollbook", "serve", "--dir", name)
         wait_for(name, "ready data=")
@@ -124,7 +131,7 @@ def clients_sign_in() -> None:
         said = run(*command)
         assert set(said.splitlines()) == {TEXT}, said
         print(f"{name} signed in and called", flush=True)
-    assert len(json.loads(shell("tollbook sign-in list --output json"))) == len(clients)
+    assert len(json.loads(shell("tollbook sso list --output json"))) == len(clients)
     assert len(json.loads(shell("tollbook grant list --output json"))) == 1
 
 
@@ -150,22 +157,47 @@ def the_connected_server_is_called() -> None:
     wait_for("company", "server refresh_token")
 
 
+def example(page: str, containing: str) -> str:
+    """The one code block of a how-to guide that contains this text, with this test's addresses."""
+    text = (HERE / "../../docs/how-to" / page).read_text()
+    blocks = re.findall(r"^```.*?\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
+    found = [block for block in blocks if containing in block]
+    if len(found) != 1:
+        sys.exit(f"{page} has {len(found)} code blocks with `{containing}`, expected one")
+    block = found[0]
+    for shown, real in REPLACEMENTS.items():
+        block = block.replace(shown, real)
+    return block
+
+
+def apply_sso_rules() -> None:
+    Path("client-secret.txt").touch(0o600)
+    Path("client-secret.txt").write_text(os.environ["CLIENT_SECRET"])
+    shell(example("sso.md", "credential set"))
+    rules = json.loads(example("sso.md", '"provider"'))
+    # The page says to add these for a private address, and for `oidc-provider`.
+    rules["provider"].update(networks=[LOOPBACK], parameters={"prompt": "consent"})
+    Path("sso.json").write_text(json.dumps(rules))
+    assert "refunds" in shell(example("sso.md", "sso test"))
+    assert f"{GATE}/mcp/shop" in shell(example("sso.md", "sso apply"))
+
+
 def main() -> None:
-    page = (HERE / "../../docs/oauth.md").read_text()
-    rules, ending, connect, disconnect = re.findall(r"```sh run\n(.*?)```", page, re.DOTALL)
     start_company()
     start_nodes()
-    assert "refunds" in shell(rules)
+    apply_sso_rules()
     clients_sign_in()
     the_official_suite_passes()
-    assert "connected" in shell(connect)
+    assert "connected" in shell(example("upstream-oauth.md", "server add notes"))
     the_connected_server_is_called()
-    shell(disconnect)
+    shell(example("upstream-oauth.md", "disconnect-oauth"))
     wait_for("company", "revoked")
-    assert "Python SDK" in shell(ending)
-    assert json.loads(shell("tollbook sign-in list --output json")) == []
+    assert "Python SDK" in shell(example("sso.md", "sso list"))
+    shell(example("offboard.md", "user remove"))
+    shell(example("offboard.md", "user allow"))
+    assert json.loads(shell("tollbook sso list --output json")) == []
     wait_for("company", "revoked\nrevoked")
-    print("the commands of docs/oauth.md do what it says")
+    print("the commands of the SSO and upstream OAuth guides work")
 
 
 with tempfile.TemporaryDirectory(prefix="tollbook-sign-in-") as work, contextlib.chdir(work):
