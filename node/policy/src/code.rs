@@ -1,4 +1,4 @@
-//! The codes of findings, and what each means. They never change meaning.
+//! Stable codes of policy errors and warnings, with the descriptions that SARIF output shows.
 
 pub(crate) const SYNTAX: &str = "TB-POL-001";
 pub(crate) const DOCUMENT_BYTES: &str = "TB-POL-002";
@@ -74,178 +74,170 @@ pub(crate) const WARN_USELESS_REDACT: &str = "TB-POL-123";
 pub(crate) const WARN_NO_MATCH: &str = "TB-POL-124";
 pub(crate) const WARN_WARNINGS_LIMIT: &str = "TB-POL-199";
 
-/// Every code with what it means, in order. `docs/errors.md` says the same.
+/// Every code with its description, in order. `docs/reference/errors.md` has the same rows.
 pub(crate) const ALL: &[(&str, &str)] = &[
-    (SYNTAX, "no JSON"),
+    (SYNTAX, "invalid JSON"),
     (DOCUMENT_BYTES, "the document is too large"),
-    (DEPTH, "nested too deep"),
+    (DEPTH, "the document is nested too deeply"),
     (NODES, "too many values"),
-    (DUPLICATE_KEY, "a key twice in one object"),
+    (DUPLICATE_KEY, "duplicate key in an object"),
     (
         PROFILE,
-        "JSON that parsers read differently: half a surrogate pair, `__proto__`, a control \
-         character in a key, a number out of range",
+        "ambiguous JSON: an unpaired surrogate, `__proto__`, a control character in a key, or a \
+         number out of range",
     ),
-    (UNKNOWN_FIELD, "an unknown field"),
-    (MISSING_FIELD, "a field is missing"),
-    (TYPE, "a value of the wrong type"),
-    (NULL, "`null`"),
-    (EMPTY_LIST, "an empty list"),
-    (EMPTY_NAME, "an empty name"),
-    (TWICE, "a name twice in one list"),
+    (UNKNOWN_FIELD, "unknown field"),
+    (MISSING_FIELD, "missing field"),
+    (TYPE, "wrong type of value"),
+    (NULL, "`null` is not allowed"),
+    (EMPTY_LIST, "empty list"),
+    (EMPTY_NAME, "empty name"),
+    (TWICE, "duplicate name in a list"),
     (VERSION, "`version` is not `\"1\"`"),
     (DEFAULT, "`default` is neither `allow` nor `deny`"),
     (STAR, "`*` in `hide`, or `deny` or `only` under `\"*\"`"),
-    (PATH, "no path"),
-    (OPERATOR, "no operator"),
+    (PATH, "invalid path"),
+    (OPERATOR, "unknown operator"),
     (VALUE_MISSING, "the operator needs a `value`"),
-    (VALUE, "a `value` that the operator cannot judge"),
-    (NUMBER, "a number that servers read differently"),
+    (VALUE, "invalid `value` for this operator"),
+    (NUMBER, "a number that servers parse differently"),
     (
         PATTERN,
-        "a pattern that Go's `regexp` would refuse, or half a surrogate pair in one with `^`; \
-         the place in it is named",
+        "a pattern that is invalid in Go's `regexp`, or has both `^` and an unpaired surrogate",
     ),
     (
         WHOLE_NUMBER,
-        "not a whole number in its range (`max`, `increment`)",
+        "`max` or `increment` is not an integer in range",
     ),
     (WINDOW, "`window` is not `minute`, `hour`, `day` or `month`"),
     (
         SCOPE,
         "`scope` is not `grant`, `policy`, `server` or `owner`",
     ),
-    (TWO_INCREMENTS, "both `increment` and `increment_from`"),
+    (
+        TWO_INCREMENTS,
+        "both `increment` and `increment_from` are set",
+    ),
     (EVERY_IN_INCREMENT, "`[*]` in `increment_from`"),
     (
         CHARGED_TWICE,
-        "one call would charge a counter twice in one window and scope",
+        "one call would charge a counter twice in the same window and scope",
     ),
-    (METHOD, "not a method"),
-    (METHOD_PASSES, "a method that `methods` cannot decide"),
+    (METHOD, "invalid method name"),
+    (METHOD_PASSES, "a method that `methods` cannot control"),
     (
         AUDIT_LEVEL,
-        "`level` of `audit` is not `keys`, `commit` or `sealed`",
+        "`audit.level` is not `keys`, `commit` or `sealed`",
     ),
     (TOOLS_LIMIT, "too many tools"),
     (RULES_LIMIT, "too many rules"),
     (CONDITIONS_LIMIT, "too many conditions"),
-    (LIMITS_LIMIT, "too many limits that one call can meet"),
+    (LIMITS_LIMIT, "too many limits apply to one call"),
     (NAME_LIMIT, "a name is too long"),
     (MESSAGE_LIMIT, "a message is too long"),
     (PATH_LIMIT, "a path is too long"),
     (PATTERN_LIMIT, "a pattern is too long"),
     (
         AUTOMATON_LIMIT,
-        "a pattern, or all together, compile to too much",
+        "a compiled pattern, or the total of all, is too large",
     ),
-    (PATTERN_DEPTH_LIMIT, "a pattern's groups nest too deep"),
-    (WORD, "an unknown word for `schema`, `find`, `do` or `has`"),
     (
-        FIND,
-        "a `value`, `except` or `do` that does not go with its `find`",
+        PATTERN_DEPTH_LIMIT,
+        "a pattern's groups are nested too deeply",
     ),
-    (LABEL, "not a label"),
+    (WORD, "unknown keyword in `schema`, `find`, `do` or `has`"),
+    (FIND, "`value`, `except` or `do` does not fit its `find`"),
+    (LABEL, "invalid label"),
     (
         SEEN,
-        "`seen` outside `deny_if`, or without `gt` or `gte` and a whole number",
+        "`seen` outside `deny_if`, or without `gt` or `gte` and an integer",
     ),
-    (ASK, "`ask` or `people` out of place or out of range"),
+    (ASK, "`ask` or `approvers` is misplaced or out of range"),
     (
         RESULTS_LIMIT,
-        "too many rules of `results`, or labels, for one answer",
+        "too many `results` rules or labels for one response",
     ),
-    (FINDINGS_LIMIT, "more errors than are shown"),
-    (
-        WARN_UNREACHED,
-        "a hidden tool that is also listed: what stands there is never reached",
-    ),
+    (FINDINGS_LIMIT, "further errors are not shown"),
+    (WARN_UNREACHED, "the rules of a hidden tool are unreachable"),
     (
         WARN_METHOD,
-        "`methods` names a method that MCP does not know; it is denied anyway",
+        "`methods` names an unknown MCP method, which is denied anyway",
     ),
     (
         WARN_OPEN_START,
-        "an allowlist pattern that does not begin with `^` in all its branches",
+        "an allowlist pattern does not begin with `^` in every branch",
     ),
     (
         WARN_OPEN_END,
-        "an allowlist pattern that does not end with `$` in all its branches",
+        "an allowlist pattern does not end with `$` in every branch",
     ),
     (
         WARN_ANYTHING,
-        "`.*`, `.+` or a class as wide in an allowlist pattern; a text that passes is shown",
+        "an allowlist pattern contains `.*`, `.+` or an equally wide class",
     ),
     (
         WARN_STAR_KEY,
-        "`*` as a key in a path; every element is `[*]`",
+        "`*` is used as a key in a path; `[*]` selects every element",
     ),
-    (
-        WARN_PARENT,
-        "an allowlist pattern of characters that lets `..` through",
-    ),
+    (WARN_PARENT, "an allowlist pattern lets `..` through"),
     (
         WARN_UNGUARDED,
-        "a `deny_if` on a path that no `require` asks for: a call without it passes",
+        "a call can avoid a `deny_if` by omitting an argument that is not required",
     ),
     (
         WARN_NEVER,
-        "a rule that never decides: it contradicts itself or `require`, or an earlier rule does \
-         the same",
+        "a rule has no effect: it contradicts itself or `require`, or repeats an earlier rule",
     ),
-    (WARN_ALWAYS, "rules that no call can pass"),
+    (WARN_ALWAYS, "no call can pass these rules"),
     (
         WARN_DENIED_TOOL,
-        "rules beside a tool's `deny`, which are never reached",
+        "a tool's `deny` makes its other rules unreachable",
     ),
-    (WARN_LIMIT_CLOSED, "a limit that lets no call pass"),
+    (WARN_LIMIT_CLOSED, "a limit allows no calls"),
     (
         WARN_LIMIT_IDLE,
-        "a limit that is never reached before another one of its counter",
+        "another limit on the same counter is always reached first",
     ),
     (
         WARN_DEFAULT_ALLOW,
-        "`default: allow`: tools that are not listed pass",
+        "`default: allow` allows every unlisted tool",
     ),
     (
         WARN_NOTHING_REQUIRED,
-        "`default: allow` and only `deny_if`: nothing is required of any call",
+        "`default: allow` with only `deny_if` rules requires nothing of any call",
     ),
     (
         WARN_TEMPLATE,
-        "an `on_deny` or `deny` that looks like a template; nothing is filled in",
+        "`on_deny` or `deny` looks like a template, but is sent literally",
     ),
     (
         WARN_ASCII,
-        "a pattern with classes that mean ASCII, and more in other engines",
+        "a character class matches only ASCII here, but more in other engines",
     ),
     (
         WARN_SPELLING,
-        "a deny list of addresses by their text, which another spelling walks around",
+        "a denylist compares addresses as text, so another spelling bypasses it",
     ),
     (
         WARN_UNSEEN_ARGUMENTS,
-        "a checked argument with neighbours that no rule looks at; said once a policy",
+        "a tool has both checked and unchecked arguments (reported once per policy)",
     ),
     (
         WARN_ALIKE,
-        "a name of a tool that looks like another, or has what nobody sees",
+        "a tool name resembles another, or contains invisible characters",
     ),
-    (
-        WARN_NO_LABEL,
-        "a `seen` whose label no policy gives to a result",
-    ),
+    (WARN_NO_LABEL, "`seen` names a label that no policy assigns"),
     (
         WARN_USELESS_ASK,
-        "an `ask` about calls that another rule denies first",
+        "another rule denies the calls before `ask` applies",
     ),
     (
         WARN_USELESS_REDACT,
-        "a `redact` of what another rule withholds",
+        "`redact` matches text that another rule blocks",
     ),
     (
         WARN_NO_MATCH,
-        "a name, value or pattern that is taken literally and hardly matches what was meant",
+        "a name, value or pattern is taken literally and is unlikely to match",
     ),
-    (WARN_WARNINGS_LIMIT, "more warnings than are shown"),
+    (WARN_WARNINGS_LIMIT, "further warnings are not shown"),
 ];
