@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_gate::story::{Played, Stage};
+use tollbook_gate::scenario::{Played, Stage};
 use tollbook_state::command::OnChange;
 
 use super::machine;

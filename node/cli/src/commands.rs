@@ -13,7 +13,6 @@ use tollbook_control::version::{COMMIT, SOFTWARE, VERSION, VERSION_AND_COMMIT};
 
 use crate::client::{AdminClient, NodeLocation};
 
-mod admin;
 mod approval;
 mod audit;
 mod backup;
@@ -35,10 +34,11 @@ mod manual;
 mod out;
 mod policy;
 mod recover;
+mod role;
 mod run;
 mod seal;
 mod server;
-mod sign_in;
+mod sso;
 mod status;
 
 pub use failure::{Exit, Failure};
@@ -136,13 +136,13 @@ enum ProgramCommand {
     Owner(credential::Owners),
     /// People with a role on the admin plane
     #[command(subcommand)]
-    Admin(admin::Admins),
+    Admin(role::Admins),
     /// Calls and changes that wait for a person
     #[command(subcommand)]
     Approval(approval::ApprovalCommand),
     /// People who sign in with their company account
     #[command(subcommand)]
-    SignIn(sign_in::SignIns),
+    SignIn(sso::SignIns),
     /// The keys that seal credentials
     #[command(subcommand)]
     Seal(seal::SealCommand),
@@ -257,9 +257,9 @@ fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failu
         ProgramCommand::Credential(command) => credential::run(command, form.plain()?),
         ProgramCommand::Client(command) => client::run(command, form.plain()?),
         ProgramCommand::Owner(command) => credential::owner(command, form.plain()?),
-        ProgramCommand::Admin(command) => admin::run(command, form.plain()?),
+        ProgramCommand::Admin(command) => role::run(command, form.plain()?),
         ProgramCommand::Approval(command) => approval::run(command, form.plain()?),
-        ProgramCommand::SignIn(command) => sign_in::run(command, form.plain()?),
+        ProgramCommand::SignIn(command) => sso::run(command, form.plain()?),
         ProgramCommand::Seal(command) => seal::run(command, form.plain()?),
         ProgramCommand::Cluster(cluster) => cluster::run(cluster, form.plain()?),
         ProgramCommand::Backup(backup) => backup::run(backup, form.plain()?),

@@ -30,8 +30,8 @@ use tollbook_mcp::methods::{LISTEN, TOOLS_LIST, mirrored_param};
 use tollbook_mcp::{Id, reply, sse};
 use tollbook_upstream::clock::Clock;
 use tollbook_upstream::headers::{JSON, LAST_EVENT_ID, PROTOCOL_VERSION, SESSION_ID};
-use tollbook_upstream::program::one_line;
-use tollbook_upstream::saved;
+use tollbook_upstream::stdio::one_line;
+use tollbook_upstream::text_files;
 use tollbook_upstream::{Broken, NotSent, Pool, PoolLimits, ReplyBody, Target, trust};
 
 mod headers;
@@ -196,7 +196,7 @@ impl Bridge {
         loop {
             match messages.next().await {
                 Some(Ok(message)) => {
-                    let message = Bytes::copy_from_slice(&saved::value(&message));
+                    let message = Bytes::copy_from_slice(&text_files::value(&message));
                     if !message.is_empty() {
                         self.take(message, open, &mut before).await;
                     }

@@ -19,7 +19,7 @@ use tollbook_upstream::clock::Clock;
 
 use self::agent::{Agent, AgentError};
 use self::script::{ACTS, DemoStory};
-use crate::trial::{Granted, Trial, TrialError};
+use crate::dev_gateway::{Granted, Trial, TrialError};
 
 /// Why the demo did not come to its end.
 #[derive(Debug, thiserror::Error)]

@@ -8,11 +8,11 @@ use tempfile::TempDir;
 
 use tollbook_control::dir::{read_secret, write_whole};
 use tollbook_control::node::StartOptions;
-use tollbook_gate::survey::survey;
 use tollbook_gate::token::{Token, TokenClass};
+use tollbook_gate::tool_poll::survey;
 
+use crate::dev_gateway::{Granted, Trial, TrialError, TrialPorts};
 use crate::serve::StopSignal;
-use crate::trial::{Granted, Trial, TrialError, TrialPorts};
 
 /// The policy of the grant that is made, and its name.
 const POLICY: &str = include_str!("../../../deploy/policies/refund-over-100.json");

@@ -19,30 +19,30 @@ use crate::serve::StopSignal;
 pub mod chart;
 mod clock;
 pub(crate) mod compare;
-mod crew;
+mod connection;
 pub(crate) mod fault;
-mod greet;
-mod line;
+pub(crate) mod histogram;
 pub(crate) mod page;
 mod plan;
+mod probe;
 pub(crate) mod report;
+mod requests;
 mod run;
 pub(crate) mod show;
-mod speech;
-mod tally;
-pub(crate) mod times;
+mod stats;
 mod wire;
+mod worker;
 
 use self::clock::SECOND;
-use self::greet::Contact;
-pub(crate) use self::greet::LoadCall;
-pub(crate) use self::line::ConnectionReuse;
+pub(crate) use self::connection::ConnectionReuse;
 use self::plan::LoadPlan;
 pub(crate) use self::plan::Pace;
+use self::probe::Contact;
+pub(crate) use self::probe::LoadCall;
 use self::report::{FORM, Figures, Generator, LoadReport, Measured, SeenFault, Setup, SliceReport};
+use self::requests::CALLS_MAX;
 use self::run::{Hand, LoadRun, Site};
-use self::speech::CALLS_MAX;
-use self::tally::LoadTally;
+use self::stats::LoadTally;
 
 /// Connections where calls wait for one another, unless somebody says how many.
 const LINES: usize = 16;
@@ -313,7 +313,7 @@ fn report(
     busy: f64,
 ) -> LoadReport {
     let ended = stopped.unwrap_or_else(|| run.length());
-    let mut behind = times::Times::default();
+    let mut behind = histogram::Times::default();
     let mut endpoints = Vec::new();
     let names: &[Option<&str>] = match run.sites() {
         [_] => &[None],

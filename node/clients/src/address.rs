@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::hidden::{is_secret, is_secret_path};
+use crate::sensitive::{is_secret, is_secret_path};
 
 /// An address, read as clients do, without changing a character of it.
 pub(crate) struct EntryUrl<'a> {

@@ -5,15 +5,15 @@ use std::fmt;
 
 use zeroize::Zeroizing;
 
+use crate::classify::judge;
 use crate::client::Client;
 use crate::edit::{self, GateLink, Moved};
 use crate::entry::{Does, Move, OpenSecret, ServerEntry, SkipReason};
 use crate::error::{FileFault, ReadError, SyntaxFault};
-use crate::hidden::in_comment;
 use crate::json;
-use crate::judge::judge;
 use crate::search::EntrySearch;
 use crate::secret::Secret;
+use crate::sensitive::in_comment;
 use crate::toml;
 use crate::tree::{TreeMember, TreeNode, TreeValue};
 

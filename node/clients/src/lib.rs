@@ -29,18 +29,18 @@
 //! ```
 
 mod address;
+mod classify;
 mod client;
 mod edit;
 mod entry;
 mod error;
 pub mod files;
-mod hidden;
 mod import;
 mod json;
-mod judge;
 pub mod limits;
 mod search;
 mod secret;
+mod sensitive;
 mod snippet;
 mod toml;
 mod tree;

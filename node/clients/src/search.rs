@@ -6,9 +6,9 @@ use crate::address::EntryUrl;
 use crate::client::Client;
 use crate::entry::OpenSecret;
 use crate::error::SyntaxFault;
-use crate::hidden::{detected, is_key_file, is_secret, is_secret_name, open_part};
 use crate::json;
 use crate::secret::Secret;
+use crate::sensitive::{detected, is_key_file, is_secret, is_secret_name, open_part};
 use crate::tree::{TreeMember, TreeNode, TreeValue};
 
 /// Members that may hold secrets besides headers and address, whatever else the entry has.

@@ -19,28 +19,28 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
-use tollbook_gate::door::Tls;
 use tollbook_gate::gate::Gate;
+use tollbook_gate::ingress::Tls;
 use tollbook_gate::listen::next_connection;
 use tollbook_raft::{Members, Replica};
 use tollbook_upstream::clock::Moment;
 
 use self::sessions::ConsoleSessions;
-use crate::book::Book;
+use crate::audit_log::Book;
 use crate::cluster::status::Probe;
 use crate::counts::Counts;
 use crate::dir::{AdminHashes, DirError};
 use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
-use crate::rehearsal::kept::KeptArguments;
 use crate::reload::Reloader;
+use crate::replay::arguments::KeptArguments;
 use crate::vault::Vault;
 
 pub mod api;
 mod approvals;
 mod audit;
+mod audit_files;
 mod backup;
-mod book_files;
 mod changes;
 mod cluster;
 mod console;
@@ -51,19 +51,19 @@ mod evidence;
 mod grants;
 mod guard;
 mod health;
+mod my_access;
 mod named_change;
 mod oauth;
 mod operate;
-mod own_access;
 mod policies;
 mod problem;
 pub mod respond;
+mod role_assignments;
 mod roles;
 mod seal;
 mod servers;
 pub(crate) mod sessions;
 mod sign_in;
-mod staff;
 mod static_files;
 mod tools;
 mod usage;
@@ -147,7 +147,7 @@ impl AdminService {
 
     /// What people do with their own grants, for their listener.
     pub(crate) fn own_access(&self) -> Router {
-        own_access::routes().with_state(Arc::clone(&self.0))
+        my_access::routes().with_state(Arc::clone(&self.0))
     }
 
     /// Answers requests until the node stops. Each connection is a task of the node.
@@ -245,9 +245,9 @@ fn api() -> Router<Arc<Plane>> {
         .merge(oauth::routes())
         .merge(sign_in::routes())
         .merge(approvals::routes())
-        .merge(staff::routes())
+        .merge(role_assignments::routes())
         .merge(tools::routes())
-        .merge(book_files::routes())
+        .merge(audit_files::routes())
         .merge(changes::routes())
         .merge(console::routes())
         .merge(counts::routes())

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use http::Uri;
 
-use tollbook_gate::door::{Door, Tls, TlsError};
 use tollbook_gate::inbound::OwnNames;
+use tollbook_gate::ingress::{Door, Tls, TlsError};
 use tollbook_upstream::clock::Clock;
 use tollbook_upstream::tls::{PrivateCa, TlsFileError};
 

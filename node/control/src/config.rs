@@ -15,20 +15,20 @@ mod bootstrap;
 mod keys;
 mod layers;
 mod log;
-mod people;
-mod rehearsal;
-mod words;
+mod replay;
+mod sso;
+mod text_formats;
 
 pub use address::Address;
 pub use bootstrap::BootstrapSettings;
 pub use keys::{KEYS, Setting};
 pub use layers::ConfigLayers;
 pub use log::UnknownLevel;
-pub use people::People;
-pub use rehearsal::RehearsalSettings;
+pub use replay::RehearsalSettings;
+pub use sso::People;
+pub use text_formats::{is_log_origin, is_name};
 pub use tollbook_gate::units::{read_duration, read_size, write_duration, write_size};
-pub use tollbook_upstream::program::{ProgramMode, Programs};
-pub use words::{is_log_origin, is_name};
+pub use tollbook_upstream::stdio::{ProgramMode, Programs};
 
 /// What a node is told: by its file, the environment, and defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,9 +16,9 @@ use tollbook_audit::dir::Records;
 use tollbook_audit::{Head, Micros};
 
 use self::table::{CountKey, CountTable, CountedCall, KEPT_US};
-use crate::book::Book;
+use crate::audit_log::Book;
+use crate::background;
 use crate::dir::write_whole;
-use crate::spare_time;
 
 /// The name has the version of its form.
 const FILE: &str = "counts-1.json";
@@ -101,7 +101,7 @@ impl Counts {
 /// Counts until the node stops.
 pub(crate) async fn keep_up(book: Arc<Book>, counts: Arc<Mutex<Counts>>) {
     let runtime = tokio::runtime::Handle::current();
-    let counted = spare_time::run("counts", move || {
+    let counted = background::run("counts", move || {
         let mut counter = BookCounter {
             file: book.identity.dir.root().join(FILE),
             book: &book,

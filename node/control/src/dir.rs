@@ -21,13 +21,13 @@ use tollbook_audit::{hex, layout, unhex};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::TokenHash;
 use tollbook_upstream::clock::Clock;
-use tollbook_upstream::saved;
+use tollbook_upstream::text_files;
 
 use crate::config::Config;
 
 mod config_files;
+mod create;
 mod error;
-mod making;
 mod max_signed;
 mod peer_keys;
 mod records;
@@ -35,8 +35,8 @@ mod seal_keys;
 
 pub(crate) use self::seal_keys::seal_keys_in;
 
+pub use create::Making;
 pub use error::DirError;
-pub use making::Making;
 pub use max_signed::MaxSigned;
 
 const CONFIG: &str = "tollbook.toml";
@@ -395,13 +395,13 @@ pub fn read_token(path: &Path, class: TokenClass) -> Result<Token, DirError> {
 /// text in it is no value that anybody knows, either.
 pub fn read_value(path: &Path) -> Result<Zeroizing<String>, DirError> {
     let bytes = read_bytes(path)?;
-    let value = saved::value(&bytes);
+    let value = text_files::value(&bytes);
     Ok(Zeroizing::new(String::from_utf8_lossy(&value).into_owned()))
 }
 
 /// Reads a text file of bounded size, in UTF-8 or UTF-16; what is read is wiped when dropped.
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, DirError> {
-    let text = String::from_utf8(saved::plain(&read_bytes(path)?).into_owned());
+    let text = String::from_utf8(text_files::plain(&read_bytes(path)?).into_owned());
     text.map(Zeroizing::new).map_err(|_| DirError::Damaged {
         path: path.to_owned(),
         what: "neither UTF-8 nor UTF-16",

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use tollbook_gate::door::Door;
+use tollbook_gate::ingress::Door;
 use tollbook_raft::NodeId;
 
 pub use self::files::{check_bootstrap, check_config, check_directory};

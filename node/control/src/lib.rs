@@ -4,7 +4,8 @@
 //! Start with `node.rs`.
 
 pub mod admin;
-mod book;
+mod audit_log;
+mod background;
 pub mod certificates;
 pub mod cluster;
 pub mod config;
@@ -13,15 +14,14 @@ pub mod dir;
 pub mod doctor;
 mod identity;
 pub mod names;
-pub mod near;
 pub mod node;
 pub mod oauth;
 pub mod offline;
-mod people;
 pub mod process_log;
-mod rehearsal;
 pub mod reload;
-mod spare_time;
+mod replay;
+mod sso;
+pub mod suggest;
 mod tickets;
 pub mod times;
 mod vault;

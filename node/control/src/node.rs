@@ -12,12 +12,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use tollbook_gate::elsewhere;
 use tollbook_gate::gate::Gate;
 use tollbook_gate::listen::{self, Lane, PeopleDoor};
+use tollbook_gate::maintenance;
+use tollbook_gate::session_routing;
 use tollbook_gate::sessions::session::SessionKey;
 use tollbook_gate::token::TokenClass;
-use tollbook_gate::upkeep;
 use tollbook_raft::{Cluster, FrameHook, PeerTransport};
 use tollbook_state::command::Command;
 use tollbook_storage::Rocks;
@@ -25,35 +25,35 @@ use tollbook_upstream::clock::{Clock, Stamps};
 
 use crate::admin::AdminService;
 use crate::admin::sessions::{Bearer, ConsoleSessions};
-use crate::book::Book;
-use crate::book::checkpoint;
-use crate::book::pruning;
+use crate::audit_log::Book;
+use crate::audit_log::checkpoint;
+use crate::audit_log::pruning;
 use crate::certificates::Certificates;
-use crate::cluster::asks::Asks;
-use crate::cluster::authority;
+use crate::cluster::ca_rotation;
 use crate::cluster::joining::{self, Entrance};
 use crate::cluster::membership;
+use crate::cluster::rpc::Asks;
 use crate::cluster::status::{self, Probe};
 use crate::config::Config;
 use crate::counts::{self, Counts};
 use crate::dir::{Dir, DirError, Lock, ServingAddresses, read_token};
 use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
-use crate::rehearsal::kept::{self, KeptArguments};
 use crate::reload::Reloader;
+use crate::replay::arguments::{self, KeptArguments};
 use crate::vault::{self, Vault};
 use crate::version::SOFTWARE;
 use crate::watchers;
 
-mod begin;
 mod error;
 mod parts;
-mod people;
+mod sso;
+mod startup;
 
-use self::begin::Beginning;
 pub use self::error::NodeError;
 use self::parts::{Listeners, bind_peers, check_plain, gate, identity, open_cluster, take_calls};
 pub(crate) use self::parts::{options, paths};
+use self::startup::Beginning;
 
 /// For the stop to be recorded.
 const STOP_RECORDED_WITHIN: Duration = Duration::from_secs(5);
@@ -137,7 +137,7 @@ impl Running {
         let data = bind(&config.listen.data.to_string()).await?;
         let admin = bind(&config.listen.admin.to_string()).await?;
         let (data_at, admin_at) = (address(&data)?, address(&admin)?);
-        let (of_people, people) = people::listen(&config).await?;
+        let (of_people, people) = sso::listen(&config).await?;
         check_plain(&config, data_at, admin_at)?;
         let certificates = Certificates::read(&config)?;
         dir.check_undiverged()?;
@@ -244,10 +244,13 @@ impl Node {
             ended: CancellationToken::new(),
         });
         asks.bind(status::ASK, status::hook(Arc::clone(&probe)));
-        asks.bind(authority::ASK, authority::hook(Arc::clone(&identity)));
+        asks.bind(ca_rotation::ASK, ca_rotation::hook(Arc::clone(&identity)));
         asks.bind(vault::ASK, vault::hook(Arc::clone(&vault)));
-        asks.bind(elsewhere::ASK, elsewhere::answers(Arc::clone(&gate)));
-        asks.bind(kept::ASK, Arc::clone(&arguments).hook());
+        asks.bind(
+            session_routing::ASK,
+            session_routing::answers(Arc::clone(&gate)),
+        );
+        asks.bind(arguments::ASK, Arc::clone(&arguments).hook());
         asks.bind_connect(listen::peers(Arc::clone(&gate)));
         let (replica, members) = (cluster.replica().clone(), cluster.members().clone());
         let entrance = Entrance::new(replica, members, Arc::clone(&identity));
@@ -309,7 +312,7 @@ impl Node {
         let mut listeners = vec![(data, None)];
         if let Some(listener) = of_people {
             let key = self.identity.dir.session_key()?;
-            let routes = crate::people::routes(
+            let routes = crate::sso::routes(
                 Arc::clone(broker),
                 Arc::clone(&self.probe),
                 &key,
@@ -327,7 +330,7 @@ impl Node {
         let gate = || Arc::clone(&self.gate);
         let book = || Arc::clone(&self.book);
         let identity = || Arc::clone(&self.identity);
-        upkeep::begin(&self.gate, background);
+        maintenance::begin(&self.gate, background);
         background.spawn(checkpoint::seal_regularly(book()));
         background.spawn(checkpoint::name_voters(book()));
         background.spawn(pruning::let_go(book()));

@@ -1,5 +1,5 @@
 //! For when nodes are lost: work on a directory that no node serves.
 
-pub mod alone;
 pub mod backup;
+pub mod local_store;
 pub mod restore;

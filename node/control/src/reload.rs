@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use tollbook_gate::door::Tls;
 use tollbook_gate::gate::Gate;
+use tollbook_gate::ingress::Tls;
 use tollbook_upstream::with_causes;
 
 use crate::certificates::{CertificateFault, Certificates, names};

@@ -22,7 +22,7 @@ use crate::config::SealConfig;
 use crate::dir::Dir;
 
 mod keys;
-mod program;
+mod plugin;
 mod proof;
 mod requests;
 mod rotate;

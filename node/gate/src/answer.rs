@@ -4,4 +4,4 @@ pub(crate) mod denial;
 pub(crate) mod position;
 pub(crate) mod refusal;
 pub(crate) mod reply;
-pub(crate) mod trouble;
+pub(crate) mod upstream_error;

@@ -17,7 +17,7 @@ use tollbook_upstream::clock::Moment;
 
 use crate::answer::refusal::Asker;
 use crate::readers::Readers;
-use crate::sessions::debts::Debt;
+use crate::sessions::resumable::Debt;
 use crate::sessions::session::Session;
 
 /// What happens to a message.

@@ -1,13 +1,13 @@
 //! To the server and back: what was admitted is sent, byte for byte as it was judged, and what
 //! comes back goes to the client, but for its end, which waits for the outcome's record.
 
+mod classify;
 mod exchange;
-mod judge;
+mod list_changed;
 mod listen;
 mod listing;
-mod notices;
-mod owed;
 mod results;
+mod resume;
 mod send;
 mod stream;
 mod tasks;
@@ -25,22 +25,22 @@ use tollbook_upstream::ReplyBody;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::Forms;
 
+use self::classify::{JudgedReply, as_event, form, judge_ending, judge_whole};
 use self::exchange::{Came, Exchange, ReplyHead};
-use self::judge::{JudgedReply, as_event, form, judge_ending, judge_whole};
+pub(crate) use self::list_changed::opens_notices;
 pub(crate) use self::listen::open;
 pub(crate) use self::listing::list;
-pub(crate) use self::notices::opens_notices;
 pub(crate) use self::send::get_credentials;
 use self::stream::{Ending, Gathered};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, JSON, Reply};
-use crate::answer::trouble::Trouble;
+use crate::answer::upstream_error::Trouble;
 use crate::call::Call;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::inbound::SESSION_ID;
 use crate::record::ledger::{Admitted, Ended};
-use crate::sessions::debts::Debt;
+use crate::sessions::resumable::Debt;
 use crate::sessions::session::{ID_BYTES_MAX, Session};
 
 /// The notification that a server waits for before it works.
@@ -195,7 +195,7 @@ pub(crate) async fn pass(
         Err(judged) => Err(unrecorded(judged.refusal())),
         Ok(Came::Whole { head, body }) => {
             let (reply, body) = if opens_session {
-                let told = notices::announced(&exchange, &body).map_or(body, Bytes::from);
+                let told = list_changed::announced(&exchange, &body).map_or(body, Bytes::from);
                 (seal(&exchange, head, &told)?, told)
             } else {
                 (head.reply, body)
@@ -209,7 +209,7 @@ pub(crate) async fn pass(
             let Gathered { before, last } = gathered.map_err(Refusal::UpstreamBroken)?;
             let data = last.data.as_deref().unwrap_or_default();
             let reply = seal(&exchange, head, data)?;
-            let told = notices::announced(&exchange, data);
+            let told = list_changed::announced(&exchange, data);
             if exchange.forms() == Forms::Json {
                 let message = told.unwrap_or_else(|| data.to_vec());
                 return Ok(form(&exchange, reply, message.into()));

@@ -20,14 +20,14 @@ use crate::call::Call;
 use crate::decide::approvals::{Approvals, Sealer};
 use crate::decide::grants::Grant;
 use crate::decide::policies::Policies;
-use crate::door::Door;
 use crate::health::Health;
+use crate::ingress::Door;
 use crate::limits::{Deadlines, Limits, SharedDeadlines};
 pub use crate::metrics::Build;
 use crate::metrics::Metrics;
 use crate::readers::Readers;
 use crate::record::ledger::{Admitted, Ledger, Unadmitted};
-use crate::rehearsal::ArgumentKeeper;
+use crate::replay::ArgumentKeeper;
 use crate::sessions::Sessions;
 
 /// Answers to servers' own requests on their way at once.

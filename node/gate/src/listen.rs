@@ -20,27 +20,27 @@ use tokio_rustls::server::TlsStream;
 use tollbook_raft::ConnectHook;
 
 mod accept;
-mod carry;
-mod farewell;
+mod cors;
+mod detach;
 mod framing;
-mod heard;
-mod lane;
-mod pages;
-mod people;
+mod shutdown;
+mod socket;
+mod sso;
+mod worker;
 
 pub use self::accept::next_connection;
-use self::carry::carry;
-use self::farewell::Farewell;
-use self::heard::{ConnectionFacts, WatchedStream};
-pub use self::lane::Lane;
-pub use self::people::{PeopleDoor, Routes};
+use self::detach::carry;
+use self::shutdown::Farewell;
+use self::socket::{ConnectionFacts, WatchedStream};
+pub use self::sso::{PeopleDoor, Routes};
+pub use self::worker::Lane;
 use crate::answer::refusal::{self, Asker, Refusal};
 use crate::answer::reply::{Answer, AnswerBody, Reply};
-use crate::door::Tls;
-use crate::elsewhere;
 use crate::gate::Gate;
 use crate::inbound::{Inbound, RequestPath, Twofold};
+use crate::ingress::Tls;
 use crate::request;
+use crate::session_routing;
 
 /// First byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -264,7 +264,7 @@ pub fn peers(gate: Arc<Gate>) -> ConnectHook {
     Arc::new(move |_from, channel| {
         let gate = Arc::clone(&gate);
         Box::pin(async move {
-            speak(gate, elsewhere::connection(channel), None, None).await;
+            speak(gate, session_routing::connection(channel), None, None).await;
         })
     })
 }
@@ -281,7 +281,7 @@ async fn answer(
     }
     let (page, accepted) = {
         let names = gate.door.names();
-        let page = pages::origin(request.headers(), &names);
+        let page = cors::origin(request.headers(), &names);
         let received = gate.clock.moment();
         (page, Inbound::accept(request, source, received, &names))
     };
@@ -293,8 +293,8 @@ async fn answer(
                 refusal,
                 Refusal::MethodNotAllowed { .. } | Refusal::PathUnknown
             );
-            if is_of_path && page.is_some() && pages::is_question(head) {
-                pages::answer(&head.headers).into()
+            if is_of_path && page.is_some() && cors::is_question(head) {
+                cors::answer(&head.headers).into()
             } else if *refusal == Refusal::PathUnknown && path == RequestPath::OAuth {
                 refusal::no_oauth().into()
             } else {
@@ -307,7 +307,7 @@ async fn answer(
         }
     };
     refusal::common_headers(response.headers_mut());
-    pages::show(response.headers_mut(), page);
+    cors::show(response.headers_mut(), page);
     response
 }
 

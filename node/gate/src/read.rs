@@ -16,11 +16,11 @@ use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::Reply;
 use crate::call::{Call, CallContent, CallKind, Sender, asker};
 use crate::decide::grants::Grant;
-use crate::elsewhere;
 use crate::gate::Gate;
 use crate::inbound::{Inbound, SESSION_ID};
-use crate::sessions::asked::RequestKey;
-use crate::sessions::debts::last_event;
+use crate::session_routing;
+use crate::sessions::pending::RequestKey;
+use crate::sessions::resumable::last_event;
 use crate::sessions::session::Session;
 
 /// How the names of notifications begin.
@@ -127,7 +127,8 @@ async fn check_asked(gate: &Gate, grant: &Grant, call: &Call) -> Result<(), Unre
     };
     if let Some(session) = call.session() {
         let key = RequestKey::new(grant.id, session, id.meaning());
-        if gate.sessions.asked.take(&key).is_some() || elsewhere::was_asked(gate, &key).await {
+        if gate.sessions.asked.take(&key).is_some() || session_routing::was_asked(gate, &key).await
+        {
             return Ok(());
         }
     }

@@ -20,7 +20,7 @@ use crate::gate::Gate;
 use crate::inbound::Inbound;
 use crate::read::{self, Received};
 use crate::record::ledger::{Admitted, Reserved, Unadmitted};
-use crate::{elsewhere, forward};
+use crate::{forward, session_routing};
 
 /// Answers one request. Every way out is a reply that says why.
 pub(crate) async fn handle(gate: &Arc<Gate>, mut inbound: Inbound, mut answer: Answer) {
@@ -28,8 +28,8 @@ pub(crate) async fn handle(gate: &Arc<Gate>, mut inbound: Inbound, mut answer: A
         Ok(grant) => grant,
         Err(refusal) => return enter::turn_away(gate, &inbound, &refusal, answer).await,
     };
-    if let Some(other) = elsewhere::whose(gate, &grant, &inbound).await {
-        return Box::pin(elsewhere::pass_on(gate, other, inbound, answer)).await;
+    if let Some(other) = session_routing::whose(gate, &grant, &inbound).await {
+        return Box::pin(session_routing::pass_on(gate, other, inbound, answer)).await;
     }
     let reply = match read::read(gate, &grant, &mut inbound).await {
         Ok(Received::Call(call)) => enter::respond(gate, &grant, *call, &mut answer).await,

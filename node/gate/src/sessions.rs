@@ -1,13 +1,13 @@
 //! What this node knows of clients' sessions with servers, beyond what their sealed ids say.
 
-pub(crate) mod asked;
-pub(crate) mod debts;
+pub(crate) mod pending;
+pub(crate) mod resumable;
 pub mod session;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::sessions::asked::{QUESTIONS_MAX, RecentRequests};
-use crate::sessions::debts::Owed;
+use crate::sessions::pending::{QUESTIONS_MAX, RecentRequests};
+use crate::sessions::resumable::Owed;
 use crate::sessions::session::SessionKey;
 
 /// See the module.

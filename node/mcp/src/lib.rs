@@ -16,15 +16,14 @@ pub mod sse;
 pub mod versions;
 
 mod fold;
-mod glimpse;
 mod id;
 mod malformed;
 mod message;
 mod meta;
 mod params;
 mod parse;
+mod peek_id;
 
-pub use crate::glimpse::Glimpse;
 pub use crate::headers::{HeaderFault, Headers, Wire, check_method};
 pub use crate::id::Id;
 pub use crate::limits::MessageLimits;
@@ -33,5 +32,6 @@ pub use crate::message::{ArgumentKeys, Message, MessageHead, Reader, ToolCall, i
 pub use crate::meta::{with_changing_tools, with_meta, with_notice};
 pub use crate::params::ParamHeaders;
 pub use crate::parse::Parser;
+pub use crate::peek_id::Glimpse;
 pub use crate::reply::JsonReply;
 pub use crate::versions::{Era, Version};

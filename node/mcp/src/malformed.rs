@@ -4,8 +4,8 @@ use thiserror::Error;
 
 use tollbook_policy::json::{Kind, ParseErrorKind, ProfileErrorKind};
 
-use crate::glimpse::Glimpse;
 use crate::id::Id;
+use crate::peek_id::Glimpse;
 
 /// JSON-RPC: the body is not JSON.
 pub const PARSE_ERROR: i32 = -32_700;

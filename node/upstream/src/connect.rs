@@ -16,7 +16,7 @@ use tokio_rustls::client::TlsStream;
 use url::Host;
 use zeroize::Zeroizing;
 
-use super::gate::{Gated, SendGuard};
+use super::send_guard::{Gated, SendGuard};
 use super::target::Origin;
 use super::{ConnectFailure, ProxyCredentials, within};
 use crate::clock::{Clock, Moment};

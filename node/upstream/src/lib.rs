@@ -14,18 +14,18 @@
 pub mod broker;
 pub mod clock;
 mod connect;
-mod gate;
 pub mod headers;
 pub mod mask;
 mod pool;
-pub mod program;
 mod reserved;
 pub mod routes;
-pub mod saved;
 pub mod secret;
+mod send_guard;
+pub mod stdio;
 mod target;
 #[cfg(test)]
 mod tests;
+pub mod text_files;
 pub mod tls;
 pub mod vault;
 
@@ -43,7 +43,7 @@ pub use tls::{ServerTrust, trust};
 
 use self::secret::SecretError;
 use crate::clock::{Clock, Moment};
-pub use crate::program::ProgramFailure;
+pub use crate::stdio::ProgramFailure;
 
 /// Why a request was not sent. Whatever the variant, no byte of it was.
 #[derive(Debug, thiserror::Error)]

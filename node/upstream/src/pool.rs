@@ -32,7 +32,7 @@ pub(crate) use self::filter::BodyFilter;
 pub(crate) use self::reply::Messages;
 pub use self::reply::ReplyBody;
 use super::connect::{ConnectRules, Late, UpstreamSocket, connect};
-use super::gate::{SendGuard, Shut};
+use super::send_guard::{SendGuard, Shut};
 use super::target::{Origin, Target};
 use super::{Broken, ConnectFailure, NotSent, within};
 use crate::clock::{Clock, Moment};

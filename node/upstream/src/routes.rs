@@ -14,14 +14,14 @@ use crate::broker::Broker;
 use crate::clock::Moment;
 use crate::headers::{add_fixed, passable};
 use crate::mask::SecretMask;
-use crate::program::{
-    self, Backend, Children, Events, Handled, MayAsk, Means, ProcessOwner, Program, ProgramError,
-};
-use crate::program::{ProgramMode, Programs};
 use crate::secret::{
     FixedHeader, HeaderError, Reference, SecretError, SecretValue, Secrets, SentCredentials,
     Template,
 };
+use crate::stdio::{
+    self, Backend, Children, Events, Handled, MayAsk, Means, ProcessOwner, Program, ProgramError,
+};
+use crate::stdio::{ProgramMode, Programs};
 use crate::tls::{PrivateCa, TlsFileFault};
 use crate::{
     Broken, ConnectFailure, NotSent, Outgoing, Pool, ReplyBody, SentRequest, Target, TargetError,
@@ -51,7 +51,7 @@ pub enum OnItsWay {
     /// Sent to an HTTP server, with what removes its credentials from the response.
     Connection(SentRequest, Option<Arc<SecretMask>>),
     /// With a process or a stream that this node keeps.
-    Program(program::SentMessage),
+    Program(stdio::SentMessage),
 }
 
 /// Why a server's definition leads nowhere. It was checked when it was put, by this or another

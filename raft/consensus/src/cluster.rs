@@ -26,14 +26,15 @@ use crate::error::{CommitError, StartError};
 use crate::fatal::{Fatal, FatalFailure};
 use crate::flusher;
 use crate::forward::LeaderRoute;
-use crate::held::{PurgeLine, RetainedEntries};
-use crate::keeper::{self, Keeper};
+use crate::log_retention::{PurgeLine, RetainedEntries};
 use crate::log_store::LogStore;
 use crate::members::{MemberStatus, Members};
 use crate::network::Network;
-use crate::old::OldSegments;
 use crate::options::ClusterOptions;
 use crate::peers::{Peers, ThisNode};
+use crate::persist_requests::WantedCheckpoints;
+use crate::persister::{self, Keeper};
+use crate::pruned_segments::OldSegments;
 use crate::receive::Receiver;
 use crate::recovery;
 use crate::replica::Replica;
@@ -44,7 +45,6 @@ use crate::stats::{StatCounters, Stats};
 use crate::transport::{Channel, LinkError, PeerTransport};
 use crate::types::NodeId;
 use crate::waiters::Waiters;
-use crate::wanted::WantedCheckpoints;
 use crate::wire::{ChangeError, MemberChange};
 use crate::workers::{Away, Workers};
 
@@ -353,7 +353,7 @@ async fn launch<E: Engine>(
 
     let tasks = workers.tasks();
     let begin = shared.engine.log_range().map_or(0, |(first, _)| first);
-    tasks.spawn(keeper::purge(
+    tasks.spawn(persister::purge(
         raft.clone(),
         feeds.flushed,
         shared.held,

@@ -16,17 +16,19 @@ mod cosign;
 mod error;
 mod fatal;
 mod flusher;
+mod force_recovery;
 mod forward;
-mod held;
 mod image;
-mod keeper;
+mod log_retention;
 mod log_store;
 mod members;
 mod network;
-mod old;
 mod options;
 mod peer_bytes;
 mod peers;
+mod persist_requests;
+mod persister;
+mod pruned_segments;
 mod quic;
 mod receive;
 mod recovery;
@@ -37,13 +39,11 @@ mod snapshot;
 mod state;
 mod state_machine;
 mod stats;
-mod survivor;
 #[cfg(test)]
 mod tests;
 mod transport;
 mod types;
 mod waiters;
-mod wanted;
 mod wire;
 mod workers;
 
@@ -59,13 +59,14 @@ pub use self::cosign::{
 };
 pub use self::error::{CommitError, StartError};
 pub use self::fatal::FatalFailure;
+pub use self::force_recovery::Survivor;
 pub use self::members::{Member, MemberStatus, Members};
-pub use self::old::OldSegments;
 pub use self::options::{
     AskHook, ClusterOptions, ConnectHook, FrameHook, MaxSigned, Replay, Timing, WallClock,
 };
 pub use self::peer_bytes::PeerBytes;
 pub use self::peers::LastContact;
+pub use self::pruned_segments::OldSegments;
 pub use self::quic::{
     FrameReader, FrameTooLong, JoinError, JoinHook, Joined, Quic, QuicError, QuicSettings,
     QuicStats, ask_to_join,
@@ -74,7 +75,6 @@ pub use self::replica::Replica;
 pub use self::runtime::seed_chance;
 pub use self::state::Progress;
 pub use self::stats::{MICROS_BUCKETS, Stats};
-pub use self::survivor::Survivor;
 pub use self::transport::{
     Addressee, CHANNEL_MESSAGES, Channel, LinkError, NoPeers, PeerTransport, Service, Urgency,
 };

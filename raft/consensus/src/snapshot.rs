@@ -17,9 +17,9 @@ use tollbook_storage::{Engine, EngineError};
 
 use crate::codec::{self, AppliedMark, StoredBytesError};
 use crate::fatal::{Fatal, FatalFailure};
-use crate::held::Retention;
 use crate::image::{ImageRows, Pages};
 use crate::limits::SNAPSHOT_PIECE_BYTES;
+use crate::log_retention::Retention;
 use crate::types::{SnapshotMeta, TypeConfig};
 use crate::workers::Away;
 

@@ -23,9 +23,10 @@ use crate::backfill::{self, head_place};
 use crate::codec::{self, AppliedMark};
 use crate::error::StartError;
 use crate::fatal::{Fatal, FatalFailure};
-use crate::held::RetainedEntries;
 use crate::limits::SYNC_SEGMENTS_BYTES;
+use crate::log_retention::RetainedEntries;
 use crate::options::{FrameHook, Replay};
+use crate::persist_requests::{PendingSeal, WantedCheckpoints};
 use crate::snapshot::{Image, Snapshot, SnapshotBuilder, StagedSnapshot, StateCopy, is_at};
 use crate::state::{Progress, SharedState};
 use crate::stats::{StatCounters, add};
@@ -34,7 +35,6 @@ use crate::types::{
     TypeConfig,
 };
 use crate::waiters::Waiters;
-use crate::wanted::{PendingSeal, WantedCheckpoints};
 use crate::workers::Away;
 
 /// What the state machine tells, and to whom.

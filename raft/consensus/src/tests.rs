@@ -15,15 +15,15 @@ use tollbook_storage::{Disk, Engine, FORMAT, Memory};
 
 use crate::fatal::Fatal;
 use crate::flusher;
-use crate::held::RetainedEntries;
+use crate::log_retention::RetainedEntries;
 use crate::log_store::LogStore;
 use crate::options::Replay;
+use crate::persist_requests::WantedCheckpoints;
 use crate::state::Progress;
 use crate::state_machine::{Outlets, StateMachine};
 use crate::stats::StatCounters;
 use crate::types::TypeConfig;
 use crate::waiters::Waiters;
-use crate::wanted::WantedCheckpoints;
 use crate::workers::Workers;
 
 /// Time passes when all wait, so the suite's pauses cost nothing.

@@ -11,7 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::{BatchProposer, Entry, PolicyName};
+use crate::audit_log::{BatchProposer, Entry, PolicyName};
 use crate::command::{
     Cause, Clear, Controls, Decision, Element, GrantId, Intent, IntentFrom, List, Micros,
     PolicyDigest, Refused, Scope, ServerId, SignedIn, Window,

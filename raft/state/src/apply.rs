@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::{BatchProposer, Entry, EntryMeta};
+use crate::audit_log::{BatchProposer, Entry, EntryMeta};
 use crate::codec;
 use crate::command::{APPROVAL_TERMS, Batch, Command, LASTING, Micros};
 use crate::effects::{CommandResult, Effects, Receipts, Rejection, Write};

@@ -1,7 +1,7 @@
 //! What commands share that are applied in several steps.
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::effects::CommandResult;
 use crate::genesis::too_large;
 use crate::grants::AdminChange;

@@ -1,7 +1,7 @@
 //! Second persons, former texts of policies, and tickets: their tables and commands.
 
 mod changes;
-mod former;
+mod policy_history;
 mod tickets;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{ConsoleCommand, Micros, Ticket};
 use crate::effects::CommandResult;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::ops;
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{DayKey, GrantId, Micros, Pruned, ServerId};
 use crate::effects::{Bound, CommandResult};
 use crate::genesis::too_large;

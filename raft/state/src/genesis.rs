@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::Genesis;
 use crate::effects::{CommandResult, Rejection};
 use crate::limits;

@@ -1,7 +1,7 @@
 //! Grants: made, changed, given another token, revoked for good.
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{GrantId, GrantPut, GrantRotate, LASTING, SignInEnd};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;

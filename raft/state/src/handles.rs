@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{GrantId, Handle};
 use crate::effects::{CommandResult, Rejection};
 use crate::genesis::too_large;

@@ -1,7 +1,7 @@
 //! Nodes that join: a token is used once, and an id is given once.
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{Join, JoinTokenId, JoinTokenPut};
 use crate::effects::{Bound, CommandResult, JoinRefusal, Rejection};
 use crate::genesis::{line, too_large};

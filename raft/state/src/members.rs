@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::{BatchProposer, Entry};
+use crate::audit_log::{BatchProposer, Entry};
 use crate::effects::{CommandResult, Rejection};
 use crate::genesis::{line, too_large};
 use crate::limits;

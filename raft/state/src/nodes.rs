@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::{BatchProposer, Entry};
+use crate::audit_log::{BatchProposer, Entry};
 use crate::command::{APPROVAL_TERMS, DIGESTS};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;

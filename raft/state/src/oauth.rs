@@ -1,8 +1,8 @@
 //! Sign-ins of people and connections to servers: their tables, and which command goes where.
 
 mod connections;
-mod people;
 mod sign_ins;
+mod sso_users;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use crate::State;
 use crate::applying::{Applying, DONE, applied, within};
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
     AuthorizationCode, Connector, CredentialId, GrantId, Micros, OAuthCommand, Person, ServerId,
@@ -58,7 +58,7 @@ impl OAuthTables {
             OAuthRow::Code(id) => self.codes.get(id).map(encode),
             OAuthRow::Connector(server) => self.connectors.get(server).map(encode),
             OAuthRow::Lease(id) => self.leases.get(id).map(encode),
-            OAuthRow::Person(owner) => self.people.get(&people::key(owner)).map(encode),
+            OAuthRow::Person(owner) => self.people.get(&sso_users::key(owner)).map(encode),
             OAuthRow::Rules => self.rules.as_ref().map(encode),
             OAuthRow::SignIn(id) => self.sign_ins.get(id).map(encode),
         }

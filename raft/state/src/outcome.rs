@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use crate::State;
 use crate::admit::reservations;
-use crate::book::{BatchProposer, Entry};
+use crate::audit_log::{BatchProposer, Entry};
 use crate::command::{
     CallId, GrantId, Handle, Inspected, Micros, Outcome, PROGRAMS, Removal, Status,
 };

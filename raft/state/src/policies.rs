@@ -3,7 +3,7 @@
 use alloc::string::String;
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{LimitRow, PolicyPut, RuleRow};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{Account, Charge, Counter, CounterKey, LASTING, LimitRow, Micros, Scope};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;

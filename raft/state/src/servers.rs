@@ -1,7 +1,7 @@
 //! Servers: made, changed, removed when no live grant points at them.
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{ServerId, ServerPut, Upstream};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;

@@ -3,8 +3,8 @@
 mod approval_terms;
 mod approvals;
 pub(crate) mod inventory;
-mod staff;
-mod sums;
+mod label_counters;
+mod roles;
 mod tasks;
 mod variants;
 
@@ -14,7 +14,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
     Account, GrantId, Handle, Inventory, Micros, PolicyDigest, ServerId, Staff, TaskOrigin, Tool,

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{
     CredentialId, CredentialPut, GrantId, OAUTH_OPTIONS, Resealed, VaultCommand, VaultKeyPut,
 };

@@ -1,6 +1,8 @@
 //! A log as files: the one module that reads directories.
 
+mod boundary_hashes;
 mod check_proof;
+mod cleanup;
 mod durable;
 mod progress;
 mod prove;
@@ -8,9 +10,7 @@ mod prune;
 mod read;
 mod records;
 mod restored;
-mod seams;
 mod seek;
-mod thin;
 mod tiles;
 mod witness;
 
@@ -40,18 +40,18 @@ use crate::verify::{
     CheckpointHolder, ClientReceipt, Depth, NoteFile, Stop, TileFault, VerifiedCheckpoint,
     Verifier, VerifyExtent,
 };
-use crate::{hex, saved};
+use crate::{hex, text_files};
 
 use self::read::{ReadSettings, SegmentSource};
 use self::tiles::Tiles;
 
 pub use check_proof::{CheckError, CheckedProof, check_disclosure, check_proof};
+pub use cleanup::{remove_lowest_tiles, thin_notes};
 pub use durable::{sync_parents, sync_tree, sync_tree_and_files};
 pub use progress::{CheckedBytes, shown_on_terminal};
 pub use prove::{ProveError, RecordToProve, prove, prove_growth, prove_growth_from};
 pub use prune::{DeletedFiles, Edge, PruneError, begins_at, edge, prune, time_at};
 pub use records::{Records, RecordsError, segments};
-pub use thin::{remove_lowest_tiles, thin_notes};
 pub use tiles::TileWriter;
 pub use witness::{
     WitnessError, attach, cosign, make_witness_key, read_cosigned, read_kept, read_request,
@@ -448,12 +448,12 @@ pub(crate) fn list(folder: &Path, parse: fn(&str) -> Option<u64>) -> io::Result<
 fn read_note(path: &Path) -> Result<Vec<u8>, Stop> {
     let read = open_file(path).and_then(|file| read_saved(file, NOTE_BYTES_MAX));
     let bytes = read.map_err(|error| unreadable(path, &error))?;
-    Ok(saved::lines(&bytes).into_bytes())
+    Ok(text_files::lines(&bytes).into_bytes())
 }
 
 /// A text of lines as it was written, however it was saved since. Its parser applies `limit`.
 fn read_lines(path: &Path, limit: usize) -> io::Result<String> {
-    Ok(saved::lines(&read_saved(File::open(path)?, limit)?))
+    Ok(text_files::lines(&read_saved(File::open(path)?, limit)?))
 }
 
 /// The bytes of a text that had at most `limit` before an editor saved it again.
@@ -494,7 +494,7 @@ fn read_trust(
         unreadable(&path, &error).because(format!("{error}{unnamed}"))
     })?;
     let file = path.display().to_string();
-    let trust = Trust::parse(saved::lines(&bytes).as_bytes())
+    let trust = Trust::parse(text_files::lines(&bytes).as_bytes())
         .map_err(|error| Stop::at_file(BookVerdict::Unreadable, &file, Check::Trust(error)))
         .map_err(mention_mail)?;
     let source = TrustSource {

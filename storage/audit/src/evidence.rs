@@ -21,7 +21,7 @@ mod show;
 mod tally;
 mod text;
 mod time;
-mod when;
+mod time_input;
 
 use core::fmt;
 use core::ops::Range;
@@ -43,7 +43,7 @@ use crate::verify::{Depth, Stop};
 
 pub use export::{ExportError, export};
 pub use time::day_of;
-pub use when::{When, WhenError, span};
+pub use time_input::{When, WhenError, span};
 
 /// What a reading ends with that sees something else than the one before.
 const CHANGED: &str = "the log changed while it was read";

@@ -10,6 +10,7 @@ extern crate alloc;
 #[cfg(feature = "std")]
 extern crate std;
 
+mod active;
 mod calls;
 pub mod check;
 pub mod commitment;
@@ -22,7 +23,6 @@ pub mod evidence;
 pub mod examine;
 pub mod frame;
 pub mod head;
-mod in_force;
 pub mod layout;
 pub mod limits;
 pub mod note;
@@ -31,7 +31,7 @@ pub mod proof;
 pub mod read;
 pub mod record;
 pub mod report;
-pub mod saved;
+pub mod text_files;
 pub mod tile;
 pub mod tree;
 pub mod trust;

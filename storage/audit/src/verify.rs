@@ -12,13 +12,13 @@ use alloc::vec::Vec;
 
 use sha2::{Digest, Sha256};
 
+use crate::active::InForce;
 use crate::calls::Calls;
 use crate::check::Check;
 use crate::examine::{ExaminedPiece, FrameFacts, RecordFacts};
 use crate::frame::{FrameError, FrameHeader, next_frame, unfinished};
 use crate::head;
 use crate::hex;
-use crate::in_force::InForce;
 use crate::note::Checkpoint;
 use crate::read::{GenesisView, RecordKind, RecordText, RecordView, SealView};
 use crate::report::{BookFinding, BookVerdict, Covered, Report};

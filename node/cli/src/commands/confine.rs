@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use tollbook_upstream::program::{self, confine};
+use tollbook_upstream::stdio::{self, confine};
 
 use super::{Exit, Failure};
 
@@ -45,7 +45,7 @@ pub(super) fn run(given: ConfineArgs) -> Result<Exit, Failure> {
         can_hide,
         command,
     } = given;
-    let ended = confine(&program::Confine {
+    let ended = confine(&stdio::Confine {
         own,
         private,
         memory,

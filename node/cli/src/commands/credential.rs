@@ -11,7 +11,7 @@ use tollbook_control::admin::api::{
     Credential, CredentialSet, CredentialValue, NotRevoked, Owner, OwnerRemoved, Review, Reviewed,
 };
 use tollbook_control::dir::read_secret;
-use tollbook_upstream::saved;
+use tollbook_upstream::text_files;
 
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
@@ -188,7 +188,7 @@ pub(super) fn value(flag: &'static str, from: &str) -> Result<Zeroizing<String>,
         .take(INPUT_BYTES_MAX)
         .read_to_end(&mut bytes);
     read.map_err(|_| wrong(flag))?;
-    let text = String::from_utf8(saved::plain(&bytes).into_owned());
+    let text = String::from_utf8(text_files::plain(&bytes).into_owned());
     text.map(Zeroizing::new).map_err(|_| Failure::Argument {
         name: flag,
         found: "-".to_owned(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, value_parser};
 use tempfile::NamedTempFile;
 
-use tollbook_upstream::saved::plain;
+use tollbook_upstream::text_files::plain;
 
 use self::shown::{Told, differences, print};
 use self::typed::{

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use tollbook_control::admin::api::{self, Finding, PolicyApplied, PolicyRevision};
 use tollbook_policy::limits::POLICY_BYTES;
-use tollbook_upstream::saved::plain;
+use tollbook_upstream::text_files::plain;
 
 use super::{Exit, Failure, NodeArgs, Output, OutputForm, findings, note, out};
 use crate::client::ClientError;
@@ -19,11 +19,11 @@ mod check;
 mod diff;
 mod eval;
 mod fmt;
-mod rehearse;
+mod replay;
 mod schema;
-mod second_person;
 mod test;
 mod trace;
+mod two_person;
 
 /// Bytes of a file that is read as calls, one of them at a time.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -35,9 +35,9 @@ pub(super) enum PolicyCommand {
     /// Let a policy wait until somebody else approves it; approvers may do this
     Propose(Apply),
     /// Judge recorded calls again by a draft
-    Rehearse(rehearse::Rehearse),
+    Rehearse(replay::Rehearse),
     /// Show or say which changes need a second person
-    SecondPerson(second_person::SetSecondPerson),
+    SecondPerson(two_person::SetSecondPerson),
     /// List all policies
     List(PolicyListArgs),
     /// Print a policy as it was applied
@@ -103,8 +103,8 @@ pub(super) fn run(
     match policy {
         PolicyCommand::Apply(apply) => self::apply(apply, false, form.plain()?),
         PolicyCommand::Propose(apply) => self::apply(apply, true, form.plain()?),
-        PolicyCommand::Rehearse(asked) => rehearse::run(asked, form.plain()?),
-        PolicyCommand::SecondPerson(asked) => second_person::run(asked, form.plain()?),
+        PolicyCommand::Rehearse(asked) => replay::run(asked, form.plain()?),
+        PolicyCommand::SecondPerson(asked) => two_person::run(asked, form.plain()?),
         PolicyCommand::List(PolicyListArgs { node }) => {
             let output = form.plain()?;
             let policies: Vec<api::Policy> = node.client()?.get(&["policies"])?;
@@ -219,7 +219,7 @@ fn apply(apply: Apply, proposes: bool, output: Output) -> Result<Exit, Failure> 
     } = applied?;
     warnings.iter().for_each(shown);
     if let Some(request) = request {
-        return second_person::waits(&request, output);
+        return two_person::waits(&request, output);
     }
     match output {
         Output::Table => {

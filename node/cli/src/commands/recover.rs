@@ -7,7 +7,7 @@ use clap::Args;
 
 use tollbook_control::dir::Dir;
 use tollbook_control::node::NodeError;
-use tollbook_control::offline::alone::{Alone, storage};
+use tollbook_control::offline::local_store::{Alone, storage};
 use tollbook_control::times::time;
 use tollbook_raft::{StartError, Survivor};
 use tollbook_state::CommandResult;

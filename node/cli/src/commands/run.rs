@@ -13,8 +13,8 @@ use tollbook_storage::EngineError;
 use super::{Exit, Failure, out};
 use crate::demo::{self, DemoError};
 use crate::dev::{self, DevError};
+use crate::dev_gateway::TrialError;
 use crate::serve::{self, ServeError};
-use crate::trial::TrialError;
 
 /// Serves until SIGTERM or SIGINT, then stops in good order.
 #[derive(Args, Debug)]

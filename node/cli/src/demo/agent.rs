@@ -5,7 +5,7 @@ use http::{HeaderValue, Method, Request, StatusCode};
 use url::Url;
 
 use crate::client;
-use crate::trial::Granted;
+use crate::dev_gateway::Granted;
 
 const VERSION: &str = "2026-07-28";
 /// Of the protocol's own members of `_meta`.

@@ -18,8 +18,8 @@ use tollbook_gate::token::{Token, TokenClass};
 
 use super::DemoError;
 use super::agent::Agent;
+use crate::dev_gateway::Granted;
 use crate::sample::Sample;
-use crate::trial::Granted;
 
 /// For anything that a healthy cluster does in a fraction of it.
 const STEP_DONE_WITHIN: Duration = Duration::from_secs(30);

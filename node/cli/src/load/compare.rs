@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use super::histogram::{Bin, within};
 use super::report::{Measured, SliceReport};
-use super::times::{Bin, within};
 
 /// The name and version of a comparison's form in JSON.
 pub(crate) const FORM: &str = "tollbook.load-comparison/1";
@@ -252,8 +252,8 @@ impl SeededRandom {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::load::histogram::Times;
     use crate::load::report::Figures;
-    use crate::load::times::Times;
 
     /// A run of so many slices, whose calls take about so long; `seed` is its weather.
     fn run(slices: u32, us: u64, seed: u64) -> Measured {

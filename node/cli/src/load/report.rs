@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::fault::FaultKind;
-use super::times::Times;
+use super::histogram::Times;
 
 /// The name and version of the form. Fields are added to it, and none changes its meaning.
 pub(crate) const FORM: &str = "tollbook.load/1";

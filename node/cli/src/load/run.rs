@@ -13,12 +13,12 @@ use tokio_util::task::TaskTracker;
 
 use super::BearerHeader;
 use super::clock::{Timer, now, worked};
-use super::crew::{Crew, OpenConnection};
-use super::greet::Contact;
-use super::line::ConnectionReuse;
+use super::connection::ConnectionReuse;
 use super::plan::{LoadPlan, Schedule};
-use super::speech::RequestTemplate;
-use super::tally::{LoadTally, Recent};
+use super::probe::Contact;
+use super::requests::RequestTemplate;
+use super::stats::{LoadTally, Recent};
+use super::worker::{Crew, OpenConnection};
 
 /// Files that this process has open beside its connections, about.
 const OTHER_FILES: u64 = 64;

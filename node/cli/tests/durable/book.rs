@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use tollbook::trial::Trial;
+use tollbook::dev_gateway::Trial;
 use tollbook_audit::dir::{Records, VerifyOptions, verify};
 use tollbook_control::node::StartOptions;
 use tollbook_upstream::clock::Clock;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use tollbook::trial::Trial;
+use tollbook::dev_gateway::Trial;
 use tollbook_control::node::StartOptions;
 use tollbook_upstream::clock::Clock;
 

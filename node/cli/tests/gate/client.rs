@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use tollbook::trial::Granted;
+use tollbook::dev_gateway::Granted;
 
 /// For what must come. A test that waits longer has found a hang.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);

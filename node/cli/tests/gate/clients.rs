@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use tollbook::trial::Granted;
+use tollbook::dev_gateway::Granted;
 use tollbook_control::config::Config;
 
 use crate::client::{Ask, Client, Response};

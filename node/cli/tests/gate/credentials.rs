@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use tollbook::trial::Granted;
+use tollbook::dev_gateway::Granted;
 use tollbook_control::dir::{Dir, read_token};
 use tollbook_gate::token::TokenClass;
 use tollbook_state::command::{Command, CredentialId, CredentialPut, VaultCommand};

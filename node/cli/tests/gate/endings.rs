@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use tollbook::trial::Granted;
+use tollbook::dev_gateway::Granted;
 use tollbook_control::config::Config;
 
 use crate::client::{Ask, Client, Response};

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use tollbook::trial::{Granted, Trial};
+use tollbook::dev_gateway::{Granted, Trial};
 use tollbook_audit::dir::{Records, VerifyOptions, verify};
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, read_token};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use tollbook::trial::{Granted, Trial, policy_put};
+use tollbook::dev_gateway::{Granted, Trial, policy_put};
 use tollbook_control::node::StartOptions;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::CommandResult;

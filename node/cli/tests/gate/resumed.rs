@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use tollbook::trial::Granted;
+use tollbook::dev_gateway::Granted;
 
 use crate::client::{Ask, Client};
 use crate::gate::{ALLOW, Gate, until};

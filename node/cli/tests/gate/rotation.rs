@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tollbook::trial::Granted;
+use tollbook::dev_gateway::Granted;
 use tollbook_control::node::StartOptions;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::CommandResult;

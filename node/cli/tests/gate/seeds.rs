@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use tollbook::trial::Granted;
+use tollbook::dev_gateway::Granted;
 
 use crate::client::{Ask, Client};
 use crate::gate::Gate;

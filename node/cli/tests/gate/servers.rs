@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tollbook::trial::Granted;
+use tollbook::dev_gateway::Granted;
 use tollbook_state::CommandResult;
 use tollbook_state::command::{Command, ServerId, ServerPut, Transport, Upstream};
 

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use tollbook::trial::Granted;
+use tollbook::dev_gateway::Granted;
 
 use crate::client::{Ask, META, Response};
 use crate::gate::{ALLOW, Gate};

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use tollbook::trial::Granted;
+use tollbook::dev_gateway::Granted;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::ServerId;
 

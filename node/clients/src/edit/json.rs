@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use super::{Moved, TextEdit, arguments, authorization, prompt};
+use crate::classify::{ADDRESSES, address_of};
 use crate::client::{Client, TokenReference};
-use crate::judge::{ADDRESSES, address_of};
 use crate::tree::{TreeMember, TreeNode, TreeValue};
 
 /// What happens to a member of a moved entry.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-mod book;
+mod audit_log;
 mod cluster;
 mod console;
 mod credentials;
@@ -11,7 +11,9 @@ mod operate;
 mod server;
 mod tools;
 
-pub use self::book::{BookFile, BookFiles, CallCounts, CountRow, LiveCall, LiveCalls, RecordPage};
+pub use self::audit_log::{
+    BookFile, BookFiles, CallCounts, CountRow, LiveCall, LiveCalls, RecordPage,
+};
 pub use self::cluster::{
     AuthorityRenewed, ClusterNode, ClusterRole, ClusterStatus, Drained, JoinTokenMade,
     MemberChanged, TransferTo, Transferred,
@@ -35,8 +37,8 @@ pub use self::tools::{
 };
 pub use crate::cluster::status::{BookReach, SyncTimes};
 pub use crate::doctor::{Diagnosis, DiagnosisLevel};
-pub use crate::rehearsal::report::{Rehearsal, RehearsedCall, RehearsedCalls};
 pub use crate::reload::{Reloaded, SettingInUse, SettingsInUse};
+pub use crate::replay::report::{Rehearsal, RehearsedCall, RehearsedCalls};
 pub use tollbook_state::command::{OnChange, SecondPerson, StaffRole};
 
 /// A header, or a variable, by reference; never a secret itself.

@@ -26,7 +26,7 @@ pub(super) use self::pages::page;
 use super::guard::Actor;
 use super::problem::AdminRefusal;
 use super::{Plane, evidence};
-use crate::book::Book;
+use crate::audit_log::Book;
 
 /// Bytes of lines that are sent at once.
 const CHUNK_BYTES: usize = 64 << 10;

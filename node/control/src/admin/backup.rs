@@ -24,7 +24,7 @@ use super::api::BackupParts;
 use super::guard::Actor;
 use super::problem::AdminRefusal;
 use super::{Plane, audit, evidence, respond};
-use crate::book::{STATE_ACTION, state_query};
+use crate::audit_log::{STATE_ACTION, state_query};
 use crate::dir::read_secret;
 
 /// Bytes of a segment that are sent at once.

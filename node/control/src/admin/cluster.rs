@@ -18,7 +18,7 @@ use super::guard::Actor;
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
 use super::{Plane, respond};
-use crate::cluster::authority;
+use crate::cluster::ca_rotation;
 use crate::cluster::join_token::Invitation;
 use crate::cluster::membership;
 use crate::cluster::status::NodeReport;
@@ -152,7 +152,7 @@ pub(super) async fn renew_authority(
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     tracing::info!(actor = admin.0, "a new certificate authority was requested");
-    let fingerprint = authority::renew(&plane.identity, &plane.members).await?;
+    let fingerprint = ca_rotation::renew(&plane.identity, &plane.members).await?;
     let renewed = api::AuthorityRenewed {
         authority: fingerprint.to_string(),
         nodes: plane.members.status().members.len(),

@@ -19,8 +19,8 @@ use super::guard::Actor;
 use super::problem::AdminRefusal;
 use super::respond::Queried;
 use super::{Plane, evidence, policies, respond};
-use crate::rehearsal::RehearsalJob;
-use crate::spare_time;
+use crate::background;
+use crate::replay::RehearsalJob;
 
 /// What a grant without a policy is held to.
 const NOTHING_ALLOWED: &str = r#"{"version":"1"}"#;
@@ -180,7 +180,7 @@ async fn rehearse(
         runtime: tokio::runtime::Handle::current(),
         abandoned,
     };
-    let report = spare_time::run("rehearsal", move || {
+    let report = background::run("rehearsal", move || {
         let _turn = turn;
         job.run(&name, &draft, since)
     });

@@ -20,7 +20,7 @@ use super::named_change::NamedChange;
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
 use super::servers;
-use super::{Plane, own_access, respond};
+use super::{Plane, my_access, respond};
 use crate::config::read_duration;
 use crate::times;
 
@@ -98,7 +98,7 @@ pub(super) async fn create(
     // Unknown: server or policy went away between the look and the commit.
     let (revision, _) = problem::put(result, &new.server, servers::unknown, None)?;
     let link = if new.collect {
-        Some(own_access::link(&plane, GrantId(token.id())).await?)
+        Some(my_access::link(&plane, GrantId(token.id())).await?)
     } else {
         None
     };

@@ -14,7 +14,7 @@ use tollbook_upstream::vault::VaultError;
 use tollbook_upstream::with_causes;
 
 use super::api::{Finding, Problem};
-use crate::cluster::authority::AuthorityError;
+use crate::cluster::ca_rotation::AuthorityError;
 use crate::dir::DirError;
 use crate::oauth::error::OAuthError;
 use crate::oauth::rules::RulesError;

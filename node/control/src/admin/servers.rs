@@ -10,7 +10,7 @@ use http::header::AUTHORIZATION;
 use url::{Host, Url};
 use uuid::Uuid;
 
-use tollbook_gate::survey::survey;
+use tollbook_gate::tool_poll::survey;
 use tollbook_state::command::{
     Command, Connector, OAUTH, OnChange, ServerId, ServerOption, ServerPut, TOOL_CONTROL,
     ToolCommand, Transport, Upstream, VAULT,

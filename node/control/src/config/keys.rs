@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::words::{BOOTSTRAP_NODE, BOOTSTRAP_ORIGIN, PUBLIC_URL, SEAL_KEY, Words};
-use super::words::{
+use super::text_formats::{BOOTSTRAP_NODE, BOOTSTRAP_ORIGIN, PUBLIC_URL, SEAL_KEY, Words};
+use super::text_formats::{
     FILE, HOST, LEVEL, LOG_ORIGIN, NAME, ORIGIN, PEOPLE_URL, PROGRAM, PROXY_CREDENTIALS,
 };
 use super::{Address, Config, GivenValue, LogFormat, ProgramMode, read_duration, read_size};

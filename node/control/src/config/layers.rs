@@ -8,10 +8,10 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use tollbook_gate::token::Token;
-use tollbook_upstream::saved::plain;
+use tollbook_upstream::text_files::plain;
 
 use super::{Config, ConfigError, GivenValue, KEYS, Setting, ValueOrigin, keys};
-use crate::near::nearest;
+use crate::suggest::nearest;
 
 /// A configuration whose later layers override its earlier ones.
 #[derive(Clone, Debug, Default)]

@@ -7,11 +7,11 @@ use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
 
-use tollbook_gate::door::Tls;
+use tollbook_gate::ingress::Tls;
 use tollbook_state::Micros;
 use tollbook_storage::{Paths, Rocks};
 use tollbook_upstream::clock::Clock;
-use tollbook_upstream::program::check_landlock;
+use tollbook_upstream::stdio::check_landlock;
 use tollbook_upstream::tls::utc;
 use tollbook_upstream::with_causes;
 

@@ -11,9 +11,9 @@ use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
 use tollbook_audit::layout;
-use tollbook_gate::door::Door;
 use tollbook_gate::gate::{Gate, GateParts};
 use tollbook_gate::health::Health;
+use tollbook_gate::ingress::Door;
 use tollbook_gate::listen::{self, Lane, PeopleDoor, Spread};
 use tollbook_gate::request;
 use tollbook_gate::sessions::Sessions;
@@ -22,9 +22,9 @@ use tollbook_raft::{Cluster, ClusterOptions, FatalFailure, JoinHook, Quic, QuicS
 use tollbook_storage::{Paths, Rocks};
 use tollbook_upstream::broker::Broker;
 use tollbook_upstream::clock::{Clock, Stamps};
-use tollbook_upstream::program::Means;
 use tollbook_upstream::routes::Servers;
 use tollbook_upstream::secret::{CredentialStore, Reference, Secrets};
+use tollbook_upstream::stdio::Means;
 use tollbook_upstream::{ConnectRules, Pool, PoolLimits, trust};
 
 use super::{NodeError, StartOptions};
@@ -36,7 +36,7 @@ use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
 use crate::oauth::fetch::Fetcher;
 use crate::oauth::store::TokenStore;
-use crate::rehearsal::kept::KeptArguments;
+use crate::replay::arguments::KeptArguments;
 use crate::vault::Vault;
 use crate::version::BUILD;
 

@@ -1,8 +1,8 @@
 //! A node's dealings with issuers: it knows their clients, and lends their tokens to calls.
 
+mod access_tokens;
 mod account;
 mod exchange;
-mod lend;
 mod renew;
 mod revoke;
 

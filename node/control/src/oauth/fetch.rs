@@ -15,7 +15,7 @@ use tollbook_upstream::clock::{Clock, Moment};
 use tollbook_upstream::headers::JSON;
 use tollbook_upstream::{
     ConnectFailure, ConnectRules, NotSent, Outgoing, Pool, PoolLimits, ReplyBody, ServerTrust,
-    Target, saved,
+    Target, text_files,
 };
 
 use super::error::{OAuthError, shown};
@@ -170,7 +170,7 @@ impl Fetcher {
             body.whole(ANSWER_BYTES_MAX, deadline).await,
         );
         let json: Value = match body {
-            Ok(body) => read_body(&saved::plain(&body)),
+            Ok(body) => read_body(&text_files::plain(&body)),
             Err(source) if status < 300 => return Err(OAuthError::Broken { url, source }),
             // A page for people may be long, and the status says enough.
             Err(_) => Value::Null,

@@ -33,7 +33,7 @@ use tollbook_audit::{Head, layout};
 use tollbook_state::command::SIGNED_BACKUPS;
 use tollbook_state::{LoadError, State};
 
-use crate::book::{STATE_ACTION, state_query};
+use crate::audit_log::{STATE_ACTION, state_query};
 use crate::dir::DirError;
 
 mod objects;

@@ -21,8 +21,8 @@ use tollbook_upstream::vault::VaultError;
 use crate::config::Config;
 use crate::dir::{ClusterKeys, DirError, Making};
 use crate::node::NodeError;
-use crate::offline::alone::{Alone, storage};
 use crate::offline::backup::Backup;
+use crate::offline::local_store::{Alone, storage};
 use crate::version::SOFTWARE;
 
 mod credentials;

@@ -12,7 +12,7 @@ use tollbook_state::command::{VaultId, WrappedDataKey};
 use tollbook_upstream::secret::Reference;
 use tollbook_upstream::vault::{DataKey, VaultError, WrappingKey};
 
-use super::program::SealProgram;
+use super::plugin::SealProgram;
 use super::rotate::RotateError;
 use crate::config::SealConfig;
 use crate::dir::{Dir, DirError, seal_keys_in};
@@ -155,7 +155,7 @@ impl SealKeys {
             Err(error) => return Some(Err(error.into())),
         };
         let key = DataKey::given(number, &bytes);
-        Some(key.ok_or_else(|| super::program::SealProgramError::Wrong.into()))
+        Some(key.ok_or_else(|| super::plugin::SealProgramError::Wrong.into()))
     }
 
     /// Wraps a data key: by the program where there is one.

@@ -17,7 +17,7 @@ use tollbook_state::command::VaultId;
 use tollbook_upstream::vault::{DataKey, VaultError};
 
 use super::{RotateError, Vault};
-use crate::cluster::asks::marked;
+use crate::cluster::rpc::marked;
 
 /// First byte of these messages among all that nodes' programs send each other.
 pub(crate) const ASK: u8 = 5;

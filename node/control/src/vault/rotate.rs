@@ -17,7 +17,7 @@ use tollbook_state::{CommandResult, VaultRow, limits, sealed_by};
 use tollbook_upstream::vault::{DataKey, SealContext, VaultError};
 
 use super::keys::by;
-use super::program::SealProgramError;
+use super::plugin::SealProgramError;
 use super::{VAULT_CHECK_EVERY, Vault, proof};
 use crate::dir::DirError;
 

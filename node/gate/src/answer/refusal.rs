@@ -11,7 +11,7 @@ use tollbook_upstream::headers::EVENTS;
 
 use crate::answer::position::Position;
 use crate::answer::reply::Reply;
-use crate::answer::trouble::{Ran, Trouble};
+use crate::answer::upstream_error::{Ran, Trouble};
 
 const NOT_RUN: &str = "not run: another call of the batch is denied";
 /// Seconds after which a refusal that time may heal is worth another try.

@@ -8,7 +8,7 @@ use tollbook_raft::Replica;
 use tollbook_state::command::{
     GrantId, Micros, ServerId, SignInId, SignedIn, TokenHash, Transport, Upstream,
 };
-use tollbook_upstream::program::ProcessOwner;
+use tollbook_upstream::stdio::ProcessOwner;
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::inbound::Inbound;

@@ -25,21 +25,21 @@ use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::SentCredentials;
 use tollbook_upstream::{Broken, NotSent, Outgoing, ReplyBody, headers, with_causes};
 
-use super::judge::JudgedReply;
+use super::classify::JudgedReply;
 use super::send::{authorize, route, send};
 use super::stream::Ending;
 use crate::answer::position::Position;
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, JSON, Reply};
-use crate::answer::trouble::{self, Ran, Trouble};
+use crate::answer::upstream_error::{self, Ran, Trouble};
 use crate::call::{Call, CallKind};
 use crate::commitments::ReplyKey;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::inbound::SESSION_ID;
 use crate::inspect::Inspector;
-use crate::sessions::asked::RequestKey;
-use crate::sessions::debts::FollowedDebt;
+use crate::sessions::pending::RequestKey;
+use crate::sessions::resumable::FollowedDebt;
 use crate::sessions::session::Session;
 
 /// For the answer to a request that its client has cancelled.
@@ -378,7 +378,7 @@ impl<'a> Exchange<'a> {
                 Some(JudgedReply {
                     // A 403 may come from the tool itself, half way.
                     never_reached: status != 403 && self.is_of_call,
-                    cause: Some(trouble::http(status)),
+                    cause: Some(upstream_error::http(status)),
                     ..JudgedReply::new(Status::RpcError, Err(Refusal::UpstreamRefused { status }))
                 })
             }
@@ -564,7 +564,7 @@ fn encoding(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(CONTENT_ENCODING)?.as_bytes();
     let named = String::from_utf8_lossy(value).trim().to_ascii_lowercase();
     let is_plain = named.is_empty() || named == "identity";
-    (!is_plain).then(|| trouble::word(&named))
+    (!is_plain).then(|| upstream_error::word(&named))
 }
 
 /// Some servers begin JSON with a byte order mark, which many readers refuse.

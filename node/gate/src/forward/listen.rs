@@ -15,9 +15,9 @@ use tollbook_state::command::Status;
 use tollbook_upstream::ReplyBody;
 use tollbook_upstream::clock::Moment;
 
+use super::classify::{JudgedReply, as_event, judge_ending, judge_whole};
 use super::exchange::{Came, Exchange, ReplyHead};
-use super::judge::{JudgedReply, as_event, judge_ending, judge_whole};
-use super::notices::{Subscriptions, own_notice};
+use super::list_changed::{Subscriptions, own_notice};
 use super::stream::{Ending, EventAction};
 use super::{results, tasks};
 use crate::answer::refusal::Refusal;
@@ -26,7 +26,7 @@ use crate::call::Call;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::record::ledger::{Ended, Handed};
-use crate::sessions::debts::{Debt, LateAnswerUse};
+use crate::sessions::resumable::{Debt, LateAnswerUse};
 
 /// How often a quiet stream is looked at: whether its grant and policy are as they were.
 const CHECKED_EVERY: Duration = Duration::from_secs(1);

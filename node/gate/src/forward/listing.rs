@@ -13,8 +13,8 @@ use tollbook_policy::Policy;
 use tollbook_state::command::PolicyDigest;
 use tollbook_upstream::headers::Forms;
 
+use super::classify::{form, judge_whole};
 use super::exchange::{Came, Exchange};
-use super::judge::{form, judge_whole};
 use super::stream::{self, Gathered};
 use super::{get_credentials, unrecorded};
 use crate::answer::refusal::Refusal;

@@ -17,7 +17,7 @@ use super::exchange::Exchange;
 use crate::answer::position::Position;
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::Answer;
-use crate::answer::trouble::Trouble;
+use crate::answer::upstream_error::Trouble;
 use crate::commitments::ReplyKey;
 use crate::gate::Gate;
 use crate::inspect::Inspector;

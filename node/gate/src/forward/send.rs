@@ -7,9 +7,9 @@ use http::header::AUTHORIZATION;
 
 use tollbook_policy::{MethodVerdict, Policy};
 use tollbook_upstream::clock::Moment;
-use tollbook_upstream::program::MayAsk;
 use tollbook_upstream::routes::{OnItsWay, Route, RouteError};
 use tollbook_upstream::secret::{SentCredentials, StoredCredential};
+use tollbook_upstream::stdio::MayAsk;
 use tollbook_upstream::{NotSent, Outgoing};
 
 use crate::answer::refusal::Refusal;

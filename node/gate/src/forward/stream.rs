@@ -12,11 +12,11 @@ use tollbook_upstream::ReplyBody;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::Forms;
 
+use super::classify::{OF_ANOTHER, what};
 use super::exchange::Exchange;
-use super::judge::{OF_ANOTHER, what};
 use super::tasks;
 use crate::answer::reply::{Answer, Reply};
-use crate::answer::trouble::{CALL_MAX, Trouble};
+use crate::answer::upstream_error::{CALL_MAX, Trouble};
 
 /// The notification by which a server says that it is at work.
 const PROGRESS: &str = "notifications/progress";

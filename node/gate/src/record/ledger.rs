@@ -31,7 +31,7 @@ use crate::decide::ruling::Ruled;
 use crate::inspect::Inspector;
 use crate::limits::{Limits, SharedDeadlines};
 use crate::record::refusals::Refusals;
-use crate::rehearsal::ArgumentKeeper;
+use crate::replay::ArgumentKeeper;
 
 /// Proof that one call may be forwarded once, until a moment. Only [`Ledger::reserve_and_record`]
 /// makes it, from a committed intent.

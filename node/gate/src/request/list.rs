@@ -7,7 +7,7 @@ use crate::answer::reply::Reply;
 use crate::call::Call;
 use crate::decide::grants::{self, Grant};
 use crate::gate::Gate;
-use crate::{forward, survey};
+use crate::{forward, tool_poll};
 
 pub(super) async fn carry_out(
     gate: &Arc<Gate>,
@@ -19,7 +19,7 @@ pub(super) async fn carry_out(
     let (listed, reply, needs_survey) = Box::pin(forward::list(gate, &grant, call)).await?;
     gate.ledger.record_list(&grant, &listed).await?;
     if needs_survey {
-        survey::confirm(gate, grant.server).await;
+        tool_poll::confirm(gate, grant.server).await;
     }
     Ok(reply)
 }

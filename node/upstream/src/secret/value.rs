@@ -8,7 +8,7 @@ use http::header::HeaderValue;
 use zeroize::Zeroizing;
 
 use super::{Reference, SECRET_BYTES_MAX, SecretError};
-use crate::saved;
+use crate::text_files;
 
 /// A secret's value. `Debug` does not show it.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ impl SecretValue {
     /// Reads a value without the byte order mark and the white space that editors put around it.
     pub fn parse(bytes: &[u8], reference: &Reference) -> Result<Self, SecretError> {
         let reference = || reference.clone();
-        let bytes = Zeroizing::new(saved::value(bytes).into_owned());
+        let bytes = Zeroizing::new(text_files::value(bytes).into_owned());
         if bytes.len() > SECRET_BYTES_MAX {
             return Err(SecretError::TooLong {
                 reference: reference(),

@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::*;
 use crate::ConnectFailure;
-use crate::gate::{Gated, SendGuard, Shut};
+use crate::send_guard::{Gated, SendGuard, Shut};
 
 #[tokio::test]
 async fn a_passed_deadline_sends_nothing_and_opens_nothing() {

@@ -9,7 +9,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use zeroize::Zeroizing;
 
-use crate::saved::plain;
+use crate::text_files::plain;
 
 /// A bundle of all public CAs has about 250 KiB.
 const FILE_BYTES_MAX: u64 = 4 << 20;

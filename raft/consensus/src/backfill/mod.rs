@@ -8,9 +8,9 @@
 //! that it was at.
 
 pub(crate) mod messages;
+mod sources;
 #[cfg(test)]
 pub(crate) mod tests;
-mod ways;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use crate::types::NodeId;
 use self::limits::{LIST_ENTRIES_LIMIT, LISTS_LIMIT, READ_BYTES_LIMIT, RETRY_PAUSE};
 pub use self::messages::answer;
 use self::messages::{ListedSegment, SegmentsAnswer, SegmentsRequest};
-pub(crate) use self::ways::BackfillPeers;
+pub(crate) use self::sources::BackfillPeers;
 
 /// Named limits of this module.
 pub mod limits {

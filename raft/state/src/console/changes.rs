@@ -6,7 +6,7 @@ use alloc::string::String;
 
 use super::ConsoleTables;
 use crate::applying::{Applying, applied, within};
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{
     ChangeKind, Micros, PolicyPut, ProposedChange, SecondPerson, Staff, StaffRole,
 };

@@ -2,7 +2,7 @@
 
 use super::ConsoleTables;
 use crate::applying::{Applying, DONE};
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{Ticket, TokenHash};
 use crate::effects::{Bound, CommandResult};
 use crate::rows::Row;

@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Applying, DONE, GATE_ACTOR, OAuthTables, applied, within};
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{
     Connector, CredentialId, CredentialPut, CredentialVersion, Micros, ServerId, SignInEnd,
 };

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Applying, DONE, GATE_ACTOR, OAuthTables, applied, within};
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{
     AuthorizationCode, GrantId, GrantPut, Micros, Person, ServerId, SignInEnd, SignInId, SignedIn,
     Terms, TokenHash,

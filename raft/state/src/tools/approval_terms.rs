@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use sha2::{Digest as _, Sha256};
 
 use crate::State;
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::codec::encode;
 use crate::command::{
     APPROVAL_TERMS, Command, OAuthCommand, ServerId, StaffRole, ToolCommand, Upstream, VaultCommand,

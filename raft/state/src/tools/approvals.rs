@@ -10,7 +10,7 @@ use tollbook_audit::{Record, hex};
 
 use super::ToolTables;
 use crate::applying::{Applying, within};
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{CallId, CredentialId, GrantId, Micros, Resealed, StaffRole};
 use crate::effects::{CommandResult, NotDecided};
 use crate::evidence::day_of;

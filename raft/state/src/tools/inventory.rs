@@ -12,7 +12,7 @@ use tollbook_audit::{Record, hex};
 use super::ToolTables;
 use super::variants::{DROPPED, ListTrust, ToolPins, caller_digest};
 use crate::applying::{Applying, applied, within};
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{
     Account, Definition, GrantId, Inventory, ListCaller, Listing, Micros, OnChange, ServerId,
     ServerPut, TOOL_VARIANTS, Tool, ToolVariants,

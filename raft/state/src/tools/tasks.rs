@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use super::ToolTables;
 use crate::applying::{Applying, DONE, applied, within};
-use crate::book::Entry;
+use crate::audit_log::Entry;
 use crate::command::{GrantId, Handle, PolicyDigest, TaskOrigin};
 use crate::effects::CommandResult;
 use crate::rows::Row;

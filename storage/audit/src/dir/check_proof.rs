@@ -13,7 +13,7 @@ use crate::limits::{NOTE_BYTES_MAX, TRUST_BYTES_MAX};
 use crate::note::Checkpoint;
 use crate::proof::{Growth, PROOF_BYTES_MAX, Proof, ProofError};
 use crate::read::RecordView;
-use crate::saved;
+use crate::text_files;
 use crate::trust::{Trust, TrustError};
 
 /// What stands before a disclosure's proof: an argument's name, for the most part.
@@ -144,9 +144,10 @@ pub fn check_disclosure(
     let trust = read_text(trust, TRUST_BYTES_MAX)?;
     let trust = Trust::parse(trust.as_bytes()).map_err(CheckError::Trust)?;
     let bytes = read(file, PROOF_BYTES_MAX + HEAD_BYTES_MAX)?;
-    let mut found = Disclosure::parse(&saved::lines(&bytes)).map_err(CheckError::Disclosure)?;
+    let mut found =
+        Disclosure::parse(&text_files::lines(&bytes)).map_err(CheckError::Disclosure)?;
     // An argument's name may end in a blank. Then the record says so, and no editor has added it.
-    let text = saved::text(&bytes);
+    let text = text_files::text(&bytes);
     let exact = text.lines().find_map(|line| line.strip_prefix("path "));
     let record = RecordView::parse(found.proof.record.as_bytes());
     if let Some(exact) = exact
@@ -156,7 +157,7 @@ pub fn check_disclosure(
     }
     // White space around JSON and the kind of its line ends are no part of a value, and an editor
     // changes them. The commitment is to the bytes that were sent.
-    let trimmed = saved::value(value);
+    let trimmed = text_files::value(value);
     let with_lf = String::from_utf8_lossy(&trimmed).replace("\r\n", "\n");
     let spellings = [value, &trimmed, with_lf.as_bytes()];
     let checkpoint = spellings
@@ -213,5 +214,5 @@ fn read(path: &Path, limit: usize) -> Result<Vec<u8>, CheckError> {
 }
 
 fn read_text(path: &Path, limit: usize) -> Result<String, CheckError> {
-    Ok(saved::lines(&read(path, limit)?))
+    Ok(text_files::lines(&read(path, limit)?))
 }

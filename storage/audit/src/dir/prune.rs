@@ -11,7 +11,7 @@ use std::vec::Vec;
 
 use super::prove::{goes_on, newest};
 use super::tiles::{TileDurability, Tiles, leaves, remove_parts, write, write_part};
-use super::{ProveError, log_dir, read_note, seams, seek, segments, unreadable};
+use super::{ProveError, boundary_hashes, log_dir, read_note, seek, segments, unreadable};
 use crate::layout::{CHECKPOINTS, SEGMENTS, TILES, note_name, segment_name};
 use crate::record::Micros;
 use crate::tile::{TILE_HASHES, TileName};
@@ -150,7 +150,7 @@ pub fn prune(
 
 /// Writes what stands for a segment's records in the lowest level of the tree.
 fn keep_edges(log: &Path, segment: u64, next: u64) -> io::Result<()> {
-    seams::keep(log, segment, next)?;
+    boundary_hashes::keep(log, segment, next)?;
     let (first, last) = (segment / TILE, next / TILE);
     // The tile in which a segment begins stays: of the seals before nobody knows any more.
     if !segment.is_multiple_of(TILE) && first < last {

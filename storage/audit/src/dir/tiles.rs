@@ -12,7 +12,7 @@ use std::vec::Vec;
 use std::{borrow::ToOwned as _, format};
 
 use super::prune::edge_by_tiles;
-use super::{Edge, Records, RecordsError, list, log_dir, read_limited, seams, segments};
+use super::{Edge, Records, RecordsError, boundary_hashes, list, log_dir, read_limited, segments};
 use crate::tile::{TILE_HASHES, TILE_HEIGHT, TileName, perfect_root};
 use crate::tree::{Hash, Tree, leaf_hash};
 
@@ -60,7 +60,7 @@ impl Tiles {
         let (level, above) = (height / TILE_HEIGHT, height % TILE_HEIGHT);
         // Where records are gone, this is what there is of them.
         if level == 0
-            && let Ok(root) = seams::part(&self.log, height, index)
+            && let Ok(root) = boundary_hashes::part(&self.log, height, index)
         {
             return Ok(root);
         }

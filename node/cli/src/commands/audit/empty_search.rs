@@ -2,7 +2,7 @@
 
 use tollbook_audit::Micros;
 use tollbook_audit::read::RecordKind;
-use tollbook_control::near::nearest;
+use tollbook_control::suggest::nearest;
 use tollbook_control::times::time;
 
 use crate::client::AdminClient;

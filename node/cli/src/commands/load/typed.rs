@@ -9,7 +9,7 @@ use tollbook_control::dir::read_value;
 use tollbook_gate::token::{self, TokenClass};
 use tollbook_gate::units;
 use tollbook_mcp::Version;
-use tollbook_upstream::saved::plain;
+use tollbook_upstream::text_files::plain;
 
 use crate::commands::Failure;
 use crate::load::BearerHeader;

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use tollbook_policy::json::{Json, Kind, ParseError, ProfileLimits, Value, parse};
 use tollbook_policy::{Counters, Explanation, Pin, Policy, Schema, check};
-use tollbook_upstream::saved::plain;
+use tollbook_upstream::text_files::plain;
 
 use super::{FILE_BYTES_MAX, api_all, open};
 use crate::commands::{Failure, findings, note};

@@ -8,7 +8,7 @@ use clap::Args;
 use tempfile::Builder;
 
 use tollbook_policy::{check, layout};
-use tollbook_upstream::saved::plain;
+use tollbook_upstream::text_files::plain;
 
 use super::api_all;
 use super::call::text_of;

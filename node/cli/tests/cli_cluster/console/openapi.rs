@@ -1,4 +1,4 @@
-//! `openapi.json`, held against real answers and against `docs/api.md`.
+//! `openapi.json`, held against real answers and against `docs/reference/api.md`.
 
 use std::collections::BTreeSet;
 
@@ -171,7 +171,7 @@ fn the_page_has_each_route_with_its_role() {
             about["x-role"].as_str().unwrap_or("none"),
         );
         assert_has(
-            include_str!("../../../../../docs/api.md"),
+            include_str!("../../../../../docs/reference/api.md"),
             &format!("| `{method} {path}` | {role} |"),
         );
     }

@@ -15,8 +15,8 @@ use tollbook_upstream::{Outgoing, ReplyBody};
 
 use super::Exchange;
 use crate::answer::refusal::Refusal;
-use crate::answer::trouble;
-use crate::forward::judge::JudgedReply;
+use crate::answer::upstream_error;
+use crate::forward::classify::JudgedReply;
 use crate::forward::send::{authorize, send};
 
 /// What an outcome calls the token of the server's connection.
@@ -85,7 +85,7 @@ impl Exchange<'_> {
         };
         // The server has seen the call once, so the book must not say that it was never sent.
         Err(JudgedReply {
-            cause: Some(trouble::http(401)),
+            cause: Some(upstream_error::http(401)),
             ..JudgedReply::new(Status::RpcError, Err(refusal))
         })
     }

@@ -1,12 +1,12 @@
 //! Reading a file of cases strictly: whatever nobody would judge is an error with its place.
 
-mod story;
+mod scenario;
 
 use std::borrow::Cow;
 use std::path::Path;
 
 use tollbook_control::admin::api::{Finding, Severity};
-use tollbook_control::near::nearest;
+use tollbook_control::suggest::nearest;
 use tollbook_policy::json::{Json, Kind, ProfileLimits, Value, line_and_column, parse};
 use tollbook_policy::pointer_of;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use tollbook_gate::story::{Effect, Played, Stage};
+use tollbook_gate::scenario::{Effect, Played, Stage};
 use tollbook_policy::json::{Json, ProfileLimits, parse_any_numbers};
 use tollbook_state::command::OnChange;
 

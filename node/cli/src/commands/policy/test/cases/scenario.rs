@@ -1,0 +1,354 @@
+//! A case with a story: several grants and policies, results, time, and people who decide.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tollbook_control::admin::api::OnChange;
+use tollbook_gate::scenario::{Effect, Played, Stage};
+use tollbook_gate::units::read_duration;
+use tollbook_policy::json::{Kind, Value};
+use tollbook_policy::{Delivery, ToolDefinition, load};
+
+use super::super::coverage::Coverage;
+use super::super::{StepResult, open_policy};
+use super::{CaseReader, Expect, TestCase};
+use crate::commands::policy::call::{CallVerdict, DENY};
+
+const UNAUTHORISED: &str = "unauthorised";
+const EFFECTS: [&str; 3] = ["done", "void", "not_allowed"];
+/// The key by which each kind of step is known.
+const STEPS: [&str; 9] = [
+    "by", "wait", "approve", "refuse", "review", "apply", "list", "accept", "revoke",
+];
+
+/// A story as far as it is played.
+#[derive(Default)]
+struct Story {
+    stage: Stage,
+    /// Each with its file, if it has one.
+    policies: BTreeMap<String, Option<PathBuf>>,
+    /// Each with its policy.
+    grants: BTreeMap<String, String>,
+    servers: BTreeSet<String>,
+    /// The calls by their step's number, each with the request that it made.
+    requests: BTreeMap<usize, String>,
+}
+
+impl<'d> CaseReader<'d> {
+    pub(super) fn story(&mut self, value: Value<'d>) -> Option<TestCase> {
+        let known = ["name", "policies", "grants", "steps", "tools", "on_change"];
+        let [name, policies, grants, steps, tools, modes] =
+            self.fields(value, "a story", known, 4)?;
+        let mut story = Story::default();
+        for (name, document) in self.members(policies?, "`policies`") {
+            self.apply(&mut story, name, document)?;
+        }
+        for (server, mode) in modes
+            .map(|all| self.members(all, "`on_change`"))
+            .unwrap_or_default()
+        {
+            let mode = self.word(mode, "a mode", OnChange::ALL.map(OnChange::name))?;
+            story.stage.add_server(
+                &server,
+                OnChange::ALL.into_iter().find(|one| one.name() == mode)?,
+            );
+        }
+        for (name, grant) in self.members(grants?, "`grants`") {
+            self.grant(&mut story, name, grant)?;
+        }
+        for (server, list) in tools
+            .map(|all| self.members(all, "`tools`"))
+            .unwrap_or_default()
+        {
+            story.stage.add_server(&server, OnChange::Hold);
+            story.stage.list(&server, self.definitions(list)?);
+            story.stage.accept(&server, None);
+            story.servers.insert(server);
+        }
+        for (server, _) in modes.into_iter().flat_map(Value::entries) {
+            self.named(server, "server", |name| story.servers.contains(name))?;
+        }
+        let steps = (1..).zip(self.list(steps?, "`steps`"));
+        let played: Vec<_> = steps
+            .map(|(number, step)| self.play(&mut story, number, step))
+            .collect();
+        Some(TestCase {
+            name: self.text(name?, "`name`")?.into_owned(),
+            line: self.line(value),
+            steps: Vec::new(),
+            played: played.into_iter().collect::<Option<_>>()?,
+        })
+    }
+
+    /// Passes `read` on, and reports the fault where it is none.
+    fn or_error<T>(&mut self, read: Option<T>, at: Value<'d>, fault: &str) -> Option<T> {
+        if read.is_none() {
+            self.error("TB-TEST-VALUE", at, fault.to_owned(), None);
+        }
+        read
+    }
+
+    fn members(&mut self, object: Value<'d>, what: &str) -> Vec<(String, Value<'d>)> {
+        if object.kind() != Kind::Object {
+            self.wrong_type(object, what, "an object");
+        }
+        object
+            .entries()
+            .filter_map(|(key, value)| Some((key.as_str()?.into_owned(), value)))
+            .collect()
+    }
+
+    fn named(
+        &mut self,
+        value: Value<'d>,
+        what: &str,
+        is_known: impl Fn(&str) -> bool,
+    ) -> Option<String> {
+        let name = value
+            .as_str()
+            .filter(|name| is_known(name))
+            .map(String::from);
+        self.or_error(name, value, &format!("this names no {what} of the story"))
+    }
+
+    fn definitions(&mut self, list: Value<'d>) -> Option<Value<'d>> {
+        let names: Option<BTreeSet<_>> = list
+            .elements()
+            .map(|tool| Some(ToolDefinition::read(tool.raw().into())?.name().into_owned()))
+            .collect();
+        let is_list =
+            list.kind() == Kind::Array && names.is_some_and(|names| names.len() == list.len());
+        self.or_error(
+            is_list.then_some(list),
+            list,
+            "give an array of tools, each with a `name` of its own",
+        )
+    }
+
+    /// Puts a policy in force that is given as a file's name, or whole.
+    fn apply(&mut self, story: &mut Story, name: String, document: Value<'d>) -> Option<Effect> {
+        let (policy, file) = if let Some(written) = document.as_str() {
+            let path = self.folder.join(&*written);
+            let trial = open_policy(&path)
+                .map_err(|why| self.error("TB-TEST-POLICY", document, why, None))
+                .ok()?;
+            let path = path.canonicalize().unwrap_or(path);
+            self.coverage
+                .entry(path.clone())
+                .or_insert_with(|| Coverage::new(written.into(), &trial.text, &trial.policy));
+            (trial.policy, Some(path))
+        } else {
+            let tell = |found: Vec<tollbook_policy::Finding>| {
+                for one in found {
+                    self.error(
+                        one.code,
+                        document.pointed(&one.pointer).unwrap_or(document),
+                        one.message,
+                        one.help,
+                    );
+                }
+            };
+            (load(document.raw()).map_err(tell).ok()?, None)
+        };
+        let effect = story.stage.apply(&name, Arc::new(policy));
+        story.policies.insert(name, file);
+        Some(effect)
+    }
+
+    fn grant(&mut self, story: &mut Story, name: String, grant: Value<'d>) -> Option<()> {
+        let [server, policy, owner] =
+            self.fields(grant, "a grant", ["server", "policy", "owner"], 2)?;
+        let server = self.text(server?, "`server`")?;
+        let policy = self.named(policy?, "policy", |name| story.policies.contains_key(name))?;
+        let owner = owner.and_then(|owner| self.text(owner, "`owner`"));
+        story.stage.add_server(&server, OnChange::Hold);
+        let added = story
+            .stage
+            .add_grant(&name, &server, &policy, owner.as_deref());
+        story.servers.insert(server.into());
+        story.grants.insert(name, policy);
+        self.or_error(
+            (added == Effect::Done).then_some(()),
+            grant,
+            "a name here is over 128 bytes",
+        )
+    }
+
+    fn play(&mut self, story: &mut Story, number: usize, step: Value<'d>) -> Option<StepResult> {
+        let kind = STEPS.into_iter().find(|kind| step.get(kind).is_some());
+        let kind = self.or_error(
+            kind,
+            step,
+            &format!("a step has one of `{}`", STEPS.join("`, `")),
+        )?;
+        if kind == "by" {
+            return self.play_call(story, number, step);
+        }
+        let [done, void, not_allowed] = EFFECTS;
+        let verdict = match self.play_other(story, kind, step)? {
+            Effect::Done => done,
+            Effect::Void => void,
+            Effect::NotAllowed => not_allowed,
+        };
+        let expected = step
+            .get("expect")
+            .map_or(Some(done), |word| self.word(word, "`expect`", EFFECTS))?;
+        Some(
+            Expect {
+                verdict: expected,
+                ..Expect::default()
+            }
+            .judge(
+                self.line(step),
+                CallVerdict {
+                    verdict,
+                    ..CallVerdict::default()
+                },
+            ),
+        )
+    }
+
+    fn play_other(
+        &mut self,
+        story: &mut Story,
+        kind: &'static str,
+        step: Value<'d>,
+    ) -> Option<Effect> {
+        let (what, is_server) = ("this step", |name: &str| story.servers.contains(name));
+        Some(match kind {
+            "wait" => {
+                let [time] = self.fields(step, what, [kind], 1)?;
+                let read = time?.as_str().and_then(|text| read_duration(&text));
+                story
+                    .stage
+                    .wait(self.or_error(read, time?, "give a time such as \"25h\"")?);
+                Effect::Done
+            }
+            "approve" | "refuse" => {
+                let [asked, person, _] = self.fields(step, what, [kind, "person", "expect"], 2)?;
+                let request = asked?
+                    .raw()
+                    .parse()
+                    .ok()
+                    .and_then(|number| story.requests.get(&number));
+                let request = self.or_error(
+                    request,
+                    asked?,
+                    "give the number of an earlier call; the first step is 1",
+                )?;
+                story
+                    .stage
+                    .decide(request, &self.text(person?, "`person`")?, kind == "approve")
+            }
+            "review" => {
+                let [owner, label, person, _] =
+                    self.fields(step, what, [kind, "label", "person", "expect"], 3)?;
+                story.stage.review(
+                    &self.text(owner?, "`review`")?,
+                    &self.text(label?, "`label`")?,
+                    &self.text(person?, "`person`")?,
+                )
+            }
+            "apply" => {
+                let [name, document] = self.fields(step, what, [kind, "document"], 2)?;
+                let name = self.named(name?, "policy", |name| story.policies.contains_key(name))?;
+                self.apply(story, name, document?)?
+            }
+            "list" => {
+                let [server, tools] = self.fields(step, what, [kind, "tools"], 2)?;
+                let server = self.named(server?, "server", is_server)?;
+                story.stage.list(&server, self.definitions(tools?)?)
+            }
+            "accept" => {
+                let [server, tool] = self.fields(step, what, [kind, "tool"], 2)?;
+                let server = self.named(server?, "server", is_server)?;
+                story
+                    .stage
+                    .accept(&server, Some(&self.text(tool?, "`tool`")?))
+            }
+            _ => {
+                let [grant] = self.fields(step, what, [kind], 1)?;
+                let grant = self.named(grant?, "grant", |name| story.grants.contains_key(name))?;
+                story.stage.revoke(&grant)
+            }
+        })
+    }
+
+    fn play_call(
+        &mut self,
+        story: &mut Story,
+        number: usize,
+        step: Value<'d>,
+    ) -> Option<StepResult> {
+        let known = [
+            "by", "call", "expect", "rule", "reason", "message", "result", "given",
+        ];
+        let [by, call, expect, rule, reason, message, result, given] =
+            self.fields(step, "this step", known, 3)?;
+        let request = story.requests.entry(number).or_default();
+        let grant = self.named(by?, "grant", |name| story.grants.contains_key(name))?;
+        let read = self.step(step, [call, expect, rule, reason, message], UNAUTHORISED)?;
+        let call = self.or_error(read.call.ok(), call?, "this is no call")?;
+        let result = result.map_or("{}", Value::raw);
+        let played = story
+            .stage
+            .call(&grant, &call.tool(), call.arguments(), result);
+        let (got, delivery) =
+            match self.or_error(played, step, "a gate would have no room for this call")? {
+                Played::Allowed(delivery) => (CallVerdict::allow(), Some(delivery)),
+                Played::Unauthorised => (
+                    CallVerdict {
+                        verdict: UNAUTHORISED,
+                        ..CallVerdict::default()
+                    },
+                    None,
+                ),
+                Played::Denied(denial) => {
+                    request.extend(denial.request.map(|(id, _)| id));
+                    let file = story
+                        .grants
+                        .get(&grant)
+                        .and_then(|name| story.policies.get(name)?.as_ref());
+                    if let Some(covered) = file.and_then(|file| self.coverage.get_mut(file)) {
+                        covered.count_denial(&denial.rule, denial.pointer.as_deref());
+                    }
+                    (
+                        CallVerdict {
+                            verdict: DENY,
+                            rule: Some(denial.rule),
+                            pointer: denial.pointer,
+                            reason: denial.reason.map(str::to_owned),
+                            message: denial.message,
+                        },
+                        None,
+                    )
+                }
+            };
+        let mut judged = read.expect.judge(read.line, got);
+        if let Some(wanted) = given {
+            let got = delivery
+                .and_then(|delivery| as_given(delivery, result))
+                .unwrap_or_default();
+            if serde_json::from_str(wanted.raw()).ok().as_ref() != Some(&got) {
+                judged.ok = false;
+                judged.why.push(format!(
+                    "given {}",
+                    crate::text::shown(&got.to_string(), 2000)
+                ));
+            }
+        }
+        Some(judged)
+    }
+}
+
+fn as_given(delivery: Delivery, result: &str) -> Option<serde_json::Value> {
+    match delivery {
+        Delivery::Unchanged => serde_json::from_str(result).ok(),
+        Delivery::Redacted(message) => serde_json::from_str::<serde_json::Value>(&message)
+            .ok()?
+            .get("result")
+            .cloned(),
+        Delivery::Withheld(_) => Some("withheld".into()),
+    }
+}

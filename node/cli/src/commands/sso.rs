@@ -1,0 +1,170 @@
+//! `tollbook sign-in …`.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use clap::Subcommand;
+use http::Method;
+use serde::Serialize;
+
+use tollbook_control::admin::api::{RulesInForce, SignIn};
+use tollbook_control::oauth::rules::Rules;
+use tollbook_state::limits::OAUTH_TEXT_BYTES;
+use tollbook_upstream::text_files;
+
+use super::run::failure;
+use super::{Exit, Failure, NodeArgs, Output, out};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum SignIns {
+    /// Put the provider and the rules in force; access tokens of before end
+    Apply {
+        /// The document, in JSON
+        file: PathBuf,
+        #[command(flatten)]
+        node: NodeArgs,
+    },
+    /// Print the document that is in force
+    Show(NodeArgs),
+    /// Say what a document would give a person; needs no node, and exits with 3 if it is nothing
+    Test {
+        /// The document, in JSON
+        file: PathBuf,
+        /// The person
+        #[arg(long, value_name = "PERSON")]
+        owner: String,
+        /// A group that the person is in; may be repeated
+        #[arg(long = "group", value_name = "G")]
+        groups: Vec<String>,
+    },
+    /// List who is signed in, with which client
+    List {
+        /// Of this person only
+        #[arg(long, value_name = "PERSON")]
+        owner: Option<String>,
+        #[command(flatten)]
+        node: NodeArgs,
+    },
+    /// End one sign-in; the person may sign in again
+    End {
+        /// Its id
+        id: String,
+        #[command(flatten)]
+        node: NodeArgs,
+    },
+}
+
+/// What a person would get at one server.
+#[derive(Serialize)]
+struct Entitlement<'a> {
+    server: &'a str,
+    policy: Option<&'a str>,
+    /// Pointer to the rule that decides.
+    rule: Option<String>,
+}
+
+pub(super) fn run(command: SignIns, output: Output) -> Result<Exit, Failure> {
+    match command {
+        SignIns::Apply { file, node } => {
+            let applied: RulesInForce = node.client()?.put_text(&["sign-in"], read(&file)?)?;
+            let rows = [
+                ("revision", applied.revision.to_string()),
+                ("the provider redirects to", applied.redirect.clone()),
+            ];
+            out::object(output, &applied, &rows)?;
+        }
+        SignIns::Show(node) => {
+            let shown: RulesInForce = node.client()?.get(&["sign-in"])?;
+            match output {
+                Output::Table => out::text(&format!("{:#}\n", shown.rules))?,
+                Output::Json | Output::Jsonl => out::json(&shown)?,
+            }
+        }
+        SignIns::Test {
+            file,
+            owner,
+            groups,
+        } => return test(&read(&file)?, &owner, &groups, output),
+        SignIns::List { owner, node } => {
+            let all: Vec<SignIn> = node.client()?.of_owner(
+                Method::GET,
+                &["sign-ins"],
+                owner.as_deref(),
+                Bytes::new(),
+            )?;
+            if let Some(owner) = owner.filter(|_| all.is_empty()) {
+                out::note(&format!("no sign-in belongs to `{owner}`"));
+            }
+            let heads = ["id", "owner", "server", "client", "refreshed"];
+            out::list(output, &all, &heads, |one| {
+                [
+                    &one.id,
+                    &one.owner,
+                    &one.server,
+                    &one.client,
+                    &one.refreshed,
+                ]
+                .map(String::clone)
+                .into()
+            })?;
+        }
+        SignIns::End { id, node } => {
+            let ended: SignIn = node.client()?.delete(&["sign-ins", &id])?;
+            out::object(
+                output,
+                &ended,
+                &[
+                    ("ended", id),
+                    ("owner", ended.owner.clone()),
+                    ("server", ended.server.clone()),
+                ],
+            )?;
+        }
+    }
+    Ok(Exit::Done)
+}
+
+fn test(text: &str, owner: &str, groups: &[String], output: Output) -> Result<Exit, Failure> {
+    let rules =
+        Rules::parse(text).map_err(|error| failure("TB-SIGN-IN-RULES", Exit::Negative, error))?;
+    let servers: BTreeSet<&str> = rules.grants.iter().map(|rule| &*rule.server).collect();
+    let all = servers.into_iter().map(|server| {
+        let is_user = |named: &str| tollbook_state::UserKey::matches(named, owner);
+        let (at, rule) = rules.decide(server, is_user, groups).unzip();
+        Entitlement {
+            server,
+            policy: rule.map(|rule| &*rule.policy),
+            rule: at.map(|at| format!("/grants/{at}")),
+        }
+    });
+    let all: Vec<_> = all.collect();
+    let printed = out::list(output, &all, &["server", "policy", "rule"], |one| {
+        [Some(one.server), one.policy, one.rule.as_deref()]
+            .map(out::or_dash)
+            .into()
+    });
+    let has_any = all.iter().any(|one| one.policy.is_some());
+    out::verdict(if has_any { Exit::Done } else { Exit::Negative }, printed)
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    let text = File::open(path).and_then(|file| {
+        let mut bytes = Vec::new();
+        if file
+            .take(OAUTH_TEXT_BYTES as u64 + 1)
+            .read_to_end(&mut bytes)?
+            > OAUTH_TEXT_BYTES
+        {
+            return Err(io::Error::other("it has more than 1 MiB"));
+        }
+        String::from_utf8(text_files::plain(&bytes).into_owned())
+            .map_err(|_| io::Error::other("it is not UTF-8; save it as UTF-8"))
+    });
+    text.map_err(|source| Failure::File {
+        path: path.to_owned(),
+        source,
+    })
+}

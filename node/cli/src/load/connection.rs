@@ -1,0 +1,231 @@
+//! Where an endpoint is, and one connection to it.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use http::{HeaderValue, StatusCode};
+use rustls_pki_types::ServerName;
+use tokio::net::{TcpStream, lookup_host};
+use tokio_rustls::TlsConnector;
+use url::{Position, Url};
+
+use tollbook_mcp::inspect::{ServerMessage, inspect};
+use tollbook_mcp::sse::Splitter;
+use tollbook_upstream::{Target, TargetError, trust};
+
+use super::fault::{CallFault, KnownAnswer};
+use super::requests::Letter;
+use super::wire::{LoadSocket, Unsent};
+use crate::client::AdminSocket;
+
+/// Bytes of one answer.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// Addresses of one name that are tried.
+const ADDRESSES_MAX: usize = 8;
+
+/// An endpoint's address, looked up once.
+#[derive(Clone)]
+pub(super) struct ResolvedEndpoint {
+    url: Url,
+    addresses: Arc<[SocketAddr]>,
+    tls: Option<(TlsConnector, ServerName<'static>)>,
+}
+
+/// Whether a connection is used for more than one call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectionReuse {
+    /// Each call has a connection of its own.
+    No,
+    /// As clients do it.
+    Yes,
+}
+
+/// Why there is no place.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NoPlace {
+    /// The host's name.
+    #[error("the address of its host cannot be found")]
+    Name(#[source] io::Error),
+    /// The URL.
+    #[error(transparent)]
+    Url(#[from] TargetError),
+}
+
+/// A connection that is kept from call to call.
+pub(super) struct LoadConnection {
+    wire: LoadSocket,
+    /// What answered the last request.
+    message: Vec<u8>,
+    known: KnownAnswer,
+}
+
+/// What else there is to an answer than its message.
+#[derive(Debug)]
+pub(super) struct AnswerDetails {
+    pub(super) status: StatusCode,
+    /// The session that the server has begun.
+    pub(super) session: Option<HeaderValue>,
+    /// Messages that came before the answer, in a stream.
+    pub(super) before: u64,
+}
+
+/// What became of a request.
+#[derive(Debug)]
+pub(super) enum SendResult {
+    Heard(AnswerDetails),
+    Fault(CallFault),
+    /// The connection was closed before a byte of it was sent.
+    Not,
+}
+
+impl ResolvedEndpoint {
+    pub(super) async fn find(text: &str) -> Result<Self, NoPlace> {
+        Target::parse(text)?;
+        let url = Url::parse(text).map_err(TargetError::Unreadable)?;
+        let host = url.host_str().unwrap_or_default();
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let port = url.port_or_known_default().unwrap_or_default();
+        let found = lookup_host((host, port)).await.map_err(NoPlace::Name)?;
+        let tls = if url.scheme() == "https" {
+            let invalid = |error| NoPlace::Name(io::Error::new(io::ErrorKind::InvalidInput, error));
+            let name = ServerName::try_from(host.to_owned()).map_err(invalid)?;
+            Some((TlsConnector::from(trust().config), name))
+        } else {
+            None
+        };
+        Ok(Self {
+            addresses: found.take(ADDRESSES_MAX).collect(),
+            tls,
+            url,
+        })
+    }
+
+    /// The URL without what follows `?`: some servers want a secret there.
+    pub(super) fn shown(&self) -> String {
+        self.url[..Position::AfterPath].to_owned()
+    }
+
+    /// What a request's first line and its `Host` say.
+    pub(super) fn target(&self) -> Result<(&str, HeaderValue), TargetError> {
+        let host = &self.url[Position::BeforeHost..Position::AfterPort];
+        let host = HeaderValue::from_str(host);
+        let host = host.map_err(|_odd| TargetError::Unreadable(url::ParseError::IdnaError))?;
+        Ok((&self.url[Position::BeforePath..], host))
+    }
+
+    pub(super) async fn connect(&self, kept: ConnectionReuse) -> io::Result<LoadConnection> {
+        let socket = TcpStream::connect(&*self.addresses).await?;
+        socket.set_nodelay(true)?;
+        if kept == ConnectionReuse::No {
+            // Thousands of connections a second would else use up this machine's ports.
+            socket.set_zero_linger()?;
+        }
+        let stream: Box<dyn AdminSocket> = match &self.tls {
+            None => Box::new(socket),
+            Some((tls, name)) => Box::new(tls.connect(name.clone(), socket).await?),
+        };
+        Ok(LoadConnection {
+            wire: LoadSocket::new(stream),
+            message: Vec::new(),
+            known: KnownAnswer::default(),
+        })
+    }
+}
+
+impl LoadConnection {
+    /// The message that answered the last request; empty, if none did.
+    pub(super) fn message(&self) -> &[u8] {
+        &self.message
+    }
+
+    /// Whether the last answer is a good one to the request with this id.
+    pub(super) fn judged(&mut self, heard: &AnswerDetails, id: &str) -> Result<(), CallFault> {
+        self.known.judged(heard.status, &self.message, id)
+    }
+
+    /// Whether the next request can be sent on it.
+    pub(super) fn is_open(&mut self) -> bool {
+        self.wire.is_open()
+    }
+
+    /// Sends a request and reads up to the message that answers `id`.
+    pub(super) async fn ask(&mut self, request: &Letter, id: &str) -> SendResult {
+        self.message.clear();
+        match self.wire.send(request.bytes()).await {
+            Ok(()) => {}
+            Err(Unsent::Whole) => return SendResult::Not,
+            Err(Unsent::Part) => return SendResult::Fault(CallFault::Broken),
+        }
+        match self.hear(id).await {
+            Ok(heard) => SendResult::Heard(heard),
+            Err(fault) => SendResult::Fault(fault),
+        }
+    }
+
+    async fn hear(&mut self, id: &str) -> Result<AnswerDetails, CallFault> {
+        let head = self.wire.head().await?;
+        let mut heard = AnswerDetails {
+            status: head.status,
+            session: head.session,
+            before: 0,
+        };
+        if head.is_events {
+            heard.before = self.read_events(id).await?;
+            return Ok(heard);
+        }
+        while self.wire.more(&mut self.message).await? {
+            if self.message.len() > ANSWER_BYTES_MAX {
+                return Err(CallFault::TooLarge);
+            }
+        }
+        Ok(heard)
+    }
+
+    /// Reads a stream up to the first answer in it; how many messages came before. What the server
+    /// asks of its client meanwhile has no answer: this client has nothing to offer.
+    async fn read_events(&mut self, id: &str) -> Result<u64, CallFault> {
+        let mut splitter = Splitter::new(ANSWER_BYTES_MAX);
+        let (mut before, mut data) = (0, Vec::new());
+        while self.wire.more(&mut data).await? {
+            let events = splitter.push(&data).map_err(|_| CallFault::TooLarge)?;
+            data.clear();
+            let messages = events.into_iter().filter_map(|event| event.data);
+            for message in messages.filter(|message| !message.is_empty()) {
+                let is_answer = match inspect(&message) {
+                    ServerMessage::Response(answer) => {
+                        answer.id.is_none_or(|given| given.token() == id)
+                    }
+                    ServerMessage::Notification { .. }
+                    | ServerMessage::Request { .. }
+                    | ServerMessage::Rubbish(_) => false,
+                };
+                // What a stream ends with is what is judged, if no answer comes.
+                self.message = message;
+                if is_answer {
+                    return Ok(before);
+                }
+                before += 1;
+            }
+        }
+        if self.message.is_empty() {
+            Err(CallFault::Broken)
+        } else {
+            Ok(before)
+        }
+    }
+
+    /// Reads what follows an answer, so that the connection can be used again.
+    pub(super) async fn settle(&mut self) -> Result<(), CallFault> {
+        let mut rest = Vec::new();
+        while self.wire.more(&mut rest).await? {
+            rest.clear();
+        }
+        Ok(())
+    }
+
+    /// Whether nothing comes behind the answer.
+    pub(super) fn is_settled(&self) -> bool {
+        self.wire.is_settled()
+    }
+}

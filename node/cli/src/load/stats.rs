@@ -1,0 +1,142 @@
+//! What one thread has seen of one endpoint, kept apart by when calls were due.
+
+use std::collections::BTreeMap;
+
+use super::fault::{CallFault, FaultKind};
+use super::histogram::Times;
+
+/// Calls that were due in one slice of the run.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SliceTally {
+    pub(super) right: u64,
+    pub(super) wrong: u64,
+    pub(super) lost: u64,
+    pub(super) unsent: u64,
+    /// Right answers that came in this slice, whenever their calls were due.
+    pub(super) came: u64,
+    /// From when a call was due; none before the first.
+    pub(super) times: Option<Box<Times>>,
+}
+
+/// How often something went wrong, and what a server said of it first.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Met {
+    pub(super) calls: u64,
+    pub(super) words: Option<String>,
+}
+
+/// What has happened since somebody last looked.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Recent {
+    pub(super) right: u64,
+    pub(super) failed: u64,
+    pub(super) times: Times,
+}
+
+/// The figures of one thread and one endpoint.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LoadTally {
+    pub(super) slices: Vec<SliceTally>,
+    pub(super) faults: BTreeMap<CallFault, Met>,
+    /// How late the generator itself was with each call.
+    pub(super) behind: Times,
+    /// Bytes of all messages that answered.
+    pub(super) bytes: u64,
+    /// Messages that came before answers, in streams.
+    pub(super) before: u64,
+    /// The most connections that were open at once.
+    pub(super) lines: usize,
+    recent: Recent,
+}
+
+/// What a good answer weighed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Weight {
+    pub(super) bytes: usize,
+    pub(super) before: u64,
+}
+
+impl LoadTally {
+    pub(super) fn new(slices: usize) -> Self {
+        Self {
+            slices: vec![SliceTally::default(); slices],
+            ..Self::default()
+        }
+    }
+
+    /// A good answer, in microseconds from when the call was due. `came`: in which slice, if the
+    /// run was still on.
+    pub(super) fn right(&mut self, slice: usize, us: u64, came: Option<usize>, weight: Weight) {
+        if let Some(slice) = self.slices.get_mut(slice) {
+            slice.right += 1;
+            slice.times.get_or_insert_default().record(us);
+        }
+        if let Some(slice) = came.and_then(|came| self.slices.get_mut(came)) {
+            slice.came += 1;
+        }
+        self.recent.right += 1;
+        self.recent.times.record(us);
+        self.bytes += u64::try_from(weight.bytes).unwrap_or(0);
+        self.before += weight.before;
+    }
+
+    /// No good answer, so many microseconds after the call was due. `words`: what the server says.
+    pub(super) fn failed(
+        &mut self,
+        slice: usize,
+        us: u64,
+        fault: CallFault,
+        words: impl FnOnce() -> Option<String>,
+    ) {
+        if let Some(slice) = self.slices.get_mut(slice) {
+            match fault.kind() {
+                FaultKind::Wrong => slice.wrong += 1,
+                FaultKind::Lost => slice.lost += 1,
+                FaultKind::Unsent => slice.unsent += 1,
+            }
+            // Leaving out those that took longest would make the others look good.
+            if fault.is_slow() {
+                slice.times.get_or_insert_default().record(us);
+            }
+        }
+        self.recent.failed += 1;
+        let met = self.faults.entry(fault).or_insert_with(|| Met {
+            calls: 0,
+            words: words(),
+        });
+        met.calls += 1;
+    }
+
+    /// Adds what has happened since the last look to `all`, and begins anew.
+    pub(super) fn look(&mut self, all: &mut Recent) {
+        all.right += self.recent.right;
+        all.failed += self.recent.failed;
+        all.times.add(&self.recent.times);
+        self.recent.right = 0;
+        self.recent.failed = 0;
+        self.recent.times.clear();
+    }
+
+    /// Adds another thread's figures.
+    pub(super) fn add(&mut self, other: &Self) {
+        for (slice, more) in self.slices.iter_mut().zip(&other.slices) {
+            slice.right += more.right;
+            slice.wrong += more.wrong;
+            slice.lost += more.lost;
+            slice.unsent += more.unsent;
+            slice.came += more.came;
+            if let Some(times) = &more.times {
+                slice.times.get_or_insert_default().add(times);
+            }
+        }
+        for (fault, more) in &other.faults {
+            let met = self.faults.entry(*fault).or_default();
+            met.calls += more.calls;
+            met.words = met.words.take().or_else(|| more.words.clone());
+        }
+        self.behind.add(&other.behind);
+        self.bytes += other.bytes;
+        self.before += other.before;
+        self.lines += other.lines;
+    }
+}

@@ -1,0 +1,267 @@
+//! Decides what an import does with one entry, and finds the secrets in it. It knows no format.
+
+use std::collections::HashSet;
+
+use crate::address::EntryUrl;
+use crate::client::Client;
+use crate::entry::{Does, EntryTransport, Move, OpenSecret, SkipReason, TemplatePiece};
+use crate::error::SyntaxFault;
+use crate::limits::NAME_CHARS_MAX;
+use crate::search::EntrySearch;
+use crate::secret::Secret;
+use crate::sensitive::{bare, is_placeholder, is_reference, is_secret, open_part, parted};
+use crate::tree::{TreeMember, TreeNode, TreeValue};
+
+/// The members that may hold a server's address, the one that counts first.
+pub(crate) const ADDRESSES: [&str; 3] = ["httpUrl", "serverUrl", "url"];
+
+/// An entry that leads to a server over HTTP.
+struct HttpEntry<'t> {
+    client: Client,
+    url: &'t str,
+    address: Option<EntryUrl<'t>>,
+    headers: Vec<(&'t str, &'t str)>,
+    /// Secrets in members that the client does not use.
+    unused: Vec<OpenSecret>,
+    /// Secrets in a second address, which goes when the entry moves.
+    passed_over: Vec<OpenSecret>,
+    names_variables: bool,
+    transport: EntryTransport,
+}
+
+/// What becomes of the entry, and what lies open in it. `gates`: the hosts of the gate.
+pub(crate) fn judge(
+    client: Client,
+    entry: &TreeMember<'_>,
+    gates: &[&str],
+) -> Result<(Does, Vec<OpenSecret>), SyntaxFault> {
+    let (does, mut secrets) = by_known_members(client, entry, gates)?;
+    let mut rest = EntrySearch::new(client, gates);
+    rest.sweep("", "", &entry.node);
+    // In an address, a secret has the name of its part and not of its member.
+    let places: HashSet<&str> = secrets.iter().map(|secret| &*secret.at).collect();
+    let values: HashSet<&str> = secrets.iter().map(|secret| secret.value.expose()).collect();
+    let has_address_secret = places
+        .iter()
+        .any(|at| matches!(*at, "user" | "path") || at.starts_with("query."));
+    rest.found.retain(|secret| {
+        let is_of_address = has_address_secret && ADDRESSES.contains(&&*secret.at);
+        !places.contains(&*secret.at) && !values.contains(secret.value.expose()) && !is_of_address
+    });
+    secrets.extend(rest.found);
+    Ok((does, secrets))
+}
+
+fn by_known_members(
+    client: Client,
+    entry: &TreeMember<'_>,
+    gates: &[&str],
+) -> Result<(Does, Vec<OpenSecret>), SyntaxFault> {
+    entry.object()?;
+    let mut search = EntrySearch::new(client, gates);
+    let Some(address) = address_of(&entry.node)? else {
+        search.program(&entry.node)?;
+        let why = if search.meets_gate {
+            SkipReason::BehindGate
+        } else {
+            SkipReason::Program
+        };
+        return Ok((Does::List(why), search.found));
+    };
+    search.settings(&entry.node)?;
+    let http = HttpEntry::read(client, &entry.node, address)?;
+    let is_gate = http
+        .address
+        .as_ref()
+        .is_some_and(|address| address.is_one_of(gates));
+    let why = http.why(is_gate);
+    let mut secrets = http.open(is_gate, why.is_none());
+    secrets.extend(search.found);
+    let does = match why {
+        _ if secrets.is_empty() => Does::List(why.unwrap_or(SkipReason::NoCredential)),
+        Some(why) => Does::List(why),
+        None if !secrets.iter().any(|secret| secret.moves) => Does::List(SkipReason::NoCredential),
+        None => Does::Move(http.moved(&entry.name)),
+    };
+    Ok((does, secrets))
+}
+
+/// The member with the server's address; none where the entry starts a program.
+pub(crate) fn address_of<'t, 'a>(
+    entry: &'t TreeNode<'a>,
+) -> Result<Option<&'t TreeMember<'a>>, SyntaxFault> {
+    for name in ADDRESSES {
+        if let Some(member) = entry.member(name)
+            && !member.text()?.trim().is_empty()
+        {
+            return Ok(Some(member));
+        }
+    }
+    Ok(None)
+}
+
+impl<'t> HttpEntry<'t> {
+    fn read(
+        client: Client,
+        entry: &'t TreeNode<'_>,
+        address: &'t TreeMember<'_>,
+    ) -> Result<Self, SyntaxFault> {
+        let url = address.text()?.trim();
+        let mut headers = Vec::new();
+        if let Some(table) = entry.member(client.headers()) {
+            let is_set = |header: &&TreeMember<'_>| !matches!(header.node.value, TreeValue::Null);
+            for header in table.object()?.iter().filter(is_set) {
+                let value = header
+                    .node
+                    .scalar()
+                    .ok_or_else(|| header.unlike("a text"))?;
+                headers.push((&*header.name, value));
+            }
+        }
+        let kind = entry.member("type").and_then(|member| member.node.scalar());
+        let is_sse = match (client, kind) {
+            (_, Some("sse")) => true,
+            // Both take an address that says no more for one of the older kind.
+            (Client::Cline, None) => true,
+            (Client::Gemini, None) => &*address.name == "url",
+            _ => false,
+        };
+        let mut passed_over = EntrySearch::new(client, &[]);
+        for other in ADDRESSES.into_iter().filter_map(|name| entry.member(name)) {
+            if other.start != address.start {
+                passed_over.address(&other.name, other.text()?);
+            }
+        }
+        let (mut unused, mut names_variables) = (EntrySearch::new(client, &[]), false);
+        if client == Client::Codex {
+            for member in ["headers", "bearer_token"].map(|name| entry.member(name)) {
+                member.into_iter().for_each(|one| unused.member("", one));
+            }
+            names_variables = ["bearer_token_env_var", "env_http_headers"]
+                .iter()
+                .filter_map(|name| entry.member(name))
+                .any(|one| !one.node.members().is_empty() || one.node.scalar().is_some());
+        }
+        Ok(Self {
+            client,
+            url,
+            address: EntryUrl::find(url),
+            headers,
+            unused: unused.found,
+            passed_over: passed_over.found,
+            names_variables,
+            transport: if is_sse {
+                EntryTransport::Sse
+            } else {
+                EntryTransport::Streamable
+            },
+        })
+    }
+
+    /// Why the entry stays; none where it moves if it has a secret.
+    fn why(&self, is_gate: bool) -> Option<SkipReason> {
+        let values = || {
+            let secrets = self.address.iter().flat_map(|address| &address.secrets);
+            let headers = self
+                .headers
+                .iter()
+                .filter(|(name, value)| is_secret(name, value));
+            let headers = headers.map(|(_, value)| bare(value));
+            secrets.map(|secret| secret.value).chain(headers)
+        };
+        let is_web = self.address.as_ref().is_some_and(|address| {
+            let schemes = ["http", "https"];
+            let is = |scheme: &&str| address.scheme.eq_ignore_ascii_case(scheme);
+            schemes.iter().any(is) && !address.host.is_empty()
+        });
+        let refers = |value: &str| is_reference(self.client, value);
+        let has_variable = self.names_variables
+            || self.url.contains("${")
+            || refers(self.url)
+            || self.headers.iter().any(|(_, value)| refers(value));
+        let is_user = |address: &EntryUrl<'_>| address.secrets.iter().any(|one| one.at == "user");
+        let address = self.address.as_ref();
+        if is_gate {
+            Some(SkipReason::BehindGate)
+        } else if self.client == Client::ClaudeDesktop || !self.unused.is_empty() {
+            Some(SkipReason::Ignored)
+        } else if address.is_some_and(is_user) {
+            Some(SkipReason::UserInAddress)
+        } else if address.is_some_and(EntryUrl::is_this_machine) {
+            Some(SkipReason::ThisMachine)
+        } else if has_variable {
+            Some(SkipReason::Variable)
+        } else if !is_web {
+            Some(SkipReason::Ignored)
+        } else if values().any(|value| value.is_empty() || is_placeholder(value)) {
+            Some(SkipReason::Placeholder)
+        } else {
+            None
+        }
+    }
+
+    /// What lies open in address and headers, and in what the client does not use.
+    fn open(&self, is_gate: bool, moves: bool) -> Vec<OpenSecret> {
+        let address = self.address.iter().filter(|_| !is_gate);
+        let address = address.flat_map(|address| &address.secrets);
+        let address = address.map(|one| (one.at.clone(), one.value));
+        let headers = self
+            .headers
+            .iter()
+            .filter(|(name, value)| is_secret(name, value));
+        let headers = headers.map(|(name, value)| (format!("headers.{name}"), *value));
+        let open = address.chain(headers).filter_map(|(at, value)| {
+            let value = Secret::new(open_part(self.client, value)?);
+            Some(OpenSecret { at, value, moves })
+        });
+        let passed_over = self.passed_over.iter().cloned();
+        let passed_over = passed_over.map(|secret| OpenSecret { moves, ..secret });
+        open.chain(passed_over)
+            .chain(self.unused.iter().cloned())
+            .collect()
+    }
+
+    /// The server as the gate is to know it.
+    fn moved(&self, name: &str) -> Move {
+        let mut server = Move::new(server_name(name), self.transport);
+        let (mut url, mut rest_at) = (Vec::new(), 0);
+        for secret in self.address.iter().flat_map(|address| &address.secrets) {
+            let before = self.url.get(rest_at..secret.place.start);
+            url.push(TemplatePiece::Plain(before.unwrap_or_default().to_owned()));
+            url.push(server.store(&secret.at, secret.value));
+            rest_at = secret.place.end;
+        }
+        let rest = self.url.get(rest_at..).unwrap_or_default();
+        url.push(TemplatePiece::Plain(rest.to_owned()));
+        server.set_url(url);
+        for (name, value) in &self.headers {
+            let mut said = Vec::new();
+            if is_secret(name, value) {
+                let (scheme, secret) = parted(value);
+                said.extend(scheme.map(|scheme| TemplatePiece::Plain(format!("{scheme} "))));
+                said.push(server.store(&name.to_ascii_lowercase(), secret));
+            } else {
+                said.push(TemplatePiece::Plain(value.trim().to_owned()));
+            }
+            server.add_header(name, said);
+        }
+        server
+    }
+}
+
+/// The name that a server gets on the gate.
+fn server_name(name: &str) -> String {
+    let is_taken = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+    let words = name.split(|c| !is_taken(c)).filter(|word| !word.is_empty());
+    let name = words.collect::<Vec<_>>().join("-");
+    let name: String = name
+        .trim_matches('-')
+        .chars()
+        .take(NAME_CHARS_MAX)
+        .collect();
+    if name.is_empty() {
+        "server".to_owned()
+    } else {
+        name
+    }
+}

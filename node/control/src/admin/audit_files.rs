@@ -1,0 +1,269 @@
+//! The book as files, for a check in the browser; a record's proof; the report.
+
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path as FilePath;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Extension, Path, RawQuery, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use futures_util::stream;
+use http::header::{CONTENT_DISPOSITION, CONTENT_RANGE, CONTENT_TYPE, RANGE};
+use http::{HeaderMap, StatusCode};
+use serde::Deserialize;
+use tokio::sync::OwnedSemaphorePermit;
+
+use tollbook_audit::{dir, evidence, layout};
+
+use super::api::{BookFile, BookFiles};
+use super::audit::note_reading;
+use super::guard::Actor;
+use super::problem::AdminRefusal;
+use super::respond::{Queried, blocking, unreadable};
+use super::{Plane, respond};
+use crate::background;
+
+const RANGE_BYTES_MAX: u64 = 4 << 20;
+/// A check reads thousands of parts; so long one record tells of them.
+const NOTED_FOR: Duration = Duration::from_mins(10);
+/// A record that was not committed is tried again after so long.
+const NOTED_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
+pub(super) fn routes() -> Router<Arc<Plane>> {
+    Router::new()
+        .route("/audit/log", get(list))
+        .route("/audit/log/{*path}", get(part))
+        .route("/audit/proofs/{index}", get(proof))
+        .route("/audit/report", get(report))
+}
+
+fn place(plane: &Plane) -> Result<OwnedSemaphorePermit, AdminRefusal> {
+    Arc::clone(&plane.readers)
+        .try_acquire_owned()
+        .map_err(|_| AdminRefusal::ReadersBusy)
+}
+
+async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+    if !plane.book.cluster.reach().borrow().whole {
+        return Err(AdminRefusal::BookPartial);
+    }
+    let permit = place(&plane)?;
+    let files = blocking(move || {
+        let (_permit, dir) = (permit, &plane.identity.dir);
+        io::Result::Ok(BookFiles {
+            trust: fs::read_to_string(dir.trust_policy())?,
+            files: files_of(&dir.log())?,
+        })
+    });
+    respond::object(StatusCode::OK, &files.await?.map_err(unreadable)?, None)
+}
+
+/// Notes come first and whole, since they change while the node runs. The newest vouches for all
+/// older ones; but one of another length has other signers, whom a trust file may ask for.
+fn files_of(log: &FilePath) -> io::Result<Vec<BookFile>> {
+    let (mut notes, mut files) = (Vec::new(), Vec::new());
+    walk(log, layout::CHECKPOINTS, &mut notes)?;
+    let size_of = |note: &BookFile| layout::parse_note_name(note.path.rsplit('/').next()?);
+    notes.retain(|note| size_of(note).is_some());
+    notes.sort_by_cached_key(size_of);
+    let newest: HashMap<_, _> = notes
+        .into_iter()
+        .map(|note| (note.size, note.path))
+        .collect();
+    for path in newest.into_values().chain([layout::CHECKPOINT.to_owned()]) {
+        match fs::read(log.join(&path)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            read => {
+                let text = String::from_utf8_lossy(&read?).into_owned();
+                files.push(BookFile {
+                    path,
+                    size: text.len() as u64,
+                    text: Some(text),
+                });
+            }
+        }
+    }
+    walk(log, layout::SEGMENTS, &mut files)?;
+    if dir::segments(log)?.first() > Some(&0) {
+        walk(log, layout::TILES, &mut files)?;
+    }
+    Ok(files)
+}
+
+/// What is deleted meanwhile is left out.
+fn walk(log: &FilePath, folder: &str, files: &mut Vec<BookFile>) -> io::Result<()> {
+    let entries = match fs::read_dir(log.join(folder)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let path = format!("{folder}/{}", entry.file_name().display());
+        match entry.metadata() {
+            Ok(about) if about.is_dir() => walk(log, &path, files)?,
+            Ok(about) => files.push(BookFile {
+                path,
+                size: about.len(),
+                text: None,
+            }),
+            Err(_gone) => {}
+        }
+    }
+    Ok(())
+}
+
+async fn part(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    Path(path): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, AdminRefusal> {
+    let is_plain = |name: &str| {
+        name.starts_with(char::is_alphanumeric)
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '.')
+    };
+    if !path.split('/').all(is_plain) {
+        return Err(AdminRefusal::PathUnknown);
+    }
+    let range = headers.get(RANGE).and_then(|range| {
+        let (first, last) = range
+            .to_str()
+            .ok()?
+            .strip_prefix("bytes=")?
+            .split_once('-')?;
+        first.parse::<u64>().ok().zip(last.parse::<u64>().ok())
+    });
+    let (first, last) = range
+        .filter(|(first, last)| first <= last && last - first < RANGE_BYTES_MAX)
+        .ok_or(AdminRefusal::Range)?;
+    let now = plane.identity.clock.moment();
+    let is_noted = {
+        let mut noted = plane.console.noted.lock();
+        noted.retain(|_, until| now < *until);
+        noted.contains_key(&admin.0)
+    };
+    if !is_noted {
+        let until = if note_reading(&plane, &admin, "files".to_owned()).await {
+            now.after(NOTED_FOR)
+        } else {
+            plane.identity.clock.moment().after(NOTED_AGAIN_AFTER)
+        };
+        plane.console.noted.lock().insert(admin.0, until);
+    }
+    blocking(move || {
+        let path = plane.identity.dir.log().join(path);
+        let size = fs::symlink_metadata(&path)
+            .ok()
+            .filter(fs::Metadata::is_file)
+            .ok_or(AdminRefusal::PathUnknown)?
+            .len();
+        let last = (first < size)
+            .then(|| last.min(size - 1))
+            .ok_or(AdminRefusal::Range)?;
+        let mut bytes = vec![0; usize::try_from(last - first + 1).unwrap_or(0)];
+        File::open(path)
+            .and_then(|file| file.read_exact_at(&mut bytes, first))
+            .map_err(unreadable)?;
+        Ok((
+            StatusCode::PARTIAL_CONTENT,
+            [(CONTENT_RANGE, format!("bytes {first}-{last}/{size}"))],
+            bytes,
+        )
+            .into_response())
+    })
+    .await?
+}
+
+async fn proof(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    Path(index): Path<String>,
+) -> Result<String, AdminRefusal> {
+    let (index, _permit) = (
+        index.parse().map_err(|_| AdminRefusal::PathUnknown)?,
+        place(&plane)?,
+    );
+    note_reading(&plane, &admin, format!("proof={index}")).await;
+    let proof =
+        blocking(move || dir::prove(&plane.identity.dir.log(), &dir::RecordToProve::Index(index)));
+    Ok(proof.await?.map_err(AdminRefusal::NoProof)?.to_string())
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ReportWanted {
+    grant: Option<String>,
+    from: Option<String>,
+    to: Option<String>,
+    format: Option<String>,
+}
+
+/// It verifies the whole book first, and is sent while it is written.
+async fn report(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    RawQuery(query): RawQuery,
+    Queried(asked): Queried<ReportWanted>,
+) -> Result<Response, AdminRefusal> {
+    let wrong = |reason: &dyn ToString| AdminRefusal::Query {
+        reason: reason.to_string(),
+    };
+    let wanted = evidence::EvidenceQuery::new(
+        asked.grant.as_deref(),
+        asked.from.as_deref(),
+        asked.to.as_deref(),
+    )
+    .map_err(|error| wrong(&error))?;
+    let format = evidence::Format::parse(asked.format.as_deref().unwrap_or("html"))
+        .ok_or_else(|| wrong(&"`format` is html, csv, json or text"))?;
+    let (permit, root) = (place(&plane)?, plane.identity.dir.root().to_owned());
+    note_reading(
+        &plane,
+        &admin,
+        format!("report&{}", query.unwrap_or_default()),
+    )
+    .await;
+    let verified = background::run("report", move || {
+        (
+            evidence::report(&root, &wanted, &dir::VerifyOptions::default()),
+            permit,
+        )
+    });
+    let ((found, permit), (reader, mut writer)) = (
+        verified.await.map_err(unreadable)?,
+        io::pipe().map_err(unreadable)?,
+    );
+    let written = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        found.write(format, &mut writer)
+    });
+    let pieces = stream::try_unfold((reader, written), async |(mut reader, written)| {
+        let read = tokio::task::spawn_blocking(move || {
+            let mut piece = Vec::new();
+            reader
+                .by_ref()
+                .take(64 << 10)
+                .read_to_end(&mut piece)
+                .map(|_| (piece, reader))
+        });
+        match read.await?? {
+            (piece, _) if piece.is_empty() => written.await?.map(|()| None),
+            (piece, reader) => Ok(Some((piece, (reader, written)))),
+        }
+    });
+    let saved_as = format!("attachment; filename=report.{}", format.name());
+    Ok((
+        [
+            (CONTENT_TYPE, "application/octet-stream"),
+            (CONTENT_DISPOSITION, &saved_as),
+        ],
+        Body::from_stream(pieces),
+    )
+        .into_response())
+}

@@ -1,0 +1,306 @@
+//! Signed checkpoints: the leader seals what is new in the book, and the cosigner signs it with a
+//! majority of the voters. How they agree, and what a crash leaves, `tollbook_raft::cosigner` says;
+//! here are its files, its way to the others, and who is told.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio_util::task::TaskTracker;
+
+use tollbook_audit::dir::{self, RecordsError, TileWriter};
+use tollbook_audit::head::Head;
+use tollbook_audit::note::VerifierKey;
+use tollbook_audit::trust;
+use tollbook_raft::{ClusterView, CosignOptions, LinkError, NodeId, cosigner};
+use tollbook_state::command::{Command, EVIDENCE};
+use tollbook_state::{CommandResult, MemberRole, Pruned, Sealed, State};
+
+use crate::audit_log::Book;
+use crate::cluster::rpc::{self, Asks};
+use crate::dir::DirError;
+
+/// At most one checkpoint so often, but for a change of leader or members.
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
+/// How often the leader looks whether it has become one, and whether members have changed.
+const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
+/// Records whose tiles are written before the node's end is looked for again.
+const TILED_AT_ONCE: u64 = 65_536;
+/// How long a start or a stop waits for its checkpoint.
+const CHECKPOINT_KEPT_WITHIN: Duration = Duration::from_secs(10);
+
+/// While this node leads, seals once a second where there is something new, and at once when it
+/// has begun to lead or the members have changed. Until the node stops.
+pub(crate) async fn seal_regularly(book: Arc<Book>) {
+    let mut waited = Duration::ZERO;
+    let mut before = None;
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(LEADER_CHECK_EVERY) => {
+                waited = waited.saturating_add(LEADER_CHECK_EVERY);
+            }
+            () = book.gate.health.stopping.cancelled() => return,
+        }
+        let status = book.cluster.status();
+        let led = (status.leads).then(|| (status.term, book.cluster.read(State::config_epoch)));
+        if waited >= CHECKPOINT_EVERY || led != before {
+            waited = Duration::ZERO;
+            before = led;
+            count_records(&book).await;
+            seal(&book).await;
+        }
+    }
+}
+
+/// Once a day, tells how many records each grant has.
+async fn count_records(book: &Book) {
+    let due = |state: &State| state.version() >= EVIDENCE && state.census_is_due();
+    while book.cluster.status().leads && book.cluster.read(due) {
+        if let Err(error) = book.cluster.commit(&Command::Census).await {
+            tracing::warn!(%error, "the grants' records were not counted");
+            return;
+        }
+    }
+}
+
+/// Starts the cosigner: it signs until the node has ended.
+pub(crate) fn cosign(
+    book: &Arc<Book>,
+    asks: &Asks,
+    background: &TaskTracker,
+) -> Result<(), DirError> {
+    let (offer, sealed) = watch::channel(None);
+    let (seen, failing) = (Arc::clone(&book.cluster), Arc::clone(book));
+    let clock = book.identity.clock;
+    let diverged = book.identity.dir.divergence();
+    let (cosigner, run) = cosigner(CosignOptions {
+        node: NodeId::from(book.identity.config.node.id),
+        log_key: Arc::clone(&book.identity.log_key),
+        node_key: Arc::new(book.identity.dir.node_key()?),
+        notebook: Arc::new(book.identity.dir.clone()),
+        clock: Arc::new(move || clock.wall()),
+        sealed,
+        reach: book.cluster.reach(),
+        view: Arc::new(move || ClusterView::of(&seen.status())),
+        ask: way(book),
+        kept: book.identity.dir.newest_note()?,
+        // A node that has diverged does not start.
+        diverged: false,
+        on_diverged: Arc::new(move |_| {
+            let path = diverged.clone();
+            failing.gate.health.fail(&DirError::Diverged { path });
+        }),
+    });
+    let kept = cosigner.kept();
+    let answer = move |from, message| cosigner.answer(from, &message);
+    asks.bind(rpc::COSIGNER, Arc::new(answer));
+    background.spawn(offer_sealed(Arc::clone(book), offer));
+    background.spawn(tell_kept(Arc::clone(book), kept));
+    background.spawn(write_tiles(Arc::clone(book)));
+    let book = Arc::clone(book);
+    background.spawn(async move {
+        // A node that cannot keep its promise must not make another.
+        if let Err(error) = run.await {
+            book.gate.health.fail(&error);
+        }
+    });
+    Ok(())
+}
+
+/// The way to the other nodes' cosigners.
+fn way(book: &Book) -> tollbook_raft::AskPeer {
+    let cluster = Arc::clone(&book.cluster);
+    Arc::new(move |to, message, within| {
+        let cluster = Arc::clone(&cluster);
+        Box::pin(async move {
+            let marked = rpc::marked(rpc::COSIGNER, &message);
+            let answer = cluster.ask(to, marked, within).await?;
+            if answer.is_empty() {
+                let reason = "it does not cosign yet".to_owned();
+                return Err(LinkError::Broken { node: to, reason });
+            }
+            Ok(answer)
+        })
+    })
+}
+
+/// Hands on what may be signed, until the node has ended.
+async fn offer_sealed(book: Arc<Book>, offer: watch::Sender<Option<Sealed>>) {
+    let mut sealed = book.cluster.sealed();
+    loop {
+        let newest = sealed.borrow_and_update().clone();
+        if newest.is_some() {
+            offer.send_replace(newest);
+        }
+        tokio::select! {
+            changed = sealed.changed() => if changed.is_err() { return },
+            () = book.ended.cancelled() => return,
+        }
+    }
+}
+
+/// Tells the node of each note that is kept, until the cosigner has ended.
+async fn tell_kept(book: Arc<Book>, mut kept: watch::Receiver<u64>) {
+    loop {
+        let size = *kept.borrow_and_update();
+        book.signed.send_replace(size);
+        book.gate.note_signed(size);
+        if kept.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Writes the book's tiles up to each note that is kept, until the node has ended. They are made
+/// from the book, so a fault here costs nobody anything: the next note is the next attempt.
+async fn write_tiles(book: Arc<Book>) {
+    let mut signed = book.signed.subscribe();
+    let (mut tiles, mut reached) = (None, 0);
+    loop {
+        let size = *signed.borrow_and_update();
+        // Not as long as the book has holes.
+        if book.cluster.reach().borrow().whole {
+            let log = book.identity.dir.log();
+            let pruned = book.cluster.read(|state| state.pruned().cloned());
+            let extend = move || extend_tiles(tiles, &log, size, pruned);
+            let extended = tokio::task::spawn_blocking(extend).await;
+            tiles = match extended {
+                Ok(Ok(tiles)) => Some(tiles),
+                Ok(Err(error)) => {
+                    tracing::debug!(%error, "the book's tiles were not written");
+                    None
+                }
+                Err(_) => None,
+            };
+        }
+        let now = tiles.as_ref().map_or(0, TileWriter::size);
+        let goes_on = now > reached && now < size;
+        if !goes_on && now < size {
+            // What came next was pruned before this node had it: others are opened after it.
+            tiles = None;
+        }
+        reached = tiles.as_ref().map_or(0, TileWriter::size);
+        if goes_on && !book.ended.is_cancelled() {
+            continue;
+        }
+        tokio::select! {
+            changed = signed.changed() => if changed.is_err() { return },
+            () = book.ended.cancelled() => return,
+        }
+    }
+}
+
+fn extend_tiles(
+    tiles: Option<TileWriter>,
+    log: &Path,
+    size: u64,
+    pruned: Option<Pruned>,
+) -> Result<TileWriter, RecordsError> {
+    let open = || open_tiles(log, pruned);
+    let mut tiles = tiles.map_or_else(open, Ok).map_err(RecordsError::Io)?;
+    tiles.extend(size, TILED_AT_ONCE)?;
+    Ok(tiles)
+}
+
+/// Where the tiles of a node end that joined, or caught up, when the records before were gone, the
+/// state says how they go on.
+fn open_tiles(log: &Path, pruned: Option<Pruned>) -> io::Result<TileWriter> {
+    TileWriter::open(log).or_else(|error| match pruned {
+        Some(Pruned { before, edge }) if dir::segments(log)?.contains(&before) => {
+            TileWriter::begin(log, before, edge)
+        }
+        Some(_) | None => Err(error),
+    })
+}
+
+/// Seals what is new, where this node leads, and waits until the checkpoint is kept: at a start,
+/// and at an orderly stop.
+pub(crate) async fn make(book: &Book) {
+    let Some(size) = seal(book).await else {
+        return;
+    };
+    let mut signed = book.signed.subscribe();
+    let kept = signed.wait_for(|signed| *signed >= size);
+    if tokio::time::timeout(CHECKPOINT_KEPT_WITHIN, kept)
+        .await
+        .is_err()
+    {
+        tracing::warn!(
+            size,
+            "a checkpoint was not signed in time; the next one covers it"
+        );
+    }
+}
+
+async fn seal(book: &Book) -> Option<u64> {
+    if !book.cluster.status().leads {
+        return None;
+    }
+    let due = book
+        .cluster
+        .read(|state| state.head().is_some_and(Head::seal_is_due));
+    if !due {
+        return None;
+    }
+    match book.cluster.commit(&Command::Seal).await {
+        Ok(CommandResult::Sealed(sealed)) => Some(sealed.size),
+        Ok(CommandResult::NothingToSeal) => None,
+        Ok(other) => {
+            tracing::error!(
+                ?other,
+                "the book was not sealed: the state gave an answer that belongs to another command"
+            );
+            None
+        }
+        Err(error) => {
+            tracing::warn!(%error, "the book was not sealed");
+            None
+        }
+    }
+}
+
+/// Keeps the node's own copy of the trust file that of the members, until the node stops.
+pub(crate) async fn name_voters(book: Arc<Book>) {
+    let mut changes = book.cluster.replica().changes();
+    loop {
+        changes.mark_unchanged();
+        if let Some(text) = trust_text(&book) {
+            let dir = book.identity.dir.clone();
+            let written = tokio::task::spawn_blocking(move || dir.write_trust(&text)).await;
+            if let Ok(Err(error)) = written {
+                tracing::warn!(%error, "the trust file does not name the members");
+            }
+        }
+        tokio::select! {
+            changed = changes.changed() => if changed.is_err() { return },
+            () = book.gate.health.stopping.cancelled() => return,
+        }
+    }
+}
+
+/// None while a voter's key is not known: a file that leaves one out asks for too few.
+fn trust_text(book: &Book) -> Option<String> {
+    let voters: Option<Vec<(String, VerifierKey)>> = book.cluster.read(|state| {
+        let members = state.members().nodes.iter();
+        members
+            .filter(|member| member.role == MemberRole::Voter)
+            .map(|member| {
+                let key = VerifierKey::parse(&member.key).ok()?;
+                Some((format!("n{}", member.node), key))
+            })
+            .collect()
+    });
+    let (voters, log) = (voters?, book.identity.log_key.verifier());
+    match voters.len() {
+        0 => None,
+        // Its two keys are on one machine, and an auditor's report is to say so.
+        1 => Some(trust::single_signer_text(&log)),
+        of => trust::cluster_text(&[log], &voters, of / 2 + 1)
+            .inspect_err(
+                |error| tracing::error!(%error, "no trust file can be made from the voters' keys"),
+            )
+            .ok(),
+    }
+}

@@ -1,0 +1,140 @@
+//! Lets go of what the book no longer needs, while the node serves: records that the cluster has
+//! pruned, most checkpoints of the days before, and tiles that nobody reads.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollbook_audit::Head;
+use tollbook_audit::dir::{self, DeletedFiles, PruneError};
+use tollbook_state::State;
+
+use crate::audit_log::Book;
+
+/// How often it is looked whether something may go.
+const PRUNE_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Looks between two thinnings of the checkpoints: an hour's.
+const LOOKS_PER_THINNING: u64 = 3600;
+/// Tiles that are removed at each look.
+const TILES_AT_ONCE: usize = 1000;
+
+/// Until the node stops. One after another: pruning writes some of the tiles that are removed here.
+pub(crate) async fn let_go(book: Arc<Book>) {
+    let mut done = PruneProgress::default();
+    for look in 0_u64.. {
+        if let Some(before) = allowed(&book, &mut done) {
+            prune(&book, before, &mut done).await;
+        }
+        if look.is_multiple_of(LOOKS_PER_THINNING) {
+            thin_notes(&book).await;
+        }
+        if !done.tiles {
+            done.tiles = remove_tiles(&book).await;
+        }
+        if book.gate.health.stops_within(PRUNE_CHECK_EVERY).await {
+            return;
+        }
+    }
+}
+
+/// What need not be looked at again.
+#[derive(Default)]
+struct PruneProgress {
+    /// Records below are gone.
+    pruned: u64,
+    /// Records below may go, and the record that says so is one of so many.
+    told: (u64, u64),
+    /// It was said that they could not be deleted.
+    warned: u64,
+    /// Of the lowest tiles none is left but those that stand for what is gone.
+    tiles: bool,
+}
+
+/// Index of the first record that stays, if that is news, and a checkpoint that counts covers the
+/// record that says so: without one, the log would seem to have lost its beginning.
+fn allowed(book: &Book, done: &mut PruneProgress) -> Option<u64> {
+    let told = |state: &State| {
+        let before = state.pruned().map(|pruned| pruned.before);
+        before.zip(state.head().map(Head::size))
+    };
+    let (before, size) = book.cluster.read(told)?;
+    if before <= done.pruned || !book.cluster.reach().borrow().whole {
+        return None;
+    }
+    if done.told.0 < before {
+        done.told = (before, size);
+    }
+    (*book.signed.borrow() >= done.told.1).then_some(before)
+}
+
+async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
+    let (log, old, stopping) = (
+        book.identity.dir.log(),
+        book.cluster.old_segments(),
+        book.gate.health.stopping.clone(),
+    );
+    let pruned = tokio::task::spawn_blocking(move || {
+        if dir::segments(&log).map_err(PruneError::Io)?.first() >= Some(&before) {
+            return Ok(DeletedFiles::default());
+        }
+        // Or the next start would write them again, from the Raft log.
+        old.settle().map_err(PruneError::Io)?;
+        dir::prune(&log, before, |next| {
+            if stopping.is_cancelled() {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            old.forget(next)
+        })
+    });
+    match pruned.await {
+        Ok(Ok(DeletedFiles { segments, bytes })) => {
+            done.pruned = before;
+            if segments > 0 {
+                tracing::info!(
+                    segments,
+                    bytes,
+                    before,
+                    "old segments of the book were deleted"
+                );
+            }
+        }
+        // The next start goes on with it.
+        _ if book.gate.health.stopping.is_cancelled() => {}
+        Ok(Err(error)) if done.warned != before => {
+            done.warned = before;
+            let error = &error as &dyn std::error::Error;
+            tracing::warn!(error, "the book is not pruned yet; it is tried again");
+        }
+        Ok(Err(_)) => {}
+        Err(error) => tracing::error!(%error, "the book was not pruned"),
+    }
+}
+
+async fn thin_notes(book: &Book) {
+    let (log, now, stopping) = (
+        book.identity.dir.log(),
+        book.identity.clock.wall(),
+        book.gate.health.stopping.clone(),
+    );
+    let thin = move || dir::thin_notes(&log, now, || !stopping.is_cancelled());
+    match tokio::task::spawn_blocking(thin).await {
+        Ok(Ok(0)) => {}
+        Ok(Ok(removed)) => tracing::debug!(removed, "old checkpoints were thinned out"),
+        Ok(Err(error)) => tracing::warn!(%error, "old checkpoints were not thinned out"),
+        Err(error) => tracing::error!(%error, "old checkpoints were not thinned out"),
+    }
+}
+
+/// Whether none is left.
+async fn remove_tiles(book: &Book) -> bool {
+    let log = book.identity.dir.log();
+    let remove = move || dir::remove_lowest_tiles(&log, TILES_AT_ONCE);
+    match tokio::task::spawn_blocking(remove).await {
+        Ok(Ok(removed)) => removed == 0,
+        Ok(Err(error)) => {
+            tracing::warn!(%error, "tiles that nobody reads stay until the next start");
+            true
+        }
+        Err(_panicked) => true,
+    }
+}

@@ -1,0 +1,232 @@
+//! Another authority for the nodes' certificates, without a restart: first every member trusts it
+//! beside the one in use, then every member has a certificate of it, then every member forgets the
+//! one before.
+//!
+//! No step begins before all members have done the one before it, so at any moment each is believed
+//! by all. Each step may be repeated. What breaks off leaves `keys/ca.next.pem`, and the next
+//! attempt goes on with that authority.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use zeroize::Zeroizing;
+
+use tollbook_raft::{
+    AskHook, Authority, CERTIFICATE_LIFE, CaCertificate, CertError, Fingerprint, LinkError,
+    Members, NodeId, QuicError, cluster_id,
+};
+
+use crate::cluster::rpc::marked;
+use crate::dir::DirError;
+use crate::identity::Identity;
+
+/// First byte of these messages among all that nodes' programs send each other.
+pub(crate) const ASK: u8 = 3;
+const VERSION: u32 = 1;
+/// For a member to write two small files.
+const STEP_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+
+/// In this order.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum AuthorityStep {
+    Trust,
+    Use,
+    Forget,
+}
+
+#[derive(Serialize, Deserialize)]
+struct AuthorityMessage<'a> {
+    v: u32,
+    step: AuthorityStep,
+    /// With its key: every member can let nodes in.
+    authority: Cow<'a, str>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StepDone {
+    v: u32,
+    refused: Option<String>,
+}
+
+/// Why the authority was not changed, or not everywhere.
+#[derive(Debug, Error)]
+pub(crate) enum AuthorityError {
+    /// A key or certificate.
+    #[error("a certificate cannot be made")]
+    Certificate(#[from] CertError),
+    /// The node's own files.
+    #[error(transparent)]
+    Dir(#[from] DirError),
+    /// Another node began with another authority.
+    #[error("another change of the authority has begun; do it again at the node where it did")]
+    Pending,
+    /// The way to peers.
+    #[error("the certificate cannot be used")]
+    Peers(#[from] QuicError),
+    /// A member says no.
+    #[error("node {node} does not follow: {reason}")]
+    Refused {
+        /// Which.
+        node: NodeId,
+        /// What it says.
+        reason: String,
+    },
+    /// A member does not answer. All must follow, or one would be shut out.
+    #[error("node {node} does not answer; do it again when it is back, or remove it")]
+    Silent {
+        /// Which.
+        node: NodeId,
+        /// Why.
+        source: LinkError,
+    },
+}
+
+/// Gives all members certificates of another authority. Safe to repeat.
+pub(crate) async fn renew(
+    identity: &Identity,
+    members: &Members,
+) -> Result<Fingerprint, AuthorityError> {
+    let authority = next(identity)?;
+    let text = authority.to_pem();
+    for step in [
+        AuthorityStep::Trust,
+        AuthorityStep::Use,
+        AuthorityStep::Forget,
+    ] {
+        let status = members.status();
+        for member in status.members.into_keys() {
+            if member == status.node {
+                take(identity, step, &text)?;
+            } else {
+                ask(members, member, step, &text).await?;
+            }
+        }
+    }
+    Ok(authority.certificate().fingerprint())
+}
+
+/// The one that an earlier attempt began with, else a new one.
+fn next(identity: &Identity) -> Result<Authority, AuthorityError> {
+    let origin = &identity.config.cluster.origin;
+    if let Some(begun) = identity.dir.next_authority(origin)? {
+        return Ok(begun);
+    }
+    let made = Authority::generate(cluster_id(origin), identity.clock.wall())?;
+    identity.dir.keep_next_authority(&made.to_pem())?;
+    Ok(made)
+}
+
+async fn ask(
+    members: &Members,
+    member: NodeId,
+    step: AuthorityStep,
+    text: &str,
+) -> Result<(), AuthorityError> {
+    let message = AuthorityMessage {
+        v: VERSION,
+        step,
+        authority: Cow::Borrowed(text),
+    };
+    let message = Zeroizing::new(serde_json::to_vec(&message).unwrap_or_default());
+    let answer = members
+        .ask(member, marked(ASK, &message), STEP_ANSWERED_WITHIN)
+        .await;
+    let answer = answer.map_err(|source| AuthorityError::Silent {
+        node: member,
+        source,
+    })?;
+    let refused = |reason: String| AuthorityError::Refused {
+        node: member,
+        reason,
+    };
+    match serde_json::from_slice(&answer) {
+        Ok(StepDone { refused: None, .. }) => Ok(()),
+        Ok(StepDone {
+            refused: Some(reason),
+            ..
+        }) => Err(refused(reason)),
+        Err(_) => Err(refused("its program does not know how".to_owned())),
+    }
+}
+
+/// Answers members.
+pub(crate) fn hook(identity: Arc<Identity>) -> AskHook {
+    Arc::new(move |from, message| {
+        let identity = Arc::clone(&identity);
+        Box::pin(async move {
+            // It writes to the disk.
+            let answered = tokio::task::spawn_blocking(move || answer(&identity, from, &message));
+            answered.await.unwrap_or_default()
+        })
+    })
+}
+
+fn answer(identity: &Identity, from: NodeId, message: &[u8]) -> Bytes {
+    let Ok(AuthorityMessage {
+        v: VERSION,
+        step,
+        authority,
+    }) = serde_json::from_slice(message)
+    else {
+        return Bytes::new();
+    };
+    let authority = Zeroizing::new(authority.into_owned());
+    let taken = take(identity, step, &authority);
+    match &taken {
+        Ok(()) => tracing::info!(from, ?step, "the certificates' authority changes"),
+        Err(error) => tracing::error!(from, ?step, %error, "the authority was not changed here"),
+    }
+    let answer = StepDone {
+        v: VERSION,
+        refused: taken.err().map(|error| error.to_string()),
+    };
+    serde_json::to_vec(&answer).unwrap_or_default().into()
+}
+
+/// One step at this node. Durable on return. Blocks.
+fn take(identity: &Identity, step: AuthorityStep, text: &str) -> Result<(), AuthorityError> {
+    let (dir, origin) = (&identity.dir, &identity.config.cluster.origin);
+    let authority = Authority::from_pem(cluster_id(origin), text)?;
+    let new = authority.certificate();
+    let is_new = |other: &CaCertificate| other.fingerprint() == new.fingerprint();
+    let _one_at_a_time = identity.changes.lock();
+    let used = dir.authority(origin)?;
+    let begun = dir.next_authority(origin)?;
+    if begun.is_some_and(|begun| !is_new(begun.certificate())) {
+        return Err(AuthorityError::Pending);
+    }
+    let shown = identity.quic.identity();
+    let mut trusted = shown.trusted().to_vec();
+    let mut certificate = shown.certificate().to_vec();
+    match step {
+        AuthorityStep::Trust => {
+            if !trusted.iter().any(is_new) {
+                trusted = vec![used.certificate().clone(), new.clone()];
+            }
+            dir.keep_next_authority(text)?;
+        }
+        AuthorityStep::Use => {
+            let key = shown.key().proved();
+            let now = identity.clock.wall();
+            certificate = authority
+                .issue(shown.node(), &key, now, CERTIFICATE_LIFE)?
+                .to_vec();
+        }
+        AuthorityStep::Forget => trusted.retain(is_new),
+    }
+    let renewed = shown.renewed(&certificate, trusted)?;
+    // A crash between these leaves a node that all others believe, and the step is done again.
+    dir.keep_identity(&renewed)?;
+    identity.quic.set_identity(renewed)?;
+    match step {
+        AuthorityStep::Trust => {}
+        AuthorityStep::Use => dir.keep_authority(text)?,
+        AuthorityStep::Forget => dir.forget_next_authority()?,
+    }
+    Ok(())
+}

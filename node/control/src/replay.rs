@@ -1,0 +1,172 @@
+//! One rehearsal: reads the book, gets each call's sealed arguments from the node that judged it,
+//! and lets the gate's code judge it again. Limits need all calls in their order, so one node does
+//! that.
+
+pub(crate) mod arguments;
+mod files;
+pub(crate) mod report;
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use tollbook_audit::commitment::{ARGUMENTS, Openings, commit};
+use tollbook_audit::dir::Records;
+use tollbook_audit::{Head, Micros, hex};
+use tollbook_gate::commitments::day_of;
+use tollbook_gate::replay::{RecordedCall, Rehearser};
+use tollbook_policy::Policy;
+use tollbook_state::command::{CallId, DayKey, GrantId};
+
+use self::arguments::KeptArguments;
+use self::report::Rehearsal;
+use crate::audit_log::Book;
+use crate::background;
+use crate::cluster::rpc::marked;
+use crate::counts::is_of_call;
+
+const CALLS_MAX: u64 = 1_000_000;
+/// Less than a command waits for its answer.
+const REHEARSAL_DONE_WITHIN: Duration = Duration::from_secs(45);
+const PEER_WITHIN: Duration = Duration::from_secs(3);
+/// Records whose arguments are asked for at once.
+const TURN_RECORDS: usize = 1024;
+
+/// What a rehearsal needs. It runs on a thread that may wait.
+pub(crate) struct RehearsalJob {
+    pub(crate) book: Arc<Book>,
+    pub(crate) kept: Arc<KeptArguments>,
+    pub(crate) runtime: Handle,
+    /// Nobody waits for the result any more.
+    pub(crate) abandoned: CancellationToken,
+}
+
+type DayKeys = HashMap<(GrantId, u32), Option<DayKey>>;
+
+impl RehearsalJob {
+    pub(crate) fn run(&self, name: &str, draft: &Policy, since: Micros) -> io::Result<Rehearsal> {
+        let (replica, identity) = (&self.book.gate.replica, &self.book.identity);
+        let (mut rehearser, mut keys) = (Rehearser::new(draft, replica.clone()), DayKeys::new());
+        let (size, end) = (
+            replica.read(|state| state.head().map_or(0, Head::size)),
+            identity.clock.moment().after(REHEARSAL_DONE_WITHIN),
+        );
+        let mut report = Rehearsal {
+            since: since.0,
+            until: since.0,
+            keeps_arguments: identity.config.rehearsal.keep.is_some(),
+            ..Rehearsal::default()
+        };
+        let records = Records::since(&identity.dir.log(), rehearser.begins(since))?;
+        let mut records = records
+            .take_while(|record| !matches!(record, Ok((index, _)) if *index >= size))
+            .peekable();
+        while records.peek().is_some() {
+            if self.abandoned.is_cancelled() || end <= identity.clock.moment() {
+                return Ok(report);
+            }
+            let mut turn: Vec<(u64, RecordedCall)> = Vec::new();
+            for record in records.by_ref().take(TURN_RECORDS) {
+                let (index, bytes) = record.map_err(io::Error::other)?;
+                background::give_way(index);
+                if is_of_call(&bytes) {
+                    turn.push((index, serde_json::from_slice(&bytes)?));
+                }
+            }
+            let sealed = self.collect(
+                turn.iter().filter(|(_, call)| call.is_under(name)),
+                &mut report.silent_nodes,
+            );
+            for (index, call) in turn {
+                background::give_way(index);
+                if !call.is_under(name) {
+                    rehearser.observe(&call);
+                    continue;
+                }
+                if report.calls() == CALLS_MAX {
+                    return Ok(report);
+                }
+                let verdict = rehearser.judge(
+                    &call,
+                    sealed
+                        .get(&index)
+                        .and_then(|sealed| self.open(&call, sealed, &mut keys)),
+                );
+                if call.t >= since.0 {
+                    report.add(index, call, verdict);
+                }
+            }
+        }
+        Ok(Rehearsal {
+            is_complete: true,
+            ..report
+        })
+    }
+
+    /// The sealed arguments of these calls, by index. A node that does not answer is not asked
+    /// again.
+    fn collect<'c>(
+        &self,
+        calls: impl Iterator<Item = &'c (u64, RecordedCall)>,
+        silent: &mut Vec<u32>,
+    ) -> HashMap<u64, Vec<u8>> {
+        let (mut by_node, mut sealed) = (BTreeMap::<u32, Vec<u64>>::new(), HashMap::new());
+        calls.for_each(|(index, call)| by_node.entry(call.node).or_default().push(*index));
+        for (node, mut wanted) in by_node {
+            while !wanted.is_empty() && !silent.contains(&node) {
+                let before = wanted.len();
+                sealed.extend(files::read_rows(&*self.ask(node, &wanted)));
+                wanted.retain(|index| !sealed.contains_key(index));
+                if wanted.len() == before {
+                    silent.push(node);
+                }
+            }
+        }
+        sealed
+    }
+
+    fn ask(&self, node: u32, wanted: &[u64]) -> Vec<u8> {
+        if node == self.book.identity.config.node.id {
+            return self.kept.find(wanted);
+        }
+        let question: Vec<u8> = wanted
+            .iter()
+            .flat_map(|index| index.to_le_bytes())
+            .collect();
+        let asked = async {
+            self.book
+                .cluster
+                .ask(node.into(), marked(arguments::ASK, &question), PEER_WITHIN)
+                .await
+        };
+        self.runtime.block_on(asked).unwrap_or_default().into()
+    }
+
+    /// A kept value counts only if it opens the commitment that the book has.
+    fn open(&self, call: &RecordedCall, sealed: &[u8], keys: &mut DayKeys) -> Option<String> {
+        let (grant, id) = (
+            GrantId(call.grant.as_bytes().try_into().ok()?),
+            CallId(Uuid::try_parse(&call.call).ok()?.into_bytes()),
+        );
+        let of_state = || {
+            self.book
+                .cluster
+                .read(|state| state.day_key(&grant, day_of(&id)).copied())
+        };
+        let key = (*keys.entry((grant, day_of(&id))).or_insert_with(of_state))?;
+        let arguments = arguments::unseal(&key, id, sealed)?;
+        let commitment = hex(&commit(
+            &Openings::new(&key.0, &call.call).of(ARGUMENTS),
+            arguments.as_bytes(),
+        ));
+        call.commitments
+            .iter()
+            .any(|(path, said)| path == ARGUMENTS && *said == commitment)
+            .then_some(arguments)
+    }
+}

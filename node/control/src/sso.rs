@@ -1,0 +1,230 @@
+//! The authorization server at which people's MCP clients sign in: its routes and its metadata.
+//!
+//! A sign-in goes through `authorize` (the request, and consent), `answers` (back from the
+//! provider) and `token`. Until the provider has confirmed somebody nothing is stored: client ids
+//! and cookies carry all there is, under keys that every member has. So any node answers any step.
+
+mod authorize;
+mod builtin_clients;
+mod callback;
+mod clients;
+mod flow;
+mod keys;
+mod page;
+mod rate_limit;
+mod rejected;
+mod token;
+
+use std::sync::Arc;
+
+use axum::Router;
+use bytes::Bytes;
+use http::header::{ALLOW, CACHE_CONTROL, HeaderValue, REFERRER_POLICY};
+use http::request::Parts;
+use http::{Response, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use serde_json::{Value, json};
+
+use tollbook_gate::listen::Routes;
+
+use self::clients::ClientDocuments;
+use self::keys::SignInKeys;
+use self::rate_limit::RateLimit;
+use self::rejected::{Rejected, json};
+use crate::cluster::status::Probe;
+use crate::config::is_name;
+use crate::oauth::broker::TokenBroker;
+use crate::oauth::form::Parameters;
+
+/// Bytes of a form or a registration.
+const BODY_BYTES_MAX: usize = 16 << 10;
+/// The scope of every token. `mcp:NAME` beside it names the server for a client that sends no
+/// `resource`.
+const SCOPE: &str = "mcp";
+const RESOURCES: &str = "/.well-known/oauth-protected-resource/mcp/";
+/// Where clients look that do not follow the 401.
+const ROOT_RESOURCE: &str = "/.well-known/oauth-protected-resource";
+/// Where clients look that take the MCP server for its own issuer.
+const SERVER_METADATA: &str = "/.well-known/oauth-authorization-server/mcp/";
+const METADATA: &str = "/.well-known/oauth-authorization-server";
+
+/// What a route comes to.
+type Routed = Result<Response<Bytes>, Rejected>;
+
+/// See the module.
+struct AuthorizationServer {
+    broker: Arc<TokenBroker>,
+    probe: Arc<Probe>,
+    keys: SignInKeys,
+    documents: ClientDocuments,
+    /// The page "My access" and its API.
+    own_access: Router,
+    /// For requests that need no token.
+    strangers: RateLimit,
+    /// For those with a refresh token of ours, so that strangers cannot keep people out.
+    signed_in: RateLimit,
+}
+
+/// Answers all that the people's listener has beside MCP.
+pub(crate) fn routes(
+    broker: Arc<TokenBroker>,
+    probe: Arc<Probe>,
+    session_key: &[u8; 32],
+    own_access: Router,
+) -> Routes {
+    let limit = || RateLimit::new(broker.people.requests_per_second, probe.identity.clock);
+    let server = Arc::new(AuthorizationServer {
+        strangers: limit(),
+        signed_in: limit(),
+        keys: SignInKeys::new(session_key),
+        documents: ClientDocuments::default(),
+        own_access,
+        broker,
+        probe,
+    });
+    Box::new(move |head, body| Box::pin(Arc::clone(&server).answer(head, body)))
+}
+
+fn parameters(bytes: &[u8]) -> Result<Parameters, Rejected> {
+    Parameters::parse(bytes).ok_or_else(ambiguous)
+}
+
+fn form(bytes: &[u8]) -> Result<Parameters, Rejected> {
+    Parameters::parse_body(bytes).ok_or_else(ambiguous)
+}
+
+fn ambiguous() -> Rejected {
+    Rejected::request("a parameter has two different values")
+}
+
+/// The scopes of a token for this server.
+fn scopes(server: &str) -> [String; 2] {
+    [SCOPE.to_owned(), format!("{SCOPE}:{server}")]
+}
+
+impl AuthorizationServer {
+    async fn answer(self: Arc<Self>, head: Parts, body: Incoming) -> Response<Bytes> {
+        let path = head.uri.path();
+        let is_for_programs =
+            matches!(path, "/register" | "/revoke" | "/token") || path.starts_with("/.well-known/");
+        let mut response = match Box::pin(self.route(&head, body)).await {
+            Ok(response) => response,
+            Err(rejected) if is_for_programs => rejected.as_json(),
+            Err(rejected) => rejected.as_page(),
+        };
+        let headers = response.headers_mut();
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+        response
+    }
+
+    async fn route(&self, head: &Parts, body: Incoming) -> Routed {
+        let whole = Limited::new(body, BODY_BYTES_MAX).collect();
+        let body = match tokio::time::timeout(self.probe.gate.deadlines().body, whole).await {
+            Ok(Ok(body)) => body.to_bytes(),
+            Ok(Err(_)) | Err(_) => {
+                return Err(Rejected::request(
+                    "the body is over 16 KiB, or came too slowly",
+                ));
+            }
+        };
+        let (method, path, headers) = (head.method.as_str(), head.uri.path(), &head.headers);
+        if (method, path) == ("POST", "/token") {
+            return Box::pin(self.token(&form(&body)?, headers)).await;
+        }
+        self.strangers.take()?;
+        if matches!(path.split('/').nth(1), Some("me" | "console")) {
+            return Box::pin(self.pass_to_own_access(head, body)).await;
+        }
+        let query = || parameters(head.uri.query().unwrap_or_default().as_bytes());
+        let named = |before| {
+            path.strip_prefix(before)
+                .filter(|name| is_name(name.strip_suffix('/').unwrap_or(name)))
+        };
+        match (method, path, named(RESOURCES), named("/connect/")) {
+            ("GET", METADATA, ..) => Ok(json(StatusCode::OK, &self.metadata())),
+            ("GET", ..) if named(SERVER_METADATA).is_some() || self.is_below_prefix(path) => {
+                Ok(json(StatusCode::OK, &self.metadata()))
+            }
+            ("GET", ROOT_RESOURCE, ..) => Ok(json(StatusCode::OK, &self.resource(None))),
+            ("GET", _, server @ Some(_), _) => Ok(json(StatusCode::OK, &self.resource(server))),
+            ("GET", _, _, Some(server)) => self.connect(server.trim_end_matches('/'), headers),
+            ("GET", "/authorize", ..) => Box::pin(self.authorize(&query()?, headers)).await,
+            ("POST", "/authorize", ..) => {
+                Box::pin(self.consented(&parameters(&body)?, headers)).await
+            }
+            ("GET", "/signed-in", ..) => Box::pin(self.signed_in(&query()?, headers)).await,
+            ("GET", "/connected", ..) => Box::pin(self.connected(&query()?, headers)).await,
+            ("POST", "/register", ..) => self.register(&body),
+            ("POST", "/revoke", ..) => self.revoke(&form(&body)?, headers).await,
+            (_, "/register" | "/revoke" | "/token", ..) => {
+                let mut response = Rejected::new(
+                    StatusCode::METHOD_NOT_ALLOWED,
+                    "invalid_request",
+                    "ask by POST",
+                )
+                .as_json();
+                response
+                    .headers_mut()
+                    .insert(ALLOW, HeaderValue::from_static("POST"));
+                Ok(response)
+            }
+            _ => Err(Rejected::new(
+                StatusCode::NOT_FOUND,
+                "not_found",
+                "there is nothing at this address; MCP clients are given `/mcp/SERVER`",
+            )),
+        }
+    }
+
+    /// Whether it is the one address of the metadata that clients look for below an issuer's path.
+    fn is_below_prefix(&self, path: &str) -> bool {
+        path == "/.well-known/openid-configuration" && !self.prefix().is_empty()
+    }
+
+    /// The path of `people.url`, or nothing.
+    fn prefix(&self) -> String {
+        let url = self.broker.url("");
+        url.strip_prefix(&self.broker.origin())
+            .unwrap_or_default()
+            .to_owned()
+    }
+
+    /// RFC 8414.
+    fn metadata(&self) -> Value {
+        let provider = self.broker.provider();
+        // Clients prefer documents where they are offered, so only a gate that may fetch them does.
+        let documents = provider.is_ok_and(|known| !known.rules.client_documents.is_empty());
+        json!({
+            "issuer": self.broker.url(""),
+            "authorization_endpoint": self.broker.url("/authorize"),
+            "token_endpoint": self.broker.url("/token"),
+            "registration_endpoint": self.broker.url("/register"),
+            "revocation_endpoint": self.broker.url("/revoke"),
+            "scopes_supported": [SCOPE],
+            "response_types_supported": ["code"],
+            "response_modes_supported": ["query"],
+            "grant_types_supported": ["authorization_code", "refresh_token"],
+            "code_challenge_methods_supported": ["S256"],
+            "token_endpoint_auth_methods_supported": ["none"],
+            "revocation_endpoint_auth_methods_supported": ["none"],
+            "authorization_response_iss_parameter_supported": true,
+            "client_id_metadata_document_supported": documents,
+        })
+    }
+
+    /// RFC 9728. The name is repeated as the client wrote it, since the client compares the two.
+    fn resource(&self, server: Option<&str>) -> Value {
+        let path = server
+            .map(|name| format!("/mcp/{name}"))
+            .unwrap_or_default();
+        let scopes = server.map(|name| json!(scopes(name.trim_end_matches('/'))));
+        json!({
+            "resource": self.broker.url(&path),
+            "authorization_servers": [self.broker.url("")],
+            "scopes_supported": scopes.unwrap_or_else(|| json!([SCOPE])),
+            "bearer_methods_supported": ["header"],
+        })
+    }
+}

@@ -1,0 +1,273 @@
+//! What a reply means, for the book and for the client.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use http::StatusCode;
+use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use tollbook_mcp::inspect::{ResponseClass, RpcResponse, Rubbish, ServerMessage, inspect};
+use tollbook_mcp::{Era, Id, sse};
+use tollbook_state::command::Status;
+use tollbook_upstream::headers::{EVENTS, Forms};
+
+use super::exchange::{Exchange, SHUTDOWN};
+use super::stream::Ending;
+use crate::answer::refusal::Refusal;
+use crate::answer::reply::{JSON, Reply};
+use crate::answer::upstream_error::{self, Trouble};
+use crate::call::handle;
+use crate::inspect::read_reply;
+use crate::record::ledger::Handed;
+
+/// What an answer is that has not the id of the request.
+pub(super) const OF_ANOTHER: &str = "an answer to another request";
+
+/// What the end of a call means for the book and for the client.
+pub(super) struct JudgedReply {
+    pub(super) status: Status,
+    /// The server provably did nothing.
+    pub(super) never_reached: bool,
+    /// The word for the book that says more than the status.
+    pub(super) cause: Option<Cow<'static, str>>,
+    /// Of the answer, as far as is known.
+    pub(super) bytes: u64,
+    /// What the server gave the client to hand back.
+    pub(super) handed: Handed,
+    pub(super) commitment: Option<[u8; 32]>,
+    pub(super) reply: Result<Reply, Refusal>,
+    /// The reply is the server's own answer.
+    pub(super) is_servers: bool,
+}
+
+impl JudgedReply {
+    pub(super) fn new(status: Status, reply: Result<Reply, Refusal>) -> Self {
+        Self {
+            status,
+            never_reached: false,
+            cause: None,
+            bytes: 0,
+            handed: Handed::default(),
+            commitment: None,
+            is_servers: false,
+            reply,
+        }
+    }
+
+    /// The client wants it no more.
+    pub(super) fn cancelled() -> Self {
+        Self::new(Status::Cancelled, Err(Refusal::Cancelled))
+    }
+
+    /// The node stops.
+    pub(super) fn cut() -> Self {
+        Self {
+            cause: Some(Cow::Borrowed(SHUTDOWN)),
+            ..Self::new(Status::Unknown, Err(Refusal::Unsettled))
+        }
+    }
+
+    /// Nothing was sent.
+    pub(super) fn unsent(status: Status, cause: &'static str, refusal: Refusal) -> Self {
+        Self {
+            never_reached: true,
+            cause: Some(Cow::Borrowed(cause)),
+            ..Self::new(status, Err(refusal))
+        }
+    }
+
+    /// Why there is no answer to what is on no record.
+    pub(super) fn refusal(self) -> Refusal {
+        self.reply.err().unwrap_or(Refusal::Draining)
+    }
+}
+
+impl From<Trouble> for JudgedReply {
+    fn from(trouble: Trouble) -> Self {
+        Self {
+            cause: Some(trouble.cause()),
+            ..Self::new(trouble.status(), Err(Refusal::Unanswered(trouble)))
+        }
+    }
+}
+
+/// What a whole reply means.
+pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &[u8]) -> JudgedReply {
+    let Some(id) = exchange.id() else {
+        return JudgedReply::new(Status::RpcError, Ok(no_stream(exchange, head.status)));
+    };
+    if !head.status.is_success() {
+        return judge_refused(exchange, id, head, body);
+    }
+    let what = match read_reply(body) {
+        ServerMessage::Response(response) if exchange.answers(&response) => {
+            let told = exchange.position.as_ref().and_then(|at| at.tell(body));
+            let body = told.unwrap_or_else(|| body.to_vec());
+            let commitment = exchange.commit(&body);
+            let judged = judge_ending(exchange.end(response, body, commitment));
+            return JudgedReply {
+                reply: judged.reply.map(|reply| form(exchange, head, reply.body)),
+                ..judged
+            };
+        }
+        ServerMessage::Response(_) => OF_ANOTHER,
+        ServerMessage::Notification { .. } | ServerMessage::Request { .. } => {
+            "a message that is no answer"
+        }
+        ServerMessage::Rubbish(_) if body.is_empty() => "no message",
+        ServerMessage::Rubbish(_) if body.trim_ascii_start().starts_with(b"<") => "a page (HTML)",
+        ServerMessage::Rubbish(rubbish) => what(rubbish),
+    };
+    exchange.note(Trouble::unreadable(what)).into()
+}
+
+/// The server says no by its status, and perhaps why by a message, which then answers the request
+/// whatever id it has.
+fn judge_refused(exchange: &Exchange<'_>, id: &Id, head: Reply, body: &[u8]) -> JudgedReply {
+    let status = head.status.as_u16();
+    // Clients before 2026-07-28 end their session over any status like it, and should over one: the
+    // server has forgotten the session. Newer ones find out by the status that a server is older.
+    let is_forgotten = head.status == StatusCode::NOT_FOUND && exchange.session().is_some();
+    let shown = if exchange.era() == Era::Modern || is_forgotten {
+        head.status
+    } else {
+        StatusCode::OK
+    };
+    let Some((answer, body)) = refusing(id, body) else {
+        let retry_after_s = head.headers.get(http::header::RETRY_AFTER);
+        let retry_after_s = retry_after_s.and_then(|value| value.to_str().ok()?.parse().ok());
+        let trouble = exchange.note(Trouble::Failed {
+            status,
+            retry_after_s,
+        });
+        let judged = JudgedReply::from(trouble);
+        return if is_forgotten {
+            JudgedReply {
+                never_reached: exchange.is_of_call,
+                reply: Err(Refusal::SessionUnknown),
+                ..judged
+            }
+        } else {
+            judged
+        };
+    };
+    let commitment = exchange.commit(&body);
+    let judged = judge_ending(exchange.end(answer, body, commitment));
+    let head = Reply {
+        status: shown,
+        ..head
+    };
+    let head = head.with(CONTENT_TYPE, JSON);
+    JudgedReply {
+        never_reached: is_forgotten && exchange.is_of_call,
+        cause: Some(upstream_error::http(status)),
+        reply: judged.reply.map(|reply| head.body(reply.body)),
+        ..judged
+    }
+}
+
+/// The error in the body of a refused request, under that request's id; none where there is none.
+fn refusing(ours: &Id, body: &[u8]) -> Option<(RpcResponse, Vec<u8>)> {
+    #[derive(Deserialize)]
+    struct Envelope<'e> {
+        #[serde(borrow)]
+        error: &'e RawValue,
+    }
+    let ServerMessage::Response(answer) = inspect(body) else {
+        return None;
+    };
+    let envelope: Envelope<'_> = serde_json::from_slice(body).ok()?;
+    if answer.is_for(ours) {
+        return Some((answer, body.to_vec()));
+    }
+    let (id, error) = (ours.token(), envelope.error.get());
+    let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"error":{error}}}"#);
+    let answer = RpcResponse {
+        id: Some(ours.clone()),
+        ..answer
+    };
+    Some((answer, body.into_bytes()))
+}
+
+/// The answer to a GET that came to no stream. Clients go on without one after 405, and some end
+/// their session over anything else but the 404 that tells them to.
+fn no_stream(exchange: &Exchange<'_>, status: StatusCode) -> Reply {
+    let is_forgotten = status == StatusCode::NOT_FOUND && exchange.session().is_some();
+    if is_forgotten || status.is_server_error() {
+        return Reply::empty(status);
+    }
+    let allowed = HeaderValue::from_static("POST, DELETE");
+    Reply::empty(StatusCode::METHOD_NOT_ALLOWED).with(ALLOW, allowed)
+}
+
+/// A message in the form that the client takes.
+pub(super) fn form(exchange: &Exchange<'_>, head: Reply, message: Bytes) -> Reply {
+    let head = Reply {
+        status: StatusCode::OK,
+        ..head
+    };
+    match exchange.forms() {
+        Forms::Events => head.with(CONTENT_TYPE, EVENTS).body(sse::frame(&message)),
+        Forms::Both | Forms::Json => head.with(CONTENT_TYPE, JSON).body(message),
+    }
+}
+
+/// The end of a stream of events.
+pub(super) fn as_event(ending: Ending) -> Ending {
+    let Ending::Withheld { reply } = ending else {
+        return ending;
+    };
+    let event = sse::frame(&reply.body);
+    Ending::Withheld {
+        reply: reply.body(event),
+    }
+}
+
+/// What the end of a stream, or of a message, means.
+pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
+    match ending {
+        Ending::Final {
+            answer,
+            raw,
+            commitment,
+        } => {
+            let status = match answer.class {
+                ResponseClass::InputRequired | ResponseClass::Ok => Status::Ok,
+                ResponseClass::RpcError => Status::RpcError,
+                ResponseClass::ToolError => Status::ToolError,
+            };
+            JudgedReply {
+                handed: Handed {
+                    handles: answer.handed.iter().map(|text| handle(text)).collect(),
+                    asks: answer.class == ResponseClass::InputRequired,
+                },
+                commitment,
+                is_servers: true,
+                ..JudgedReply::new(status, Ok(Reply::empty(StatusCode::OK).body(raw)))
+            }
+        }
+        Ending::Withheld { reply } => JudgedReply::new(Status::Ok, Ok(reply)),
+        Ending::Cancelled => JudgedReply::cancelled(),
+        Ending::Cut => JudgedReply::cut(),
+        // Without a session nobody can ask for the rest.
+        Ending::Resumable => JudgedReply::new(Status::Detached, Err(Refusal::Unsettled)),
+        Ending::Trouble(trouble) => trouble.into(),
+        Ending::Untaken => JudgedReply {
+            cause: Some(Cow::Borrowed("client_takes_nothing")),
+            ..JudgedReply::new(Status::Timeout, Err(Refusal::Unsettled))
+        },
+    }
+}
+
+/// Why a message cannot be passed on.
+pub(super) fn what(rubbish: Rubbish) -> &'static str {
+    match rubbish {
+        Rubbish::Crowded => "a message of too many members",
+        Rubbish::DuplicateKey => "a message that has a key twice",
+        Rubbish::MistakableKey(_) => "a message with a key that can be mistaken for another",
+        Rubbish::NotAMessage => "JSON that is no message",
+        Rubbish::NotAnObject => "something else than a JSON message",
+    }
+}

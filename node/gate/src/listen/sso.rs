@@ -1,0 +1,146 @@
+//! The people's listener: MCP by a server's name, on the same way as any call, and beside it the
+//! routes by which people sign in, which somebody else answers.
+//!
+//! It has an origin of its own because many clients drop a static token where they find OAuth.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
+use http::request::Parts;
+use http::{Request, Response, StatusCode, Uri};
+use hyper::body::Incoming;
+use uuid::Uuid;
+
+use super::cors;
+use crate::answer::refusal::{self, Asker};
+use crate::answer::reply::{AnswerBody, Reply};
+use crate::gate::Gate;
+use crate::inbound::{OfPeople, RequestPath, check_head, check_host};
+
+/// Answers all that is not MCP. It runs to its end, also where the client hangs up.
+pub type Routes = Box<dyn Fn(Parts, Incoming) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>;
+
+/// What the people's listener has that the data listener has not.
+pub struct PeopleDoor {
+    /// Its public address, perhaps with a path, and without a last slash.
+    pub url: String,
+    /// The authorization server.
+    pub routes: Routes,
+}
+
+impl fmt::Debug for PeopleDoor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PeopleDoor({})", self.url)
+    }
+}
+
+impl PeopleDoor {
+    pub(super) async fn answer(
+        &self,
+        gate: &Arc<Gate>,
+        mut request: Request<Incoming>,
+        source: Option<IpAddr>,
+    ) -> Response<AnswerBody> {
+        if let Some(local) = self.without_prefix(request.uri()) {
+            *request.uri_mut() = local;
+        }
+        let uri = request.uri().clone();
+        let Some(named) = uri.path().strip_prefix("/mcp/") else {
+            if RequestPath::parse(uri.path()) == RequestPath::Ready {
+                return super::ready(gate, request.method()).into();
+            }
+            return self.sign_in(gate, request).await.into();
+        };
+        let name = named.strip_suffix('/').unwrap_or(named);
+        let server = gate
+            .replica
+            .read(|state| Some(state.server_by_name(name)?.id.0));
+        // No server has the nil UUID, so a stranger cannot tell which names there are.
+        let path = format!("/mcp/{}", Uuid::from_bytes(server.unwrap_or_default()));
+        let mut parts = uri.clone().into_parts();
+        parts.path_and_query = path.parse().ok();
+        *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
+        request.extensions_mut().insert(OfPeople);
+        let has_token = request.headers().contains_key(AUTHORIZATION);
+        let mut response = super::answer(gate, request, source).await;
+        if response.status() == StatusCode::UNAUTHORIZED
+            && let Some(challenge) = self.challenge(named, has_token)
+        {
+            response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+        }
+        response
+    }
+
+    /// The request's address without the path of the public address. A reverse proxy may remove
+    /// that path or leave it. None: the request does not have it.
+    fn without_prefix(&self, uri: &Uri) -> Option<Uri> {
+        let prefix = self.url.get(self.url.match_indices('/').nth(2)?.0..)?;
+        let whole = uri.path_and_query()?.as_str();
+        // In a well-known address it follows the document's name (RFC 8414, section 3.1).
+        let at = match whole.strip_prefix("/.well-known/") {
+            Some(rest) => whole.len() - rest.len() + rest.find('/')?,
+            None => 0,
+        };
+        let (before, rest) = whole.split_at(at);
+        let rest = rest.strip_prefix(prefix)?;
+        if !rest.is_empty() && !rest.starts_with(['/', '?']) {
+            return None;
+        }
+        let mut parts = uri.clone().into_parts();
+        parts.path_and_query = Some(format!("{before}{rest}").parse().ok()?);
+        Uri::from_parts(parts).ok()
+    }
+
+    /// Tells a client where to sign in (RFC 9728, section 5.1).
+    fn challenge(&self, named: &str, has_token: bool) -> Option<HeaderValue> {
+        if named.contains(['"', '\\']) {
+            return None;
+        }
+        let metadata = format!(
+            "{}/.well-known/oauth-protected-resource/mcp/{named}",
+            self.url
+        );
+        let error = if has_token {
+            r#", error="invalid_token""#
+        } else {
+            ""
+        };
+        // The second scope names the server for clients that send no `resource`.
+        let scope = format!("mcp mcp:{}", named.trim_end_matches('/'));
+        let challenge = format!(r#"Bearer resource_metadata="{metadata}", scope="{scope}"{error}"#);
+        challenge.try_into().ok()
+    }
+
+    /// `Origin` is not checked here: the consent form sends `null`, and its cookie protects it.
+    async fn sign_in(&self, gate: &Gate, request: Request<Incoming>) -> Reply {
+        let (head, body) = request.into_parts();
+        let page = cors::origin(&head.headers, &gate.door.names());
+        let checked = check_head(&head).and_then(|()| check_host(&head, &gate.door.names()));
+        let mut reply = if let Err(refusal) = checked {
+            gate.metrics.refused(&refusal);
+            gate.door.refused(&refusal, &head);
+            refusal.reply(&Asker::UNREAD)
+        } else if page.is_some() && cors::is_question(&head) {
+            cors::answer(&head.headers)
+        } else {
+            let task = gate
+                .tasks
+                .spawn_on((self.routes)(head, body), &gate.places.elsewhere);
+            match task.await.map(Response::into_parts) {
+                Ok((head, body)) => Reply {
+                    status: head.status,
+                    headers: head.headers,
+                    body,
+                },
+                Err(_panicked) => Reply::empty(StatusCode::INTERNAL_SERVER_ERROR),
+            }
+        };
+        refusal::common_headers(&mut reply.headers);
+        cors::show(&mut reply.headers, page);
+        reply
+    }
+}

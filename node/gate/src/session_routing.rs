@@ -1,0 +1,338 @@
+//! What only one node knows, while a client's messages may come to any. A server that is a program
+//! runs where its session began, and who comes back for an answer must find the node that followed
+//! its call: such requests are passed on to that node, whole, over the cluster's own connections;
+//! there they are judged, recorded and answered as if they had come there. A client's answer to a
+//! server's question goes to the server from any node, once the one that let the question through
+//! says so.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, TRANSFER_ENCODING};
+use http::{HeaderName, HeaderValue, Method, Request, Response};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncWrite, join};
+use tokio_util::io::StreamReader;
+use tokio_util::sync::PollSender;
+use uuid::Uuid;
+
+use tollbook_mcp::inspect::{ServerMessage, inspect};
+use tollbook_mcp::{Era, Version};
+use tollbook_raft::{AskHook, Channel, NodeId};
+use tollbook_state::command::GrantId;
+use tollbook_upstream::headers::{LAST_EVENT_ID, PROTOCOL_VERSION, is_event_stream};
+
+use crate::answer::refusal::{Asker, Refusal};
+use crate::answer::reply::{Answer, Reply};
+use crate::decide::grants::Grant;
+use crate::gate::Gate;
+use crate::inbound::{Inbound, PASSED_FROM, SESSION_ID};
+use crate::sessions::pending::RequestKey;
+use crate::sessions::resumable::last_event;
+
+/// For the other node to take a stream. It has a connection, or is dialled.
+const OWNER_CONNECTED_WITHIN: Duration = Duration::from_secs(2);
+/// First byte of the questions below among all that nodes' programs ask each other.
+pub const ASK: u8 = 4;
+const VERSION: u32 = 1;
+/// For the others' word.
+const OWNER_FOUND_WITHIN: Duration = Duration::from_secs(1);
+/// What a node says that knows; the others say nothing.
+const KNOWN: &[u8] = b"true";
+
+/// Asked of all others at once.
+#[derive(Debug, Serialize, Deserialize)]
+struct OwnerQuery {
+    v: u32,
+    ask: OwnerQuestion,
+    grant: [u8; 12],
+    session: [u8; 16],
+    id: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum OwnerQuestion {
+    /// Whether it let a server's question of this id through. It waits for no answer any more.
+    Asked,
+    /// Whether it knows the call on whose stream this event was.
+    Owed,
+}
+
+/// For one hop only.
+const HOP: [HeaderName; 4] = [CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING];
+
+/// Who else may have to answer a request.
+#[derive(Debug)]
+enum Sought {
+    /// The node that the session lives on.
+    Owner(u32),
+    /// Whoever followed the call on whose stream this event was: its client has come back.
+    Follower(RequestKey),
+}
+
+/// The other node that a request is for, if it is not for this one.
+pub(crate) async fn whose(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Option<u32> {
+    let sought = sought(gate, grant, inbound)?;
+    find(gate, sought).await
+}
+
+/// Whom a request is for, if not for this node.
+fn sought(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Option<Sought> {
+    // What was passed on is answered where it came, or a session without an owner would go round.
+    inbound.source?;
+    let version = inbound.header(&PROTOCOL_VERSION).and_then(Version::of);
+    // The modern era has no sessions.
+    if version.is_some_and(|version| version.era() == Era::Modern) {
+        return None;
+    }
+    let session = inbound.header(&SESSION_ID)?;
+    let session = gate.sessions.key.open(session, grant.id, grant.server)?;
+    if let Some(owner) = session.owner {
+        return (owner != gate.sessions.node).then_some(Sought::Owner(owner));
+    }
+    let last = inbound.headers.get(LAST_EVENT_ID);
+    let last = last.filter(|_| inbound.method == Method::GET);
+    let last = last_event(grant.id, &session, last)?;
+    let is_known = gate.sessions.owed.after(&last).is_some();
+    (!is_known).then_some(Sought::Follower(last))
+}
+
+/// That other node, if there is one.
+async fn find(gate: &Gate, sought: Sought) -> Option<u32> {
+    match sought {
+        Sought::Owner(owner) => Some(owner),
+        Sought::Follower(last) => {
+            let known = who_knows(gate, OwnerQuestion::Owed, &last).await;
+            known.and_then(|known| u32::try_from(known).ok())
+        }
+    }
+}
+
+/// Whether another node let the server's question through that this answers. True once.
+pub(crate) async fn was_asked(gate: &Gate, question: &RequestKey) -> bool {
+    who_knows(gate, OwnerQuestion::Asked, question)
+        .await
+        .is_some()
+}
+
+/// The first of the others that says it knows.
+async fn who_knows(gate: &Gate, ask: OwnerQuestion, key: &RequestKey) -> Option<NodeId> {
+    let message = OwnerQuery {
+        v: VERSION,
+        ask,
+        grant: key.grant.0,
+        session: key.session,
+        id: key.id.clone(),
+    };
+    let message = Bytes::from([&[ASK], &serde_json::to_vec(&message).ok()?[..]].concat());
+    let asked = gate.members.others().into_iter().map(|other| {
+        let asked = gate.members.ask(other, message.clone(), OWNER_FOUND_WITHIN);
+        async move { (asked.await.ok()? == KNOWN).then_some(other) }
+    });
+    let known = asked.collect::<FuturesUnordered<_>>();
+    let known = known.filter_map(std::future::ready);
+    std::pin::pin!(known).next().await
+}
+
+/// Answers the others.
+pub fn answers(gate: Arc<Gate>) -> AskHook {
+    Arc::new(move |_from, message| {
+        let word = if knows(&gate, &message) { KNOWN } else { b"" };
+        Box::pin(std::future::ready(Bytes::from_static(word)))
+    })
+}
+
+fn knows(gate: &Gate, message: &[u8]) -> bool {
+    let Ok(OwnerQuery {
+        v: VERSION,
+        ask,
+        grant,
+        session,
+        id,
+    }) = serde_json::from_slice(message)
+    else {
+        return false;
+    };
+    let grant = GrantId(grant);
+    let key = RequestKey { grant, session, id };
+    match ask {
+        OwnerQuestion::Asked => gate.sessions.asked.take(&key).is_some(),
+        OwnerQuestion::Owed => gate.sessions.owed.after(&key).is_some(),
+    }
+}
+
+/// Passes a request on, and its answer back.
+pub(crate) async fn pass_on(gate: &Arc<Gate>, owner: u32, inbound: Inbound, mut answer: Answer) {
+    let is_stream = inbound.method == Method::GET;
+    let mut asker = Asker::UNREAD;
+    let passed = async {
+        let place = Arc::clone(&gate.places.passed_on).try_acquire_owned();
+        let _place = place.map_err(|_none_free| Refusal::Busy)?;
+        let request = whole(gate, inbound, &mut asker).await?;
+        let response = ask(gate, owner, request).await?;
+        give(gate, response, &mut answer).await
+    };
+    let passed = tokio::select! {
+        passed = passed => passed,
+        () = gate.health.cut.cancelled() => Err(Refusal::Unsettled),
+        // Nothing is lost: the client asks for it again, elsewhere.
+        () = gate.health.stopping.cancelled(), if is_stream => {
+            Ok(Reply::empty(http::StatusCode::OK))
+        }
+    };
+    let reply = passed.unwrap_or_else(|refusal| {
+        gate.metrics.refused(&refusal);
+        answer.shape(refusal.reply(&asker))
+    });
+    drop(tokio::time::timeout(gate.deadlines().body, answer.finish(reply)).await);
+}
+
+/// The request as it came, read to its end so that its id is known if no answer comes.
+async fn whole(
+    gate: &Gate,
+    mut inbound: Inbound,
+    asker: &mut Asker,
+) -> Result<Request<Full<Bytes>>, Refusal> {
+    let body = inbound.take_body(gate.limits.body_bytes, gate.deadlines().body);
+    let body = match body.await {
+        Ok(body) => body,
+        Err(refusal) => {
+            *asker = inbound.sender(&gate.limits, &gate.deadlines()).await;
+            return Err(refusal);
+        }
+    };
+    match inspect(&body) {
+        ServerMessage::Request { id, .. } => asker.id = Some(id),
+        ServerMessage::Notification { .. } | ServerMessage::Response(_) => asker.waits = false,
+        ServerMessage::Rubbish(_) => {}
+    }
+    let server = inbound.server.ok_or(Refusal::ServerUnknown)?;
+    let from = inbound.from().map(|from| from.to_string());
+    let path = format!("/mcp/{}/", Uuid::from_bytes(server.0));
+    let mut request = Request::new(Full::new(body));
+    *request.method_mut() = inbound.method;
+    *request.uri_mut() = path.try_into().map_err(|_| Refusal::ServerUnknown)?;
+    *request.headers_mut() = inbound.headers;
+    for name in HOP {
+        request.headers_mut().remove(name);
+    }
+    // In place of whatever the client put there.
+    request.headers_mut().remove(PASSED_FROM);
+    if let Some(from) = from.and_then(|from| HeaderValue::try_from(from).ok()) {
+        request.headers_mut().insert(PASSED_FROM, from);
+    }
+    Ok(request)
+}
+
+async fn ask(
+    gate: &Gate,
+    owner: u32,
+    request: Request<Full<Bytes>>,
+) -> Result<Response<Incoming>, Refusal> {
+    let channel = gate
+        .members
+        .connect(owner.into(), OWNER_CONNECTED_WITHIN)
+        .await;
+    // Its process ends with the node, and so do its sessions: the client begins anew.
+    let channel = channel.map_err(|error| {
+        tracing::info!(%error, "a session's node does not answer");
+        Refusal::SessionUnknown
+    })?;
+    // From here on the request may have arrived.
+    let lost = |error: hyper::Error| {
+        tracing::warn!(%error, owner, "a session's node did not answer a request for it");
+        Refusal::Unsettled
+    };
+    let opened = http1::handshake(TokioIo::new(connection(channel))).await;
+    let (mut sender, connection) = opened.map_err(lost)?;
+    // Ends with the answer's body, or with who reads it.
+    gate.tasks
+        .spawn(async move { connection.await.unwrap_or_default() });
+    let deadlines = &gate.deadlines();
+    let patience = deadlines.admit + deadlines.longest_call() + deadlines.outcome;
+    match tokio::time::timeout(patience, sender.send_request(request)).await {
+        Ok(response) => response.map_err(lost),
+        Err(_late) => Err(Refusal::Unsettled),
+    }
+}
+
+/// Gives events as they come, and anything else once it is whole.
+async fn give(
+    gate: &Gate,
+    response: Response<Incoming>,
+    answer: &mut Answer,
+) -> Result<Reply, Refusal> {
+    let (parts, mut body) = response.into_parts();
+    let mut reply = Reply::empty(parts.status);
+    reply.headers = parts.headers;
+    for name in HOP {
+        reply.headers.remove(name);
+    }
+    if !reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream) {
+        // The owner has held it to the same limit, but for what the gate itself adds.
+        let limit = gate.limits.reply_bytes.saturating_mul(2);
+        let whole = Limited::new(body, limit).collect().await;
+        let whole = whole.map_err(|_broken| Refusal::Unsettled)?;
+        return Ok(reply.body(whole.to_bytes()));
+    }
+    answer.begin(reply);
+    loop {
+        let frame = tokio::select! {
+            frame = body.frame() => frame,
+            () = answer.gone() => break,
+        };
+        let Some(frame) = frame else { break };
+        let frame = frame.map_err(|_broken| Refusal::Unsettled)?;
+        if let Ok(data) = frame.into_data()
+            && !answer.chunk(data).await
+        {
+            break;
+        }
+    }
+    Ok(Reply::empty(parts.status))
+}
+
+/// A peer's stream as HTTP needs it.
+pub(crate) fn connection(channel: Channel) -> impl AsyncRead + AsyncWrite + Unpin + Send + 'static {
+    let Channel { send, mut receive } = channel;
+    let received = stream::poll_fn(move |context| {
+        let next = receive.poll_recv(context);
+        next.map(|next| next.map(Ok::<_, io::Error>))
+    });
+    join(StreamReader::new(received), Sending(PollSender::new(send)))
+}
+
+/// Each write is a message.
+struct Sending(PollSender<Bytes>);
+
+impl AsyncWrite for Sending {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
+        ready!(self.0.poll_reserve(context)).map_err(gone)?;
+        let sent = self.0.send_item(Bytes::copy_from_slice(bytes));
+        Poll::Ready(sent.map(|()| bytes.len()).map_err(gone))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0.close();
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,353 @@
+//! The gate's own `tools/list`, so that a change is found even if no client asks.
+
+mod failure;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use http::header::{ACCEPT, USER_AGENT};
+use http::{HeaderMap, HeaderValue};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use tollbook_mcp::list::{self, ListReply};
+use tollbook_mcp::methods::TOOLS_LIST;
+use tollbook_mcp::{Era, Id, Message, Version, Wire};
+use tollbook_state::State;
+use tollbook_state::command::{ServerId, TOOL_CONTROL};
+use tollbook_upstream::clock::Moment;
+use tollbook_upstream::headers::PROTOCOL_VERSION;
+
+use crate::answer::refusal::Refusal;
+use crate::answer::reply::{Answer, JSON, Reply};
+use crate::answer::upstream_error::Trouble;
+use crate::call::{Call, CallContent, CallKind, Sender};
+use crate::decide::grants::{self, Grant};
+use crate::forward;
+use crate::gate::Gate;
+use crate::inbound::SESSION_ID;
+use crate::inventory::{self, PageExtent};
+use crate::sessions::session::Session;
+
+/// For all pages of a list. A program may have to be started for it.
+const LIST_WITHIN: Duration = Duration::from_secs(60);
+/// JSON-RPC's code for it.
+const METHOD_NOT_FOUND: i64 = -32_601;
+const CONFIRM_WAIT: Duration = Duration::from_secs(2);
+const PAGES_MAX: usize = 1024;
+/// Servers that are asked at once.
+const AT_ONCE: usize = 8;
+/// How long a server is in use after a call or a list.
+const IN_USE_FOR: Duration = Duration::from_secs(3600);
+
+/// The gate as a client of one server.
+struct Surveyor<'g> {
+    gate: &'g Arc<Gate>,
+    grant: Grant,
+    era: Era,
+    version: Option<HeaderValue>,
+    session: Option<Session>,
+    sent: u64,
+    /// The first JSON-RPC error that the server has answered with.
+    error: Option<(i64, String)>,
+    /// Tools of its list that cannot be read in one way.
+    left_out: Vec<String>,
+}
+
+/// Asks a server for its tools, unless its lists differ by person. Says whether it was asked.
+/// An error is a word for why no list came, and the node's health then has the cause.
+pub async fn survey(gate: &Arc<Gate>, server: ServerId) -> Result<bool, &'static str> {
+    let grant = gate.replica.read(|state| {
+        grants::own(state, server)
+            .filter(|_| state.version() >= TOOL_CONTROL && !inventory::is_personal(state, server))
+    });
+    let Some(grant) = grant else { return Ok(false) };
+    let mut surveyor = Surveyor {
+        gate,
+        grant,
+        era: Era::Legacy,
+        version: None,
+        session: None,
+        sent: 0,
+        error: None,
+        left_out: Vec::new(),
+    };
+    let listed = tokio::time::timeout(LIST_WITHIN, Box::pin(surveyor.list()));
+    let listed = gate
+        .health
+        .stopping
+        .run_until_cancelled(listed)
+        .await
+        .ok_or("draining")?;
+    if surveyor.session.is_some() {
+        // A server that keeps the session has its own limit for it.
+        drop(
+            tokio::time::timeout(
+                gate.deadlines().admit,
+                surveyor.send(CallContent::EndSession),
+            )
+            .await,
+        );
+    }
+    let revision = surveyor.grant.server_revision;
+    let fail = |why: String| gate.health.set_list_failure(server, Some((revision, why)));
+    let (definitions, extent) = match listed {
+        Ok(Ok(list)) => list,
+        Ok(Err(_)) if surveyor.has_no_tools() => return Ok(true),
+        Ok(Err(refusal)) => {
+            let cause = surveyor.cause(&refusal).await;
+            fail(format!("failed to list its tools: {cause}"));
+            return Err(refusal.label());
+        }
+        Err(_late) => {
+            let seconds = LIST_WITHIN.as_secs();
+            fail(format!(
+                "failed to list its tools within {seconds} s; check that it speaks MCP"
+            ));
+            return Err("timeout");
+        }
+    };
+    let compared = inventory::compare(gate, (server, None), definitions, extent).await;
+    compared.map_err(|why| why.label())?;
+    if !surveyor.left_out.is_empty() {
+        fail(format!(
+            "lists tools that no client gets, because they have no name, share one, or are not \
+             strict JSON: {:?}",
+            surveyor.left_out
+        ));
+    }
+    Ok(true)
+}
+
+/// Finds out whether a change that one client was listed holds for all. Until then, calls of all
+/// clients are denied. The client's own list waits for this only briefly.
+pub(crate) async fn confirm(gate: &Arc<Gate>, server: ServerId) {
+    let own = Arc::clone(gate);
+    let asking = gate
+        .tasks
+        .spawn(async move { survey_or_warn(&own, server).await });
+    drop(tokio::time::timeout(CONFIRM_WAIT, asking).await);
+}
+
+/// Asks the servers that are in use, where this node leads, until it stops.
+pub(crate) async fn keep_surveying(gate: Arc<Gate>) {
+    let mut counted = gate.replica.read(records_by_server);
+    let mut in_use_until: BTreeMap<ServerId, Moment> = BTreeMap::new();
+    let mut now = gate.clock.moment();
+    while !gate
+        .health
+        .stops_within(now.after(gate.deadlines().tools).left(gate.clock.moment()))
+        .await
+    {
+        now = gate.clock.moment();
+        let before = std::mem::replace(&mut counted, gate.replica.read(records_by_server));
+        let used = counted
+            .iter()
+            .filter(|(server, count)| before.get(server).unwrap_or(&0) != *count);
+        in_use_until.extend(used.map(|(server, _)| (*server, now.after(IN_USE_FOR))));
+        in_use_until.retain(|_, until| now < *until);
+        if gate.members.status().leads {
+            let servers: Vec<_> = in_use_until.keys().copied().collect();
+            stream::iter(servers)
+                .for_each_concurrent(AT_ONCE, |server| survey_or_warn(&gate, server))
+                .await;
+        }
+    }
+}
+
+async fn survey_or_warn(gate: &Arc<Gate>, server: ServerId) {
+    if let Err(reason) = survey(gate, server).await {
+        let server = uuid::Uuid::from_bytes(server.0);
+        tracing::warn!(%server, reason, "a server gave the gate no list of its tools");
+    }
+}
+
+/// It grows with each call, at whichever node.
+fn records_by_server(state: &State) -> BTreeMap<ServerId, u64> {
+    let mut counted = BTreeMap::new();
+    for grant in state.grants() {
+        *counted.entry(grant.server).or_default() += state.gs(&grant.id);
+    }
+    counted
+}
+
+/// Some servers list a tool only to clients that can answer what it asks.
+fn capabilities() -> Value {
+    json!({ "elicitation": { "form": {}, "url": {} }, "roots": {}, "sampling": {} })
+}
+
+fn client_info() -> Value {
+    json!({ "name": "tollbook", "version": env!("CARGO_PKG_VERSION") })
+}
+
+/// What is read of an answer beside its tools.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Particulars {
+    protocol_version: Option<String>,
+    next_cursor: Option<Value>,
+}
+
+fn particulars(answer: &Bytes) -> Particulars {
+    #[derive(Deserialize)]
+    struct Envelope {
+        result: Particulars,
+    }
+    serde_json::from_slice(answer)
+        .map(|read: Envelope| read.result)
+        .unwrap_or_default()
+}
+
+impl Surveyor<'_> {
+    /// A server may have only resources or prompts.
+    fn has_no_tools(&self) -> bool {
+        self.era == Era::Legacy
+            && self.sent == 2
+            && matches!(self.error, Some((METHOD_NOT_FOUND, _)))
+    }
+
+    async fn cause(&self, refusal: &Refusal) -> String {
+        if let (Refusal::ListUnreadable, Some((code, message))) = (refusal, &self.error) {
+            return format!("it answered with the error {code}: {message}");
+        }
+        let is_stdio = self.grant.upstream.url().is_none();
+        if is_stdio && let Some(fault) = self.gate.servers.program_fault(self.grant.holder()).await
+        {
+            return format!("{fault}; check its command and its variables");
+        }
+        failure::explained(refusal)
+    }
+
+    async fn list(&mut self) -> Result<(Vec<String>, PageExtent), Refusal> {
+        let mut params = self.begin().await?;
+        let (mut definitions, mut bytes) = (Vec::new(), 0);
+        for _ in 0..PAGES_MAX {
+            let (id, reply) = self.ask(TOOLS_LIST, params.clone().into()).await?;
+            let read = self.gate.readers.with_parser(|parser| {
+                list::filter(parser, reply.body.to_vec(), &id, self.era, |_| false)
+            });
+            let Ok(ListReply::Tools(page)) = read else {
+                return Err(Refusal::ListUnreadable);
+            };
+            definitions.extend(page.definitions);
+            if self.left_out.is_empty() {
+                self.left_out = page.left_out;
+            }
+            let Some(cursor) = particulars(&reply.body)
+                .next_cursor
+                .filter(|cursor| cursor != "")
+            else {
+                return Ok((definitions, PageExtent::WHOLE));
+            };
+            params.insert("cursor".to_owned(), cursor);
+            bytes += reply.body.len();
+            if bytes > self.gate.limits.reply_bytes {
+                break;
+            }
+        }
+        Ok((
+            definitions,
+            PageExtent {
+                is_last: false,
+                ..PageExtent::WHOLE
+            },
+        ))
+    }
+
+    /// Finds the server's era, and gives the parameters that each request needs there.
+    async fn begin(&mut self) -> Result<serde_json::Map<String, Value>, Refusal> {
+        let hello = json!({
+            "protocolVersion": Version::V2025_11_25.name(),
+            "capabilities": capabilities(),
+            "clientInfo": client_info(),
+        });
+        let begun = match self.ask("initialize", hello).await {
+            Ok((_, reply)) => particulars(&reply.body).protocol_version.zip(Some(reply)),
+            Err(Refusal::UpstreamBroken(Trouble::Failed { .. })) => None,
+            Err(refusal) => return Err(refusal),
+        };
+        let Some((version, reply)) = begun else {
+            let version = Version::V2026_07_28.name();
+            (self.era, self.version) = (Era::Modern, Some(HeaderValue::from_static(version)));
+            let meta = json!({
+                "io.modelcontextprotocol/protocolVersion": version,
+                "io.modelcontextprotocol/clientCapabilities": capabilities(),
+                "io.modelcontextprotocol/clientInfo": client_info(),
+            });
+            return Ok([("_meta".to_owned(), meta)].into_iter().collect());
+        };
+        let sealed = reply
+            .headers
+            .get(SESSION_ID)
+            .and_then(|id| id.to_str().ok());
+        self.session = sealed.and_then(|id| {
+            self.gate
+                .sessions
+                .key
+                .open(id, self.grant.id, self.grant.server)
+        });
+        self.version = HeaderValue::try_from(version).ok();
+        let begins =
+            self.message(&json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }))?;
+        self.send(CallContent::Message(begins)).await?;
+        Ok(serde_json::Map::new())
+    }
+
+    async fn ask(&mut self, method: &str, params: Value) -> Result<(Id, Reply), Refusal> {
+        self.sent += 1;
+        let request =
+            json!({ "jsonrpc": "2.0", "id": self.sent, "method": method, "params": params });
+        let request = self.message(&request)?;
+        let id = request.id().cloned().ok_or(Refusal::ListUnreadable)?;
+        let reply = self.send(CallContent::Message(request)).await?;
+        // Where `initialize` is unknown the server is of a later version, which is no failure.
+        let error = failure::rpc_error(&reply.body)
+            .filter(|(code, _)| method == TOOLS_LIST || *code != METHOD_NOT_FOUND);
+        self.error = self.error.take().or(error);
+        Ok((id, reply))
+    }
+
+    fn message(&self, message: &Value) -> Result<Box<Message>, Refusal> {
+        let read = self
+            .gate
+            .readers
+            .with_reader(|reader| reader.read(message.to_string().into_bytes()));
+        read.map(Box::new)
+            .map_err(|_odd_cursor| Refusal::ListUnreadable)
+    }
+
+    async fn send(&self, content: CallContent) -> Result<Reply, Refusal> {
+        let mut headers = HeaderMap::from_iter([
+            (ACCEPT, JSON),
+            (USER_AGENT, HeaderValue::from_static("tollbook-inventory")),
+        ]);
+        headers.extend(
+            self.version
+                .clone()
+                .map(|version| (PROTOCOL_VERSION, version)),
+        );
+        if self.era == Era::Modern {
+            headers.insert("mcp-method", HeaderValue::from_static(TOOLS_LIST));
+        }
+        let sender = Sender {
+            headers,
+            session: self.session.clone(),
+            from: None,
+            received: self.gate.clock.moment(),
+        };
+        let call = Call::new(
+            content,
+            CallKind::Passing,
+            Wire {
+                era: self.era,
+                version: None,
+            },
+            sender,
+        );
+        let (mut answer, _pending) = Answer::pair();
+        Box::pin(forward::pass(self.gate, &self.grant, call, &mut answer)).await
+    }
+}

@@ -1,0 +1,191 @@
+//! Servers that are programs: each session is a process of this machine, spoken with line by line
+//! over its stdin and stdout. To the call's way it looks like a server behind HTTP, so that one
+//! order of steps, and one way of following replies, serves both.
+//!
+//! Who may run what: only an administrator names a program, only the node's own configuration
+//! lets it run any, and `tollbook confine` starts it with less than the node itself may do.
+//!
+//! Servers of 2024-11-05 behind HTTP are kept the same way (`events.rs`): they too have one stream
+//! for all answers.
+
+mod child;
+mod children;
+mod faults;
+mod hide_dir;
+mod legacy_sse;
+mod request_ids;
+mod routing;
+mod sandbox;
+mod settings;
+mod transport;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollbook_state::command::{GrantId, ServerId};
+
+pub use self::child::SentMessage;
+pub(crate) use self::children::{Backend, Children, Handled};
+pub use self::children::{IDLE_CHECK_EVERY, Means};
+pub use self::legacy_sse::Events;
+pub use self::sandbox::{Confine, ConfineError, check_landlock, confine};
+pub use self::settings::{ProgramMode, Programs};
+pub use self::transport::one_line;
+use crate::secret::{HeaderError, SecretError, Template};
+
+/// What an administrator made a server of.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Program {
+    /// The program and its arguments; never empty.
+    command: Vec<String>,
+    environment: Vec<(String, Template)>,
+    writes: Vec<PathBuf>,
+}
+
+type Allows = dyn Fn(&str) -> bool + Send + Sync;
+
+/// Whether a server may ask this of its client. What a policy says of it is decided elsewhere.
+#[derive(Clone)]
+pub struct MayAsk(Option<Arc<Allows>>);
+
+impl std::fmt::Debug for MayAsk {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("MayAsk(..)")
+    }
+}
+
+impl MayAsk {
+    /// By method.
+    pub fn by(allows: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(allows)))
+    }
+
+    /// No request of a server is let through.
+    pub fn nothing() -> Self {
+        Self(None)
+    }
+
+    fn allows(&self, method: &str) -> bool {
+        self.0.as_ref().is_some_and(|allows| allows(method))
+    }
+}
+
+/// For whom a process runs. Nobody else's messages reach it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProcessOwner {
+    /// Whose it is.
+    pub grant: GrantId,
+    /// Of which server.
+    pub server: ServerId,
+    /// A changed definition is another program.
+    pub revision: u64,
+}
+
+/// Why a definition is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProgramError {
+    /// A reference to a credential.
+    #[error("variable `{name}` cannot be used")]
+    Credential {
+        /// Which variable.
+        name: String,
+        /// Why not.
+        source: HeaderError,
+    },
+    /// A folder that may be written to.
+    #[error("`{}` is not an absolute path", path.display())]
+    Folder {
+        /// What was given.
+        path: PathBuf,
+    },
+    /// Nothing to run.
+    #[error("no program is named; give it after `--`")]
+    Nothing,
+    /// A NUL somewhere.
+    #[error("a word of the command holds a NUL")]
+    Nul,
+    /// Not a variable's name.
+    #[error("`{name}` is no environment variable's name")]
+    Variable {
+        /// What was given.
+        name: String,
+    },
+}
+
+/// Why a program takes no message.
+#[derive(Debug, thiserror::Error)]
+pub enum ProgramFailure {
+    /// A credential that it needs.
+    #[error("a credential of the program is missing")]
+    Credential(#[source] SecretError),
+    /// It ended again and again before it answered anything.
+    #[error(
+        "the program ended {times} times before it answered; tried again in {} s",
+        left.as_secs()
+    )]
+    Fails {
+        /// In a row.
+        times: u32,
+        /// Until then.
+        left: Duration,
+    },
+    /// As many run as may.
+    #[error("{processes} programs are busy, which is the limit")]
+    Full {
+        /// `[programs] processes`.
+        processes: usize,
+    },
+    /// The configuration allows none.
+    #[error("this node runs no programs; see `[programs] mode`")]
+    Off,
+    /// The system does not start it.
+    #[error("the program does not start")]
+    Start(#[source] std::io::Error),
+}
+
+impl Program {
+    /// Variables, and what their values are made of.
+    pub(crate) fn environment(&self) -> &[(String, Template)] {
+        &self.environment
+    }
+
+    /// Reads a definition, as the book has it.
+    pub(crate) fn new(
+        command: &[String],
+        environment: &[(String, String)],
+        writes: &[String],
+    ) -> Result<Self, ProgramError> {
+        if command.first().is_none_or(String::is_empty) {
+            return Err(ProgramError::Nothing);
+        }
+        if command.iter().chain(writes).any(|word| word.contains('\0')) {
+            return Err(ProgramError::Nul);
+        }
+        let variable = |(name, reference): &(String, String)| {
+            let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+            if name.is_empty() || !name.bytes().all(plain) {
+                return Err(ProgramError::Variable { name: name.clone() });
+            }
+            let value = Template::parse(reference);
+            let value = value.map_err(|source| ProgramError::Credential {
+                name: name.clone(),
+                source,
+            })?;
+            Ok((name.clone(), value))
+        };
+        let folder = |path: &String| {
+            let path = PathBuf::from(path);
+            if path.is_absolute() {
+                Ok(path)
+            } else {
+                Err(ProgramError::Folder { path })
+            }
+        };
+        Ok(Self {
+            command: command.to_vec(),
+            environment: environment.iter().map(variable).collect::<Result<_, _>>()?,
+            writes: writes.iter().map(folder).collect::<Result<_, _>>()?,
+        })
+    }
+}

@@ -1,0 +1,573 @@
+//! One process of a program, from its start to its end.
+//!
+//! What is certain: a line is written before the admit deadline or not at all, and whole or not at
+//! all, however often those who wait for it give up. After its first byte the message may have run.
+
+use std::collections::VecDeque;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response, StatusCode};
+use parking_lot::{Mutex, MutexGuard};
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::AsyncRead;
+use tokio::process::{ChildStderr, ChildStdout, Command};
+use tokio::sync::mpsc;
+use tokio_util::codec::{AnyDelimiterCodec, AnyDelimiterCodecError, FramedRead};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use tollbook_mcp::{Era, Id, sse};
+
+use super::faults::ProgramFaults;
+use super::routing::{LineRoute, OPEN_MAX, OpenQuestion, ProgramMessage, Routing};
+use super::transport::InputChannel;
+use super::{MayAsk, ProcessOwner};
+use crate::clock::{Clock, Moment};
+use crate::headers::JSON;
+use crate::headers::SESSION_ID;
+use crate::mask::SecretMask;
+use crate::pool;
+use crate::secret::SentCredentials;
+use crate::{Broken, NotSent, ReplyBody, within};
+
+/// For a program to end once its stdin is closed. Then it is told to.
+const ENDS_WITHIN: Duration = Duration::from_secs(1);
+/// For a program to take the gate's own word: that nobody waits for an answer, or an answer.
+const MENTION_WITHIN: Duration = Duration::from_secs(5);
+/// After so long without a word the answer begins as a stream of events, which can be kept alive
+/// on its way to the client.
+const EVENTS_BEGIN_AFTER: Duration = Duration::from_secs(15);
+/// What a program says on stderr: lines that are kept, and bytes of one.
+const LAST_WORDS: usize = 8;
+const WORDS_BYTES_MAX: usize = 512;
+/// For them to be read once it has ended.
+const LAST_WORDS_WAIT: Duration = Duration::from_millis(100);
+/// Shown for a credential that a program repeats.
+const HIDDEN: &str = "***";
+
+/// A running process, as those see it who speak with it.
+#[derive(Debug)]
+pub(super) struct Child {
+    /// Its legacy session; a modern process has none.
+    pub(super) session: String,
+    pub(super) holder: ProcessOwner,
+    pub(super) era: Era,
+    /// Cancelled when it is to end, and once it has.
+    pub(super) end: CancellationToken,
+    clock: Clock,
+    way: InputChannel,
+    /// Removes its credentials from its messages.
+    mask: Option<Arc<SecretMask>>,
+    routing: Mutex<Routing>,
+    used: Mutex<Moment>,
+    failed: AtomicBool,
+    /// Kept credentials that it was begun with.
+    carried: OnceLock<SentCredentials>,
+    /// A credential has another value by now: it gets no new call.
+    outdated: AtomicBool,
+}
+
+/// What a process is started with.
+pub(super) struct ChildStart<'a> {
+    pub(super) command: Command,
+    pub(super) session: String,
+    pub(super) holder: ProcessOwner,
+    pub(super) era: Era,
+    pub(super) clock: Clock,
+    pub(super) line_bytes: usize,
+    /// Values that must not be shown, whatever the program says.
+    pub(super) secrets: Vec<String>,
+    pub(super) mask: Option<Arc<SecretMask>>,
+    pub(super) tasks: &'a TaskTracker,
+    pub(super) faults: Arc<ProgramFaults>,
+}
+
+/// A message whose first byte is gone. Dropped before its answer, the program is told that nobody
+/// waits; the request may have run.
+#[derive(Debug)]
+pub struct SentMessage {
+    awaited: Option<Awaited>,
+    /// Whether this is the question by which a program's era is found out.
+    discovers: bool,
+    opens: bool,
+    clock: Clock,
+}
+
+/// A question's messages, until its answer.
+#[derive(Debug)]
+struct Awaited {
+    child: Arc<Child>,
+    /// What the program calls the question.
+    number: u64,
+    messages: mpsc::Receiver<ProgramMessage>,
+    is_done: bool,
+}
+
+/// The body of a process's reply: a message at hand, or events as they come.
+#[derive(Debug)]
+struct ProgramReply {
+    first: Option<Bytes>,
+    rest: Rest,
+}
+
+#[derive(Debug)]
+enum Rest {
+    Answer(Awaited),
+    Listener(mpsc::Receiver<ProgramMessage>),
+    Nothing,
+}
+
+impl Child {
+    /// What is spoken with this way, until `end`.
+    pub(super) fn new(
+        session: String,
+        holder: ProcessOwner,
+        era: Era,
+        end: CancellationToken,
+        (way, mask): (InputChannel, Option<Arc<SecretMask>>),
+        clock: Clock,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            session,
+            holder,
+            era,
+            end,
+            clock,
+            way,
+            mask,
+            routing: Mutex::new(Routing::new(era)),
+            used: Mutex::new(clock.moment()),
+            failed: AtomicBool::new(false),
+            carried: OnceLock::new(),
+            outdated: AtomicBool::new(false),
+        })
+    }
+
+    /// Notes the kept credentials that it was begun with.
+    pub(super) fn begun_with(&self, carried: SentCredentials) {
+        self.carried.get_or_init(|| carried);
+    }
+
+    /// The kept credentials that it was begun with.
+    pub(super) fn carried(&self) -> &[(String, u64)] {
+        self.carried.get().map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether these are the values that it was begun with. If not, it ends with its calls.
+    pub(super) fn is_current(&self, kept: &[(String, u64)]) -> bool {
+        let is_current = self.carried() == kept;
+        self.outdated.fetch_or(!is_current, Ordering::Relaxed);
+        is_current
+    }
+
+    /// Whether it is to end once nobody waits for it.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.outdated.load(Ordering::Relaxed)
+    }
+
+    /// Starts a process. Its tasks run on `tasks` and end with it.
+    pub(super) fn start(start: ChildStart<'_>) -> std::io::Result<Arc<Self>> {
+        let ChildStart {
+            mut command,
+            session,
+            holder,
+            era,
+            clock,
+            line_bytes,
+            secrets,
+            mask,
+            tasks,
+            faults,
+        } = start;
+        let mut process = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()?;
+        let gone = || std::io::Error::from(std::io::ErrorKind::BrokenPipe);
+        let stdin = process.stdin.take().ok_or_else(gone)?;
+        let stdout = process.stdout.take().ok_or_else(gone)?;
+        let stderr = process.stderr.take().ok_or_else(gone)?;
+        let end = CancellationToken::new();
+        let way = InputChannel::to(stdin, end.clone(), clock, tasks);
+        let child = Self::new(session, holder, era, end, (way, mask), clock);
+        let kept = Arc::clone(&child);
+        tasks.spawn(async move {
+            let gone = CancellationToken::new();
+            let mut words = VecDeque::new();
+            let hear = async {
+                let late = async {
+                    gone.cancelled().await;
+                    tokio::time::sleep(LAST_WORDS_WAIT).await;
+                };
+                tokio::select! {
+                    () = hear(stderr, (kept.mask.as_deref(), &secrets), &mut words) => {}
+                    () = late => {}
+                }
+            };
+            let keep = async {
+                let ended = kept.keep(process, stdout, line_bytes).await;
+                gone.cancel();
+                ended
+            };
+            let (ended, ()) = tokio::join!(keep, hear);
+            if let Some(status) = ended {
+                let words = words.into_iter().collect::<Vec<_>>().join(" | ");
+                tracing::warn!(status, words, "a server's program ended by itself");
+                let words = Some(&*words).filter(|words| !words.is_empty());
+                let words = words.unwrap_or("nothing");
+                faults.note(holder, format!("its process ended; stderr: {words}"));
+            }
+        });
+        Ok(child)
+    }
+
+    /// Takes what the process writes until it ends, or ends it. Gives how it ended by itself.
+    async fn keep(
+        &self,
+        mut process: tokio::process::Child,
+        stdout: ChildStdout,
+        line_bytes: usize,
+    ) -> Option<String> {
+        let by_itself = tokio::select! {
+            () = self.read(stdout, line_bytes) => true,
+            () = self.end.cancelled() => false,
+        };
+        let works = self.is_over();
+        self.failed.store(by_itself && !works, Ordering::Relaxed);
+        if tokio::time::timeout(ENDS_WITHIN, process.wait())
+            .await
+            .is_err()
+            && let Some(pid) = process.id().and_then(|pid| i32::try_from(pid).ok())
+            && let Some(pid) = Pid::from_raw(pid)
+        {
+            // Only asked: killed, it could not end what the program has started.
+            kill_process(pid, Signal::TERM).unwrap_or_default();
+        }
+        let status = process.wait().await;
+        by_itself
+            .then(|| status.map_or_else(|error| error.to_string(), |status| status.to_string()))
+    }
+
+    /// Nothing more comes. Whoever waits hears so; whether it has ever answered.
+    pub(super) fn is_over(&self) -> bool {
+        // Closes a program's stdin, which is how it is asked to end.
+        self.end.cancel();
+        let mut routing = self.routing();
+        routing.end();
+        routing.has_answered
+    }
+
+    /// Gives a message of the server to who waits for it.
+    pub(super) fn hear(&self, mut message: Bytes) {
+        if let Some(mask) = &self.mask {
+            message = mask.message(message);
+        }
+        let taken = self.routing().take(message);
+        match taken {
+            LineRoute::Answered(answer) => self.mention(&answer),
+            LineRoute::Nothing => {
+                tracing::debug!("a server wrote a message that belongs to no request");
+            }
+            LineRoute::Placed => {}
+        }
+    }
+
+    /// Takes what the process writes until it closes its stdout.
+    async fn read(&self, stdout: ChildStdout, line_bytes: usize) {
+        let mut lines = split(stdout, line_bytes);
+        loop {
+            match lines.next().await {
+                Some(Ok(line)) => {
+                    let line = Bytes::copy_from_slice(line.trim_ascii_end());
+                    if !line.is_empty() {
+                        self.hear(line);
+                    }
+                }
+                // Most likely an answer, whose client would wait for it until the call's deadline.
+                Some(Err(error)) => {
+                    tracing::warn!(%error, "a server's program wrote what cannot be read");
+                    return;
+                }
+                None => return,
+            }
+        }
+    }
+
+    /// Whether it is a process of this machine.
+    pub(super) fn is_process(&self) -> bool {
+        matches!(self.way, InputChannel::Lines(_))
+    }
+
+    /// Whether it ended before it had answered anything.
+    pub(super) fn has_failed(&self) -> bool {
+        self.failed.load(Ordering::Relaxed)
+    }
+
+    /// Whether a question can be asked.
+    pub(super) fn has_room(&self) -> bool {
+        !self.end.is_cancelled() && self.routing().has_room()
+    }
+
+    /// Decides from here on what the server may ask while nobody listens.
+    pub(super) fn go_by(&self, may_ask: MayAsk) {
+        self.routing().go_by(may_ask);
+    }
+
+    /// Since when nobody has asked it anything; none: somebody waits for it right now.
+    pub(super) fn idle_since(&self) -> Option<Moment> {
+        let idle = self.routing().is_idle();
+        idle.then(|| *self.used.lock())
+    }
+
+    /// Writes a request, and gives what will answer it.
+    pub(crate) async fn ask(
+        self: &Arc<Self>,
+        id: Id,
+        method: &str,
+        body: &[u8],
+        by: Moment,
+    ) -> Result<SentMessage, NotSent> {
+        let asked = self.routing().ask(id, method, body);
+        let Some(OpenQuestion {
+            number,
+            body,
+            messages,
+        }) = asked
+        else {
+            return Err(if self.end.is_cancelled() {
+                NotSent::HandedBack { connections: 1 }
+            } else {
+                NotSent::PoolFull {
+                    connections: OPEN_MAX,
+                }
+            });
+        };
+        // From here on dropped, it takes the question back.
+        let mut awaited = Awaited {
+            child: Arc::clone(self),
+            number,
+            messages,
+            is_done: false,
+        };
+        if let Err(unsent) = self.tell(&body, by).await {
+            awaited.is_done = true;
+            self.routing().take_back(number);
+            return Err(unsent);
+        }
+        Ok(SentMessage {
+            awaited: Some(awaited),
+            discovers: method == "server/discover",
+            opens: method == "initialize",
+            clock: self.clock,
+        })
+    }
+
+    /// Writes a notification, or the answer to a question of the server's own.
+    pub(super) async fn note(&self, body: &[u8], by: Moment) -> Result<SentMessage, NotSent> {
+        let notice = self.routing().notice(body);
+        if let Some(notice) = notice {
+            self.tell(&notice, by).await?;
+        }
+        Ok(SentMessage {
+            awaited: None,
+            discovers: false,
+            opens: false,
+            clock: self.clock,
+        })
+    }
+
+    /// All that answers no question, from here on.
+    pub(super) fn listen(&self) -> Response<ReplyBody> {
+        let listener = self.routing().listen();
+        let messages = ProgramReply {
+            first: None,
+            rest: Rest::Listener(listener),
+        };
+        events(messages, self.clock)
+    }
+
+    async fn tell(&self, body: &[u8], by: Moment) -> Result<(), NotSent> {
+        *self.used.lock() = self.clock.moment();
+        self.way.tell(body, by, &self.end, self.clock).await
+    }
+
+    /// Tells the server what nobody waits to hear of.
+    fn mention(&self, body: &[u8]) {
+        let by = self.clock.moment().after(MENTION_WITHIN);
+        self.way.mention(body, by);
+    }
+
+    fn routing(&self) -> MutexGuard<'_, Routing> {
+        self.routing.lock()
+    }
+}
+
+/// Keeps the last lines of stderr, without credentials. Here short values are hidden too, since
+/// nothing depends on this text.
+async fn hear(
+    stderr: ChildStderr,
+    (mask, secrets): (Option<&SecretMask>, &[String]),
+    words: &mut VecDeque<String>,
+) {
+    let mut lines = split(stderr, WORDS_BYTES_MAX);
+    loop {
+        match lines.next().await {
+            Some(Ok(line)) => {
+                let mut line = String::from_utf8_lossy(&line).into_owned();
+                for secret in secrets {
+                    line = line.replace(secret, HIDDEN);
+                }
+                if let Some(mask) = mask {
+                    line = String::from_utf8_lossy(&mask.message(line.into())).into_owned();
+                }
+                if words.len() >= LAST_WORDS {
+                    words.pop_front();
+                }
+                words.push_back(line);
+            }
+            Some(Err(AnyDelimiterCodecError::MaxChunkLengthExceeded)) => {
+                drop(lines.next().await);
+            }
+            Some(Err(AnyDelimiterCodecError::Io(_))) | None => return,
+        }
+    }
+}
+
+fn split<R: AsyncRead + Unpin>(from: R, bytes: usize) -> FramedRead<R, AnyDelimiterCodec> {
+    let codec = AnyDelimiterCodec::new_with_max_length(b"\n".to_vec(), b"\n".to_vec(), bytes);
+    FramedRead::new(from, codec)
+}
+
+impl Drop for Awaited {
+    /// Only a courtesy to the program: what must happen to the call is decided elsewhere.
+    fn drop(&mut self) {
+        if self.is_done || !self.child.routing().give_up(self.number) {
+            return;
+        }
+        let number = self.number;
+        let params = format!(r#"{{"requestId":{number}}}"#);
+        let cancelled =
+            format!(r#"{{"jsonrpc":"2.0","method":"notifications/cancelled","params":{params}}}"#);
+        self.child.mention(cancelled.as_bytes());
+    }
+}
+
+impl SentMessage {
+    /// The reply's head, by `deadline`.
+    pub(crate) async fn response(self, deadline: Moment) -> Result<Response<ReplyBody>, Broken> {
+        let Some(mut awaited) = self.awaited else {
+            return Ok(plain(StatusCode::ACCEPTED, Bytes::new(), self.clock));
+        };
+        let silent = self.clock.moment().after(EVENTS_BEGIN_AFTER);
+        let first = within(self.clock, silent.min(deadline), awaited.messages.recv()).await;
+        let session = awaited.child.session.clone();
+        let mut response = match first {
+            Err(_late) if silent < deadline => {
+                let messages = ProgramReply {
+                    first: None,
+                    rest: Rest::Answer(awaited),
+                };
+                events(messages, self.clock)
+            }
+            Err(_late) => return Err(Broken::TimedOut),
+            Ok(None) => return Err(Broken::Ended),
+            Ok(Some(ProgramMessage::Event(first, _room))) => {
+                let messages = ProgramReply {
+                    first: Some(sse::frame(&first).into()),
+                    rest: Rest::Answer(awaited),
+                };
+                events(messages, self.clock)
+            }
+            Ok(Some(ProgramMessage::Last(answer))) => {
+                awaited.is_done = true;
+                let status = match awaited.child.era {
+                    Era::Modern => status_of(&answer, self.discovers),
+                    Era::Legacy => StatusCode::OK,
+                };
+                plain(status, answer, self.clock)
+            }
+        };
+        if self.opens
+            && let Ok(session) = HeaderValue::try_from(session)
+        {
+            response.headers_mut().insert(SESSION_ID, session);
+        }
+        Ok(response)
+    }
+}
+
+/// The status that goes with a program's answer in the modern era, where errors of the protocol
+/// have their own. To `server/discover` any other error is one of an older revision: over HTTP that
+/// is told by the status, and clients go on to `initialize`.
+fn status_of(answer: &[u8], discovers: bool) -> StatusCode {
+    let answer: serde_json::Value = serde_json::from_slice(answer).unwrap_or_default();
+    let Some(error) = answer.get("error") else {
+        return StatusCode::OK;
+    };
+    match error.get("code").and_then(serde_json::Value::as_i64) {
+        Some(-32_022..=-32_020) => StatusCode::BAD_REQUEST,
+        _ if discovers => StatusCode::BAD_REQUEST,
+        Some(-32_601) => StatusCode::NOT_FOUND,
+        Some(_) | None => StatusCode::OK,
+    }
+}
+
+fn events(messages: ProgramReply, clock: Clock) -> Response<ReplyBody> {
+    let mut response = Response::new(ReplyBody::of_program(messages, clock));
+    let kind = HeaderValue::from_static("text/event-stream");
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response
+}
+
+/// A reply that is whole.
+pub(super) fn plain(status: StatusCode, body: Bytes, clock: Clock) -> Response<ReplyBody> {
+    let has_body = !body.is_empty();
+    let messages = ProgramReply {
+        first: Some(body).filter(|_| has_body),
+        rest: Rest::Nothing,
+    };
+    let mut response = Response::new(ReplyBody::of_program(messages, clock));
+    *response.status_mut() = status;
+    if has_body {
+        response.headers_mut().insert(CONTENT_TYPE, JSON);
+    }
+    response
+}
+
+impl pool::Messages for ProgramReply {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        if let Some(first) = self.first.take() {
+            return Poll::Ready(Some(first));
+        }
+        let next = match &mut self.rest {
+            Rest::Answer(awaited) => awaited.messages.poll_recv(context),
+            Rest::Listener(messages) => messages.poll_recv(context),
+            Rest::Nothing => return Poll::Ready(None),
+        };
+        next.map(|message| match message? {
+            ProgramMessage::Event(line, _room) => Some(sse::frame(&line).into()),
+            ProgramMessage::Last(line) => {
+                if let Rest::Answer(awaited) = &mut self.rest {
+                    awaited.is_done = true;
+                }
+                self.rest = Rest::Nothing;
+                Some(sse::frame(&line).into())
+            }
+        })
+    }
+
+    fn is_done(&self) -> bool {
+        self.first.is_none() && matches!(self.rest, Rest::Nothing)
+    }
+}
+
+#[cfg(test)]
+mod tests;

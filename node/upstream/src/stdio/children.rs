@@ -1,0 +1,582 @@
+//! All servers that this node keeps for sessions: who gets which, how many there are, and when they
+//! end.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, Method, Response, StatusCode};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::process::Command;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use uuid::Uuid;
+
+use tollbook_mcp::inspect::{ServerMessage, inspect};
+use tollbook_mcp::{Era, Version};
+use tollbook_state::command::ServerId;
+
+use super::child::{Child, ChildStart, SentMessage, plain};
+use super::faults::ProgramFaults;
+use super::legacy_sse::Events;
+use super::sandbox::shared_folder;
+use super::transport::{InputChannel, Posts};
+use super::{MayAsk, ProcessOwner, Program, ProgramFailure};
+use crate::clock::{Clock, Moment};
+use crate::headers::{PROTOCOL_VERSION, SESSION_ID};
+use crate::mask::SecretMask;
+use crate::secret::{Reference, SecretError, SecretValue, Secrets, SentCredentials};
+use crate::stdio::{ProgramMode, Programs};
+use crate::{NotSent, Outgoing, Pool, ReplyBody};
+
+/// To who speaks without having begun a session.
+const UNINITIALIZED: &str = "Bad Request: Server not initialized";
+/// For a server's stream of events to open, which it may have to be started for: as long as clients
+/// wait for `initialize`.
+const OPENS_WITHIN: Duration = Duration::from_secs(60);
+/// Between two looks for processes that nobody uses.
+pub const IDLE_CHECK_EVERY: Duration = Duration::from_secs(5);
+/// The longest wait after a program that ends before it answers.
+const RESTART_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// What a program's own files are in, below the node's directory.
+const FOLDER: &str = "programs";
+/// Also where an upgrade has put another file in its place.
+const THIS_PROGRAM: &str = "/proc/self/exe";
+/// Processes of one grant: nobody takes all places.
+const OF_ONE_GRANT_MAX: usize = 16;
+/// Of the node's environment, what a program gets beside its own.
+const PASSED_ON: [&str; 4] = ["PATH", "LANG", "LC_ALL", "TZ"];
+
+/// What is kept for a session.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Backend<'a> {
+    /// A stream of events.
+    Events(&'a Events),
+    /// A process.
+    Program(&'a Program),
+}
+
+impl<'a> Backend<'a> {
+    /// What it needs of elsewhere.
+    fn references(self) -> Box<dyn Iterator<Item = &'a Reference> + Send + 'a> {
+        match self {
+            Self::Events(events) => {
+                let fixed = events.fixed.iter();
+                let fixed = fixed.flat_map(|one| one.value().references());
+                Box::new(fixed.chain(events.target.references()))
+            }
+            Self::Program(program) => {
+                let values = program.environment.iter();
+                Box::new(values.flat_map(|(_, value)| value.references()))
+            }
+        }
+    }
+}
+
+/// What a message to a program comes to.
+#[derive(Debug)]
+pub(crate) enum Handled {
+    /// The gate's own answer, in the place of a server's.
+    Answered(Response<ReplyBody>),
+    /// It is with the program.
+    Sent(SentMessage),
+}
+
+/// What servers are reached and started with.
+#[derive(Debug)]
+pub struct Means {
+    /// Values of credentials, by reference.
+    pub secrets: Secrets,
+    /// Connections to servers.
+    pub pool: Pool,
+    /// The node's time.
+    pub clock: Clock,
+    /// Tasks that the stop of the node waits for.
+    pub tasks: TaskTracker,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Children {
+    settings: Programs,
+    /// Longest line of a program.
+    line_bytes: usize,
+    /// The node's directory, which programs must not read.
+    private: PathBuf,
+    secrets: Secrets,
+    pool: Pool,
+    clock: Clock,
+    tasks: TaskTracker,
+    all: Mutex<ChildTable>,
+    pub(crate) faults: Arc<ProgramFaults>,
+}
+
+#[derive(Debug, Default)]
+struct ChildTable {
+    running: Vec<Arc<Child>>,
+    /// Programs that end before they answer, by server and revision.
+    failing: HashMap<(ServerId, u64), Failing>,
+    closed: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Failing {
+    times: u32,
+    until: Moment,
+}
+
+impl Children {
+    /// None yet.
+    pub(crate) fn new(settings: Programs, line_bytes: usize, given: &Path, means: Means) -> Self {
+        let Means {
+            secrets,
+            pool,
+            clock,
+            tasks,
+        } = means;
+        let private = given.canonicalize();
+        let private = private.unwrap_or_else(|_| given.to_owned());
+        if settings.mode == ProgramMode::Confined
+            && let Some(folder) = shared_folder(&private)
+            && !can_hide(&private)
+        {
+            let folder = folder.display();
+            tracing::warn!(
+                %folder,
+                "servers' programs do not see what is made in this folder after they start; give \
+                 the node's directory a folder that holds nothing else"
+            );
+        }
+        Self {
+            settings,
+            line_bytes,
+            private,
+            secrets,
+            pool,
+            clock,
+            tasks,
+            all: Mutex::default(),
+            faults: Arc::default(),
+        }
+    }
+
+    /// Whether this node runs programs.
+    pub(crate) fn mode(&self) -> ProgramMode {
+        self.settings.mode
+    }
+
+    /// Gives a request to the server that is kept for it, which may have to be started. `may_ask`
+    /// is the holder's as of now.
+    pub(crate) async fn send(
+        &self,
+        kept: Backend<'_>,
+        (holder, may_ask): (ProcessOwner, MayAsk),
+        outgoing: Outgoing,
+        by: Moment,
+        carried: &mut SentCredentials,
+    ) -> Result<Handled, NotSent> {
+        *carried = self.kept(kept, &holder).map_err(NotSent::Secret)?;
+        let Outgoing {
+            method,
+            headers,
+            body,
+        } = outgoing;
+        let text = |name| headers.get(name)?.to_str().ok();
+        let session = text(SESSION_ID);
+        let version = text(PROTOCOL_VERSION).and_then(Version::of);
+        let era = version.map_or(Era::Legacy, Version::era);
+        if era == Era::Modern {
+            if method != Method::POST {
+                return Err(refused(StatusCode::METHOD_NOT_ALLOWED, ""));
+            }
+            return match kept {
+                // A dual-era client falls back on it.
+                Backend::Events(_) => Err(refused(StatusCode::BAD_REQUEST, UNINITIALIZED)),
+                Backend::Program(program) => {
+                    self.ask_modern(program, holder, (&body, by), carried).await
+                }
+            };
+        }
+        let Some(session) = session else {
+            return match inspect(&body) {
+                ServerMessage::Request { id, method } if method == "initialize" => {
+                    let (child, by) = self.begin(kept, holder, &headers, by).await?;
+                    child.begun_with(carried.clone());
+                    child.go_by(may_ask);
+                    child.ask(id, &method, &body, by).await.map(Handled::Sent)
+                }
+                ServerMessage::Notification { .. }
+                | ServerMessage::Request { .. }
+                | ServerMessage::Response(_)
+                | ServerMessage::Rubbish(_) => Err(refused(StatusCode::BAD_REQUEST, UNINITIALIZED)),
+            };
+        };
+        let Some(child) = self.find(|child| child.holder == holder && child.session == session)
+        else {
+            return Err(NotSent::NoSession);
+        };
+        // The client begins another session, by the new value.
+        if !child.is_current(carried) && method != Method::DELETE {
+            return Err(NotSent::NoSession);
+        }
+        child.go_by(may_ask);
+        if method == Method::DELETE {
+            child.end.cancel();
+            return Ok(Handled::Answered(plain(
+                StatusCode::NO_CONTENT,
+                Bytes::new(),
+                self.clock,
+            )));
+        }
+        if method == Method::GET {
+            return Ok(Handled::Answered(child.listen()));
+        }
+        match inspect(&body) {
+            ServerMessage::Request { id, method } => {
+                child.ask(id, &method, &body, by).await.map(Handled::Sent)
+            }
+            ServerMessage::Notification { .. }
+            | ServerMessage::Response(_)
+            | ServerMessage::Rubbish(_) => child.note(&body, by).await.map(Handled::Sent),
+        }
+    }
+
+    /// Begins a session of the former versions; with until when its first request may take.
+    async fn begin(
+        &self,
+        kept: Backend<'_>,
+        holder: ProcessOwner,
+        headers: &HeaderMap,
+        by: Moment,
+    ) -> Result<(Arc<Child>, Moment), NotSent> {
+        let events = match kept {
+            Backend::Events(events) => events,
+            Backend::Program(program) => {
+                return Ok((self.start(program, holder, Era::Legacy).await?, by));
+            }
+        };
+        // Nothing was decided that could grow old: only this client waits.
+        let now = self.clock.moment();
+        let secrets = (&self.secrets, &holder.grant);
+        let mut used = Vec::new();
+        let headers = events.headers(headers, secrets, &mut used).await?;
+        let child = self.open(events, (headers, used), holder, now.after(OPENS_WITHIN));
+        Ok((child.await?, self.clock.moment().after(by.left(now))))
+    }
+
+    /// Kept credentials as of now, with their versions.
+    fn kept(
+        &self,
+        kept: Backend<'_>,
+        holder: &ProcessOwner,
+    ) -> Result<SentCredentials, SecretError> {
+        let references = kept.references().filter(|reference| reference.is_kept());
+        let versions = references.map(|reference| {
+            let version = self.secrets.kept(&holder.grant, reference)?.version;
+            Ok((reference.name().to_owned(), version))
+        });
+        versions.collect()
+    }
+
+    /// Without sessions any process of the holder's will do that has room.
+    async fn ask_modern(
+        &self,
+        program: &Program,
+        holder: ProcessOwner,
+        (body, by): (&[u8], Moment),
+        carried: &[(String, u64)],
+    ) -> Result<Handled, NotSent> {
+        let ServerMessage::Request { id, method } = inspect(body) else {
+            // The protocol has no others from a client over HTTP.
+            return Ok(Handled::Answered(plain(
+                StatusCode::ACCEPTED,
+                Bytes::new(),
+                self.clock,
+            )));
+        };
+        let theirs = |child: &Child| child.holder == holder && child.era == Era::Modern;
+        let may_take = |child: &Child| theirs(child) && child.is_current(carried);
+        let child = match self.find(|child| may_take(child) && child.has_room()) {
+            Some(child) => child,
+            None => {
+                let child = self.start(program, holder, Era::Modern).await?;
+                child.begun_with(carried.to_vec());
+                child
+            }
+        };
+        child.ask(id, &method, body, by).await.map(Handled::Sent)
+    }
+
+    /// Ends all, and starts no more.
+    pub(crate) fn close(&self) {
+        let mut all = self.all();
+        all.closed = true;
+        for child in all.running.drain(..) {
+            child.end.cancel();
+        }
+    }
+
+    /// Ends those that nobody has used for long, and those whose grant or server is no more as it
+    /// was.
+    pub(crate) fn look_after(&self, is_live: impl Fn(&ProcessOwner) -> bool) {
+        let now = self.clock.moment();
+        for child in &self.all().running {
+            let since = child.idle_since();
+            let is_over =
+                |since: Moment| child.is_outdated() || since.after(self.settings.idle) <= now;
+            let unused = since.is_some_and(is_over);
+            if unused || !is_live(&child.holder) {
+                child.end.cancel();
+            }
+        }
+        self.all().forget_ended(now);
+    }
+
+    async fn start(
+        &self,
+        program: &Program,
+        holder: ProcessOwner,
+        era: Era,
+    ) -> Result<Arc<Child>, NotSent> {
+        let started = self.spawn(program, holder, era).await;
+        if let Err(NotSent::Program(failure)) = &started {
+            self.faults.note(holder, crate::with_causes(failure));
+        }
+        started
+    }
+
+    async fn spawn(
+        &self,
+        program: &Program,
+        holder: ProcessOwner,
+        era: Era,
+    ) -> Result<Arc<Child>, NotSent> {
+        if self.settings.mode == ProgramMode::Off {
+            return Err(ProgramFailure::Off.into());
+        }
+        let mut credentials = Vec::with_capacity(program.environment.len());
+        let mut used = Vec::new();
+        for (name, value) in &program.environment {
+            let value = self.secrets.variable(value, &holder.grant, &mut used).await;
+            credentials.push((name.as_str(), value.map_err(ProgramFailure::Credential)?));
+        }
+        let command = self.command(program, holder, &credentials)?;
+        let mut secrets: Vec<String> = used.iter().flat_map(SecretValue::pieces).collect();
+        // The longest first, or a short one inside it would leave the rest of it readable.
+        secrets.sort_by_key(|secret| Reverse(secret.len()));
+        let session = Uuid::new_v4().simple().to_string();
+        let now = self.clock.moment();
+        let mut all = self.all();
+        all.forget_ended(now);
+        if all.closed {
+            return Err(NotSent::Closed);
+        }
+        if let Some(Failing { times, until }) = all.failing.get(&(holder.server, holder.revision))
+            && *until > now
+        {
+            let (times, left) = (*times, until.left(now));
+            return Err(ProgramFailure::Fails { times, left }.into());
+        }
+        let is_process = |child: &Child| child.is_process();
+        all.make_room(holder, is_process, self.settings.processes)?;
+        let child = Child::start(ChildStart {
+            command,
+            session,
+            holder,
+            era,
+            clock: self.clock,
+            line_bytes: self.line_bytes,
+            secrets,
+            mask: SecretMask::of(&used),
+            tasks: &self.tasks,
+            faults: Arc::clone(&self.faults),
+        });
+        let child = child.map_err(ProgramFailure::Start)?;
+        all.running.push(Arc::clone(&child));
+        Ok(child)
+    }
+
+    /// Opens a stream for a session.
+    async fn open(
+        &self,
+        events: &Events,
+        (headers, mut used): (HeaderMap, Vec<SecretValue>),
+        holder: ProcessOwner,
+        by: Moment,
+    ) -> Result<Arc<Child>, NotSent> {
+        let clock = self.clock;
+        let noted = (&mut Vec::new(), &mut used);
+        let target = events.target.filled(&self.secrets, &holder.grant, noted);
+        let target = target.map_err(NotSent::Secret)?;
+        let way = (&self.pool, &*target);
+        let opened = events.open(way, headers, self.line_bytes, clock, by);
+        let opened = opened.await?;
+        let end = CancellationToken::new();
+        let way = InputChannel::Posts(Arc::new(Posts {
+            pool: self.pool.clone(),
+            target: opened.endpoint,
+            headers: opened.headers,
+            clock,
+            tasks: self.tasks.clone(),
+            end: end.clone(),
+        }));
+        let session = Uuid::new_v4().simple().to_string();
+        let child = Child::new(
+            session,
+            holder,
+            Era::Legacy,
+            end,
+            (way, SecretMask::of(&used)),
+            clock,
+        );
+        let mut all = self.all();
+        all.forget_ended(clock.moment());
+        if all.closed {
+            return Err(NotSent::Closed);
+        }
+        // Each stream holds a connection, and messages need some too.
+        let of_server = |child: &Child| !child.is_process() && child.holder.server == holder.server;
+        all.make_room(holder, of_server, self.pool.connections() / 2)?;
+        all.running.push(Arc::clone(&child));
+        drop(all);
+        self.tasks.spawn(opened.stream.follow(Arc::clone(&child)));
+        Ok(child)
+    }
+
+    /// The launcher's command line. Its environment has nothing of the node's that a program should
+    /// not have.
+    fn command(
+        &self,
+        program: &Program,
+        holder: ProcessOwner,
+        credentials: &[(&str, OsString)],
+    ) -> Result<Command, ProgramFailure> {
+        let own = self
+            .private
+            .join(FOLDER)
+            .join(Uuid::from_bytes(holder.server.0).to_string());
+        let mut folder = DirBuilder::new();
+        let made = folder.recursive(true).mode(0o700).create(own.join("tmp"));
+        made.map_err(ProgramFailure::Start)?;
+        let mut command = Command::new(THIS_PROGRAM);
+        command.env_clear().current_dir(&own);
+        for name in PASSED_ON {
+            if let Some(value) = std::env::var_os(name) {
+                command.env(name, value);
+            }
+        }
+        command.env("HOME", &own).env("TMPDIR", own.join("tmp"));
+        for (name, value) in credentials {
+            command.env(name, value);
+        }
+        command.arg("confine").arg("--own").arg(&own);
+        command.arg("--private").arg(&self.private);
+        command
+            .arg("--memory")
+            .arg(self.settings.memory.to_string());
+        if self.settings.mode == ProgramMode::Unconfined {
+            command.arg("--unconfined");
+        }
+        for folder in &program.writes {
+            command.arg("--write").arg(folder);
+        }
+        command.arg("--").args(&program.command);
+        Ok(command)
+    }
+
+    fn find(&self, wanted: impl Fn(&Child) -> bool) -> Option<Arc<Child>> {
+        let all = self.all();
+        let mut running = all.running.iter();
+        let found = running.find(|child| !child.end.is_cancelled() && wanted(child));
+        found.map(Arc::clone)
+    }
+
+    fn all(&self) -> MutexGuard<'_, ChildTable> {
+        self.all.lock()
+    }
+}
+
+/// Whether this system lets `tollbook confine` hide the node's directory.
+fn can_hide(private: &Path) -> bool {
+    let mut confine = std::process::Command::new(THIS_PROGRAM);
+    confine.arg("confine").arg("--own").arg(private);
+    confine.arg("--private").arg(private);
+    confine.args(["--memory", "0", "--can-hide", "--", "true"]);
+    let output = confine.stdin(Stdio::null()).output();
+    output.is_ok_and(|output| output.status.success())
+}
+
+/// What a server behind HTTP would say, in the words of the protocol's own: clients know them.
+fn refused(status: StatusCode, text: &'static str) -> NotSent {
+    NotSent::Refused {
+        status: status.as_u16(),
+        text,
+    }
+}
+
+impl ChildTable {
+    /// Ends the one of its kind that nobody has asked for the longest time, where there are too
+    /// many: whoever comes now needs it more.
+    fn make_room(
+        &mut self,
+        holder: ProcessOwner,
+        is_alike: impl Fn(&Child) -> bool,
+        processes: usize,
+    ) -> Result<(), ProgramFailure> {
+        let alike = |child: &&Arc<Child>| is_alike(child);
+        let theirs = |child: &&Arc<Child>| child.holder.grant == holder.grant;
+        let all = || self.running.iter().filter(alike);
+        let of_one = all().filter(theirs).count() >= OF_ONE_GRANT_MAX;
+        if !of_one && all().count() < processes {
+            return Ok(());
+        }
+        let idle = |child: &Arc<Child>| Some((child.idle_since()?, Arc::clone(child)));
+        let may_go = all().filter(|child| !of_one || theirs(child));
+        let oldest = may_go.filter_map(idle).min_by_key(|(since, _)| *since);
+        let Some((_, oldest)) = oldest else {
+            return Err(ProgramFailure::Full { processes });
+        };
+        oldest.end.cancel();
+        self.running.retain(|child| !Arc::ptr_eq(child, &oldest));
+        Ok(())
+    }
+
+    /// Processes that ended; and for how long a program that always does is left alone.
+    fn forget_ended(&mut self, now: Moment) {
+        let Self {
+            running, failing, ..
+        } = self;
+        running.retain(|child| {
+            if !child.end.is_cancelled() {
+                return true;
+            }
+            let program = (child.holder.server, child.holder.revision);
+            if child.has_failed() {
+                let times = failing
+                    .get(&program)
+                    .map_or(1, |f| f.times.saturating_add(1));
+                let wait = Duration::from_secs(1_u64 << times.min(6)).min(RESTART_PAUSE_MAX);
+                let until = now.after(wait);
+                failing.insert(program, Failing { times, until });
+            } else {
+                failing.remove(&program);
+            }
+            false
+        });
+        // A program that is not asked for any more need not be remembered.
+        failing.retain(|_, failing| failing.until.after(RESTART_PAUSE_MAX) > now);
+    }
+}
+
+impl From<ProgramFailure> for NotSent {
+    fn from(failure: ProgramFailure) -> Self {
+        Self::Program(failure)
+    }
+}

@@ -1,0 +1,572 @@
+//! Whose a message is. A program writes one stream of lines for everybody who asked it something,
+//! and only answers name their question; the rest is placed here.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, inspect};
+use tollbook_mcp::methods::TOOLS_LIST;
+use tollbook_mcp::{Era, Id, reply};
+
+use super::MayAsk;
+use super::request_ids::{IdPositions, number, reworded};
+
+/// Questions that one process has at once.
+pub(super) const OPEN_MAX: usize = 256;
+/// Questions whose progress can still be told, also after their answer: a task goes on.
+const PROGRESS_MAX: usize = 2 * OPEN_MAX;
+/// Messages for nobody yet that are kept; the oldest goes first.
+const KEPT_MAX: usize = 64;
+/// Messages of one question that wait for a slow client, and KiB of all that wait in one process.
+/// Beyond either they are dropped, so that one client cannot hold up the others, nor a program fill
+/// the node's memory; an answer has a place of its own.
+const WAITING_MAX: usize = 256;
+const WAITING_KIB_MAX: usize = 16 << 10;
+
+/// Something that the program wrote.
+#[derive(Debug)]
+pub(super) enum ProgramMessage {
+    /// On the way to the answer, or to nobody's question; and the room that it takes.
+    Event(Bytes, OwnedSemaphorePermit),
+    /// The answer.
+    Last(Bytes),
+}
+
+/// What becomes of a line of the program's.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum LineRoute {
+    /// The gate answers it with this: nobody else is there to do so.
+    Answered(Vec<u8>),
+    /// It was no message, or nobody's answer.
+    Nothing,
+    /// Somebody gets it, or the next who listens does.
+    Placed,
+}
+
+/// A request that the program has not answered.
+#[derive(Debug)]
+struct PendingRequest {
+    /// As the program knows it.
+    number: u64,
+    /// As its client does.
+    id: Id,
+    /// Whether a question of the program's own could concern it: a list is read whole, and nobody
+    /// can be asked anything meanwhile.
+    may_ask: bool,
+    events: mpsc::Sender<ProgramMessage>,
+    last: mpsc::OwnedPermit<ProgramMessage>,
+}
+
+/// A request that can be written.
+#[derive(Debug)]
+pub(super) struct OpenQuestion {
+    pub(super) number: u64,
+    /// With the number in the place of the client's words.
+    pub(super) body: Bytes,
+    pub(super) messages: mpsc::Receiver<ProgramMessage>,
+}
+
+/// Who waits for what of one process.
+#[derive(Debug)]
+pub(super) struct Routing {
+    /// Only in the legacy one may servers ask.
+    era: Era,
+    /// In the order they were asked.
+    open: Vec<PendingRequest>,
+    /// Questions so far; the last one's number.
+    count: u64,
+    /// What clients call the progress of their questions, by number.
+    progress: VecDeque<(u64, String)>,
+    /// A question was given up, so that an error without an id could be for that one.
+    gave_up: bool,
+    /// Decides which questions of the program's own may wait for somebody. None: none may.
+    may_ask: MayAsk,
+    /// Who takes what is nobody's.
+    listener: Option<mpsc::Sender<ProgramMessage>>,
+    kept: VecDeque<(Bytes, OwnedSemaphorePermit)>,
+    room: Arc<Semaphore>,
+    /// The program has given an answer: it works.
+    pub(super) has_answered: bool,
+    ended: bool,
+}
+
+impl Routing {
+    /// Nobody waits for anything yet.
+    pub(super) fn new(era: Era) -> Self {
+        Self {
+            era,
+            open: Vec::new(),
+            count: 0,
+            progress: VecDeque::new(),
+            gave_up: false,
+            may_ask: MayAsk::nothing(),
+            listener: None,
+            kept: VecDeque::new(),
+            room: Arc::new(Semaphore::new(WAITING_KIB_MAX)),
+            has_answered: false,
+            ended: false,
+        }
+    }
+
+    /// Whether a question can be asked.
+    pub(super) fn has_room(&self) -> bool {
+        !self.ended && self.open.len() < OPEN_MAX
+    }
+
+    /// Whether nothing is asked and nobody listens.
+    pub(super) fn is_idle(&self) -> bool {
+        self.open.is_empty() && self.listener().is_none()
+    }
+
+    /// What may be asked from here on.
+    pub(super) fn go_by(&mut self, may_ask: MayAsk) {
+        self.may_ask = may_ask;
+    }
+
+    /// Notes a question that is about to be written. None: there is no room.
+    pub(crate) fn ask(&mut self, id: Id, method: &str, body: &[u8]) -> Option<OpenQuestion> {
+        if !self.has_room() {
+            return None;
+        }
+        self.count += 1;
+        let number = self.count;
+        let word = number.to_string();
+        let names = IdPositions::of(body);
+        let parts = names.id.into_iter().chain(names.token);
+        let mut parts: Vec<_> = parts.map(|part| (part, &*word)).collect();
+        let asked = reworded(body, &mut parts);
+        if let Some(token) = names.token {
+            if self.progress.len() >= PROGRESS_MAX {
+                self.progress.pop_front();
+            }
+            self.progress.push_back((number, token.get().to_owned()));
+        }
+        let (events, messages) = mpsc::channel(WAITING_MAX);
+        let last = events.clone().try_reserve_owned();
+        let last = last.expect("a channel that nobody has used has room");
+        self.open.push(PendingRequest {
+            number,
+            id,
+            may_ask: self.era == Era::Legacy && method != TOOLS_LIST,
+            events,
+            last,
+        });
+        Some(OpenQuestion {
+            number,
+            body: asked,
+            messages,
+        })
+    }
+
+    /// A client's notification as the program understands it. None: it cancels a request that the
+    /// program knows nothing of, or is done with.
+    pub(super) fn notice(&self, body: &[u8]) -> Option<Bytes> {
+        let Some(part) = IdPositions::of(body).cancelled else {
+            return Some(Bytes::copy_from_slice(body));
+        };
+        let mut open = self.open.iter().rev();
+        let question = open.find(|open| open.id.token() == part.get())?;
+        let word = question.number.to_string();
+        Some(reworded(body, &mut [(part, &word)]))
+    }
+
+    /// Forgets a question that was not written. True: it was open.
+    pub(super) fn take_back(&mut self, number: u64) -> bool {
+        let before = self.open.len();
+        self.open.retain(|open| open.number != number);
+        self.open.len() < before
+    }
+
+    /// Waits no longer for the answer to a question. True: it was open.
+    pub(super) fn give_up(&mut self, number: u64) -> bool {
+        let was_open = self.take_back(number);
+        self.gave_up |= was_open;
+        was_open
+    }
+
+    /// From here on this one takes what is nobody's, and what was kept so far. Who listened before
+    /// hears its stream end.
+    pub(super) fn listen(&mut self) -> mpsc::Receiver<ProgramMessage> {
+        let (events, messages) = mpsc::channel(WAITING_MAX);
+        for (line, room) in self.kept.drain(..) {
+            // There is a place for all that is kept.
+            drop(events.try_send(ProgramMessage::Event(line, room)));
+        }
+        if !self.ended {
+            self.listener = Some(events);
+        }
+        messages
+    }
+
+    /// The program has ended: whoever waits hears so.
+    pub(super) fn end(&mut self) {
+        self.ended = true;
+        self.open.clear();
+        self.listener = None;
+        self.kept.clear();
+    }
+
+    /// Places a line of the program's.
+    pub(super) fn take(&mut self, line: Bytes) -> LineRoute {
+        match inspect(&line) {
+            ServerMessage::Response(answer) => self.answer(&answer, &line),
+            ServerMessage::Notification { .. } => {
+                self.place(line, false);
+                LineRoute::Placed
+            }
+            // Whether the other side is there, the gate can say itself, and at once.
+            ServerMessage::Request { id, method } if method == "ping" => {
+                let id = id.token();
+                let alive = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{{}}}}"#);
+                LineRoute::Answered(alive.into())
+            }
+            ServerMessage::Request { id, method } => {
+                let is_heard = self.listener().is_some() || self.newest(true).is_some();
+                if !is_heard && !self.lets_through(&method) {
+                    return LineRoute::Answered(reply::method_denied(&id, &method).body);
+                }
+                self.place(line, true);
+                LineRoute::Placed
+            }
+            ServerMessage::Rubbish(_) => LineRoute::Nothing,
+        }
+    }
+
+    fn lets_through(&self, method: &str) -> bool {
+        self.era == Era::Legacy && self.may_ask.allows(method)
+    }
+
+    fn listener(&self) -> Option<&mpsc::Sender<ProgramMessage>> {
+        self.listener.as_ref().filter(|to| !to.is_closed())
+    }
+
+    /// The last question that a message of the program's own may concern.
+    fn newest(&self, asks: bool) -> Option<&PendingRequest> {
+        self.open.iter().rev().find(|open| open.may_ask || !asks)
+    }
+
+    fn answer(&mut self, answer: &RpcResponse, line: &Bytes) -> LineRoute {
+        let at = match &answer.id {
+            Some(id) => {
+                let number = number(id.token());
+                let is_it = |open: &PendingRequest| Some(open.number) == number;
+                self.open.iter().position(is_it)
+            }
+            // For a message that the program could not read: only with one open is it known whose.
+            None => (self.open.len() == 1 && !self.gave_up).then_some(0),
+        };
+        let Some(at) = at else {
+            return LineRoute::Nothing;
+        };
+        self.has_answered |= answer.class != ResponseClass::RpcError;
+        let question = self.open.remove(at);
+        let answer = match IdPositions::of(line).id {
+            Some(part) => reworded(line, &mut [(part, question.id.token())]),
+            None => line.clone(),
+        };
+        question.last.send(ProgramMessage::Last(answer));
+        LineRoute::Placed
+    }
+
+    /// A message that answers nothing: to the question that it names, else to the newest that it
+    /// may concern, else to who listens, else it is kept.
+    fn place(&mut self, line: Bytes, asks: bool) {
+        let (named, line) = self.in_clients_words(line);
+        let open = match named {
+            Some(number) => self.open.iter().find(|open| open.number == number),
+            None => self.newest(asks),
+        };
+        let whose = open.map(|open| &open.events).or_else(|| self.listener());
+        let kib = u32::try_from(line.len() >> 10)
+            .unwrap_or(u32::MAX)
+            .saturating_add(1);
+        let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(kib) else {
+            tracing::warn!("a client reads slower than its server writes; messages are dropped");
+            return;
+        };
+        let Some(events) = whose else {
+            return self.keep(line, room);
+        };
+        if let Err(TrySendError::Closed(ProgramMessage::Event(line, room))) =
+            events.try_send(ProgramMessage::Event(line, room))
+        {
+            self.keep(line, room);
+        }
+    }
+
+    /// The question that a message names, and the message as that question's client has to read it.
+    fn in_clients_words(&self, line: Bytes) -> (Option<u64>, Bytes) {
+        let names = IdPositions::of(&line);
+        let told = names.progress.and_then(|part| {
+            let number = number(part.get())?;
+            let (_, token) = self.progress.iter().find(|(known, _)| *known == number)?;
+            Some((number, part, token.clone()))
+        });
+        let told = told.or_else(|| {
+            let part = names.subscription?;
+            let number = number(part.get())?;
+            let open = self.open.iter().find(|open| open.number == number)?;
+            let token = open.id.token();
+            // As the program writes it: some make a text of a number.
+            let is_made_text = part.get().starts_with('"') && !token.starts_with('"');
+            let token = if is_made_text {
+                format!("\"{token}\"")
+            } else {
+                token.to_owned()
+            };
+            Some((number, part, token))
+        });
+        match told {
+            Some((number, part, token)) => (Some(number), reworded(&line, &mut [(part, &token)])),
+            None => (None, line),
+        }
+    }
+
+    fn keep(&mut self, line: Bytes, room: OwnedSemaphorePermit) {
+        if self.kept.len() >= KEPT_MAX {
+            self.kept.pop_front();
+        }
+        self.kept.push_back((line, room));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(text: &str) -> Id {
+        let ServerMessage::Request { id, .. } =
+            inspect(format!(r#"{{"id":{text},"method":"x"}}"#).as_bytes())
+        else {
+            panic!("{text} is an id");
+        };
+        id
+    }
+
+    fn asked(routing: &mut Routing, method: &str, body: &str) -> OpenQuestion {
+        let asked = routing.ask(id("1"), method, body.as_bytes());
+        asked.expect("room")
+    }
+
+    fn call(routing: &mut Routing, of: &str, token: &str) -> OpenQuestion {
+        let meta = format!(r#"{{"_meta":{{"progressToken":{token}}}}}"#);
+        let body = format!(r#"{{"id":{of},"method":"tools/call","params":{meta}}}"#);
+        let asked = routing.ask(id(of), "tools/call", body.as_bytes());
+        asked.expect("room")
+    }
+
+    fn say(routing: &mut Routing, line: &str) -> LineRoute {
+        routing.take(Bytes::copy_from_slice(line.as_bytes()))
+    }
+
+    fn result(number: u64) -> String {
+        format!(r#"{{"id":{number},"result":{{}}}}"#)
+    }
+
+    /// The next message that is no answer.
+    fn event(messages: &mut mpsc::Receiver<ProgramMessage>) -> Option<Bytes> {
+        match messages.try_recv() {
+            Ok(ProgramMessage::Event(line, _room)) => Some(line),
+            Ok(ProgramMessage::Last(_)) | Err(_) => None,
+        }
+    }
+
+    fn last(messages: &mut mpsc::Receiver<ProgramMessage>) -> Option<Bytes> {
+        match messages.try_recv() {
+            Ok(ProgramMessage::Last(line)) => Some(line),
+            Ok(ProgramMessage::Event(..)) | Err(_) => None,
+        }
+    }
+
+    /// Two clients of one grant count alike, and share a process.
+    #[test]
+    fn an_answer_goes_to_its_question_with_the_id_that_its_client_gave() {
+        let mut routing = Routing::new(Era::Legacy);
+        let mut one = call(&mut routing, "1", "1");
+        let mut two = call(&mut routing, "1", "1");
+        let mut text = call(&mut routing, r#""é""#, "1");
+        assert!(one.body != two.body);
+        assert_eq!(say(&mut routing, &result(text.number)), LineRoute::Placed);
+        assert_eq!(
+            last(&mut text.messages).expect("its answer"),
+            r#"{"id":"é","result":{}}"#
+        );
+        assert_eq!(say(&mut routing, &result(text.number)), LineRoute::Nothing);
+        assert_eq!(say(&mut routing, &result(99)), LineRoute::Nothing);
+        assert_eq!(
+            say(&mut routing, "Server running on stdio"),
+            LineRoute::Nothing
+        );
+        // Some servers make texts of all ids.
+        let answer = format!(r#"{{"result":{{}},"id":"{}"}}"#, two.number);
+        assert_eq!(say(&mut routing, &answer), LineRoute::Placed);
+        assert_eq!(
+            last(&mut two.messages).expect("its answer"),
+            r#"{"result":{},"id":1}"#
+        );
+        // An error without an id can only be the one question's.
+        assert!(one.messages.try_recv().is_err());
+        let error = r#"{"id":null,"error":{"code":-32700}}"#;
+        assert_eq!(say(&mut routing, error), LineRoute::Placed);
+        assert!(last(&mut one.messages).is_some());
+        assert!(routing.is_idle());
+    }
+
+    #[test]
+    fn progress_goes_to_the_question_that_it_names_also_after_its_answer() {
+        let mut routing = Routing::new(Era::Legacy);
+        let mut one = call(&mut routing, "1", r#""a""#);
+        let mut two = call(&mut routing, "2", r#""a""#);
+        let told = |token: &str| {
+            format!(r#"{{"method":"notifications/progress","params":{{"progressToken":{token}}}}}"#)
+        };
+        let of_one = told(&one.number.to_string());
+        say(&mut routing, &of_one);
+        assert_eq!(event(&mut one.messages).expect("told"), told(r#""a""#));
+        say(&mut routing, &result(one.number));
+        assert!(last(&mut one.messages).is_some());
+        // It began a task, whose progress is for who listens.
+        let mut listener = routing.listen();
+        say(&mut routing, &of_one);
+        assert_eq!(event(&mut listener).expect("told"), told(r#""a""#));
+        assert!(two.messages.try_recv().is_err());
+    }
+
+    #[test]
+    fn a_subscription_is_called_as_its_client_calls_it() {
+        let mut routing = Routing::new(Era::Legacy);
+        let mut one = call(&mut routing, "7", "1");
+        let note = |word: &str| {
+            let meta = format!(r#"{{"io.modelcontextprotocol/subscriptionId":{word}}}"#);
+            format!(r#"{{"method":"notifications/x","params":{{"_meta":{meta}}}}}"#)
+        };
+        for (word, theirs) in [
+            (format!("{}", one.number), "7"),
+            (format!("\"{}\"", one.number), "\"7\""),
+        ] {
+            say(&mut routing, &note(&word));
+            assert_eq!(event(&mut one.messages).expect("told"), note(theirs));
+        }
+    }
+
+    #[test]
+    fn a_question_of_the_program_goes_where_somebody_can_answer_it() {
+        let mut routing = Routing::new(Era::Legacy);
+        routing.go_by(MayAsk::by(|method| method == "roots/list"));
+        let ask = r#"{"id":7,"method":"roots/list"}"#;
+        assert_eq!(say(&mut routing, ask), LineRoute::Placed);
+        let mut listener = routing.listen();
+        assert_eq!(event(&mut listener).expect("kept until now"), ask);
+        let mut one = call(&mut routing, "1", "1");
+        let mut list = asked(
+            &mut routing,
+            TOOLS_LIST,
+            r#"{"id":2,"method":"tools/list"}"#,
+        );
+        assert_eq!(say(&mut routing, ask), LineRoute::Placed);
+        assert_eq!(event(&mut one.messages).expect("the call's"), ask);
+        assert!(list.messages.try_recv().is_err());
+        assert!(listener.try_recv().is_err());
+    }
+
+    #[test]
+    fn a_ping_and_what_nobody_may_hear_are_answered_at_once() {
+        let mut routing = Routing::new(Era::Legacy);
+        let alive = br#"{"jsonrpc":"2.0","id":"p","result":{}}"#.to_vec();
+        let ping = r#"{"id":"p","method":"ping"}"#;
+        assert_eq!(say(&mut routing, ping), LineRoute::Answered(alive.clone()));
+        let ask = r#"{"id":7,"method":"roots/list"}"#;
+        let denied = |taken| match taken {
+            LineRoute::Answered(answer) => String::from_utf8_lossy(&answer).contains("-31001"),
+            LineRoute::Nothing | LineRoute::Placed => false,
+        };
+        assert!(denied(say(&mut routing, ask)), "nothing is let through");
+        // While a list is read nobody can be asked anything.
+        let list = r#"{"id":2,"method":"tools/list"}"#;
+        let mut list = asked(&mut routing, TOOLS_LIST, list);
+        assert!(denied(say(&mut routing, ask)));
+        // On a stream the policy is asked there.
+        drop(routing.listen());
+        assert!(denied(say(&mut routing, ask)), "who listened has gone");
+        let mut listener = routing.listen();
+        assert_eq!(say(&mut routing, ask), LineRoute::Placed);
+        assert_eq!(event(&mut listener).expect("heard"), ask);
+        assert_eq!(say(&mut routing, ping), LineRoute::Answered(alive));
+        assert!(list.messages.try_recv().is_err());
+    }
+
+    /// Nobody could answer: the protocol has no such messages any more.
+    #[test]
+    fn a_modern_server_that_asks_hears_no_at_once() {
+        let mut routing = Routing::new(Era::Modern);
+        routing.go_by(MayAsk::by(|method| method == "roots/list"));
+        let mut one = call(&mut routing, "1", "1");
+        let taken = say(&mut routing, r#"{"id":7,"method":"roots/list"}"#);
+        assert!(matches!(taken, LineRoute::Answered(_)), "{taken:?}");
+        assert!(one.messages.try_recv().is_err());
+    }
+
+    #[test]
+    fn a_question_that_was_given_up_takes_no_place_and_its_answer_is_nobodys() {
+        let mut routing = Routing::new(Era::Legacy);
+        for _ in 0..2 * OPEN_MAX {
+            let gone = call(&mut routing, "1", "1");
+            assert!(routing.give_up(gone.number));
+            assert!(!routing.give_up(gone.number));
+        }
+        let mut next = call(&mut routing, "1", "1");
+        assert_eq!(say(&mut routing, &result(1)), LineRoute::Nothing);
+        let error = r#"{"id":null,"error":{"code":-32700}}"#;
+        assert_eq!(say(&mut routing, error), LineRoute::Nothing, "whose is it?");
+        assert!(next.messages.try_recv().is_err());
+        for _ in 1..OPEN_MAX {
+            call(&mut routing, "1", "1");
+        }
+        assert!(!routing.has_room());
+        assert!(routing.ask(id("1"), "ping", b"{}").is_none());
+        assert!(routing.take_back(next.number));
+        assert!(routing.has_room());
+        routing.end();
+        assert!(!routing.has_room());
+    }
+
+    #[test]
+    fn a_client_cancels_its_own_request_and_no_other() {
+        let mut routing = Routing::new(Era::Legacy);
+        let notice = |id: &str| {
+            format!(r#"{{"method":"notifications/cancelled","params":{{"requestId":{id}}}}}"#)
+        };
+        let first = call(&mut routing, "\"a\"", "1");
+        let cancelled = routing.notice(notice("\"a\"").as_bytes());
+        assert_eq!(cancelled.expect("open"), notice(&first.number.to_string()));
+        let number = notice(&first.number.to_string());
+        assert_eq!(routing.notice(number.as_bytes()), None);
+        let other = br#"{"method":"notifications/initialized"}"#;
+        assert_eq!(routing.notice(other).expect("passes"), &other[..]);
+    }
+
+    #[test]
+    fn a_client_that_takes_nothing_still_gets_its_answer_and_holds_nobody_up() {
+        let mut routing = Routing::new(Era::Legacy);
+        let mut slow = call(&mut routing, "1", "1");
+        let note = r#"{"method":"notifications/message"}"#;
+        for _ in 0..2 * WAITING_MAX {
+            assert_eq!(say(&mut routing, note), LineRoute::Placed);
+        }
+        assert_eq!(say(&mut routing, &result(slow.number)), LineRoute::Placed);
+        let mut all = Vec::new();
+        while let Ok(message) = slow.messages.try_recv() {
+            all.push(message);
+        }
+        assert_eq!(all.len(), WAITING_MAX);
+        assert_eq!(
+            routing.room.available_permits(),
+            WAITING_KIB_MAX - all.len() + 1
+        );
+        assert!(matches!(all.last(), Some(ProgramMessage::Last(_))));
+    }
+}

@@ -1,0 +1,370 @@
+//! `tollbook confine`: starts a program with less than the node may do, and looks after it.
+//!
+//! What it may not: see the node's directory, but for its own folder there; write
+//! anywhere else that was not allowed; signal or trace anything outside; gain rights by what it
+//! runs. It stays the parent of all that the program starts, however that detaches itself, and
+//! ends all of it: when the program ends, when the node says so or is gone, when it takes more
+//! memory or processes than it may, and before it fills the disk that the book is on.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use landlock::{
+    ABI, Access as _, AccessFs, CompatLevel, Compatible as _, PathBeneath, PathFd, Ruleset,
+    RulesetAttr as _, RulesetCreatedAttr as _, RulesetError, Scope,
+};
+use rustix::fs::statvfs;
+use rustix::param::page_size;
+use rustix::process::{
+    Pid, Resource, Rlimit, Signal, WaitOptions, getppid, kill_process, set_child_subreaper,
+    setrlimit, wait,
+};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::hide_dir::hide;
+
+/// Between two looks at what the program takes.
+const USAGE_CHECK_EVERY: Duration = Duration::from_millis(250);
+/// For the program to end when it is told to.
+const PROGRAM_ENDS_WITHIN: Duration = Duration::from_secs(2);
+/// Processes of one program, itself included.
+const PROCESSES_MAX: usize = 256;
+/// Files that it may have open.
+const FILES_MAX: u64 = 4096;
+/// Bytes of one file that it writes.
+const FILE_BYTES_MAX: u64 = 4 << 30;
+/// What every program may write to.
+const DEVICES: [&str; 4] = ["/dev/null", "/dev/full", "/dev/zero", "/dev/tty"];
+
+/// A program, and what it may do.
+#[derive(Debug)]
+pub struct Confine {
+    /// Its own folder
+    pub own: PathBuf,
+    /// The folder that it must not see
+    pub private: PathBuf,
+    /// Bytes of memory
+    pub memory: usize,
+    /// Another folder that it may write to
+    pub writes: Vec<PathBuf>,
+    /// Let it do all that this user may
+    pub unconfined: bool,
+    /// Only say whether the node's directory can be hidden here
+    pub can_hide: bool,
+    /// The program and its arguments
+    pub command: Vec<String>,
+}
+
+/// Why a program is not run, or runs no longer.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfineError {
+    /// The kernel lacks Landlock, or has it off.
+    #[error(
+        "this kernel cannot keep a program from the node's files; use one with Landlock (Linux \
+         5.13), or set `[programs] mode = \"unconfined\"`"
+    )]
+    Kernel(#[source] RulesetError),
+    /// It would open the node's directory.
+    #[error("`{}` holds the node's directory, or is in it; name another", path.display())]
+    Folder {
+        /// What was to be written to.
+        path: PathBuf,
+    },
+    /// Too little is left for the book.
+    #[error("the program filled the disk that the book is on")]
+    Disk,
+    /// Nothing to make up for by other means.
+    #[error("this system does not let a program's view of the files be changed")]
+    Hidden,
+    /// Too much memory.
+    #[error("the program took more than {bytes} bytes of memory")]
+    Memory {
+        /// What it may have.
+        bytes: usize,
+    },
+    /// Too many processes.
+    #[error("the program started more than {PROCESSES_MAX} processes")]
+    Processes,
+    /// The system refuses.
+    #[error("the program does not run")]
+    System(#[from] std::io::Error),
+}
+
+/// Runs the program to its end.
+pub fn confine(confine: &Confine) -> Result<(), ConfineError> {
+    let (program, arguments) = confine
+        .command
+        .split_first()
+        .ok_or(std::io::ErrorKind::NotFound)
+        .map_err(std::io::Error::from)?;
+    let node = getppid();
+    set_child_subreaper(Some(rustix::process::getpid())).map_err(std::io::Error::from)?;
+    for (resource, most) in [
+        (Resource::Core, 0),
+        (Resource::Nofile, FILES_MAX),
+        (Resource::Fsize, FILE_BYTES_MAX),
+    ] {
+        // A lower limit that stands already is as good.
+        let limit = Rlimit {
+            current: Some(most),
+            maximum: Some(most),
+        };
+        setrlimit(resource, limit).unwrap_or_default();
+    }
+    if !confine.unconfined {
+        for path in &confine.writes {
+            // What is not there opens nothing.
+            let real = path.canonicalize().unwrap_or_else(|_| path.clone());
+            if confine.private.starts_with(&real) || real.starts_with(&confine.private) {
+                return Err(ConfineError::Folder { path: path.clone() });
+            }
+        }
+        let hidden = hide(&confine.private, &confine.own)?;
+        if confine.can_hide {
+            return hidden.then_some(()).ok_or(ConfineError::Hidden);
+        }
+        restrict(confine, hidden).map_err(ConfineError::Kernel)?;
+    }
+    let child = Command::new(program).args(arguments).spawn()?;
+    let child = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
+    let child = child
+        .ok_or(std::io::ErrorKind::NotFound)
+        .map_err(std::io::Error::from)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(async {
+        let ended = look_after(child, node, confine).await;
+        end_all(child).await;
+        ended
+    })
+}
+
+/// Checks that this kernel can sandbox stdio servers. Restricts nothing.
+pub fn check_landlock() -> Result<(), ConfineError> {
+    let rules = required_rules().and_then(Ruleset::create);
+    rules.map(drop).map_err(ConfineError::Kernel)
+}
+
+fn required_rules() -> Result<Ruleset, RulesetError> {
+    Ruleset::default()
+        .set_compatibility(CompatLevel::HardRequirement)
+        .handle_access(AccessFs::from_all(ABI::V1))
+}
+
+/// Takes from this process, and all that it starts, what a server's program has no use for: also
+/// the right to mount, by which it would find what is hidden.
+fn restrict(confine: &Confine, hidden: bool) -> Result<(), RulesetError> {
+    // Newer kernels are asked for more, and older ones give what they have.
+    let newest = ABI::V6;
+    let rules = required_rules()?
+        .set_compatibility(CompatLevel::BestEffort)
+        .handle_access(AccessFs::from_all(newest))?
+        .scope(Scope::Signal)?
+        .scope(Scope::AbstractUnixSocket)?
+        .create()?;
+    let reads = if hidden {
+        vec![PathBuf::from("/")]
+    } else {
+        beside(&confine.private)
+    };
+    let devices = DEVICES.iter().map(PathBuf::from);
+    let writes = confine.writes.iter().cloned().chain(devices);
+    let all = reads
+        .into_iter()
+        .map(|path| (path, AccessFs::from_read(newest)))
+        .chain(
+            writes
+                .chain([confine.own.clone()])
+                .map(|path| (path, AccessFs::from_all(newest))),
+        );
+    // What is not there, or cannot be opened by this user, needs no rule.
+    let rule = |(path, access): (PathBuf, _)| {
+        let is_file = path.is_file() || DEVICES.iter().any(|device| path == Path::new(device));
+        let folder = PathFd::new(path).ok()?;
+        let access = if is_file {
+            access & AccessFs::from_file(newest)
+        } else {
+            access
+        };
+        Some(Ok::<_, RulesetError>(PathBeneath::new(folder, access)))
+    };
+    rules.add_rules(all.filter_map(rule))?.restrict_self()?;
+    Ok(())
+}
+
+/// Everything on this machine but `private`: the neighbours of it and of each folder above it.
+/// Landlock knows only what is allowed.
+fn beside(private: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for inner in private.ancestors() {
+        let Some(outer) = inner.parent() else {
+            break;
+        };
+        let entries = fs::read_dir(outer).into_iter().flatten().flatten();
+        found.extend(
+            entries
+                .map(|entry| entry.path())
+                .filter(|path| path != inner),
+        );
+    }
+    found
+}
+
+/// The folder around the node's own, if it holds anything else: what is made there later, a program
+/// does not see where the node's directory cannot be hidden.
+pub(super) fn shared_folder(private: &Path) -> Option<&Path> {
+    let outer = private.parent()?;
+    let mut entries = fs::read_dir(outer).ok()?.flatten();
+    let is_shared = entries.any(|entry| entry.path() != private);
+    is_shared.then_some(outer)
+}
+
+/// Returns when the program is to run no longer; an error says what it did.
+async fn look_after(
+    program: Pid,
+    node: Option<Pid>,
+    confine: &Confine,
+) -> Result<(), ConfineError> {
+    let mut told = signal(SignalKind::terminate())?;
+    let mut children = signal(SignalKind::child())?;
+    let mut looks = tokio::time::interval(USAGE_CHECK_EVERY);
+    loop {
+        tokio::select! {
+            _ = told.recv() => return Ok(()),
+            _ = children.recv() => {}
+            _ = looks.tick() => {
+                let all = family(program);
+                if all.len() > PROCESSES_MAX {
+                    return Err(ConfineError::Processes);
+                }
+                if all.iter().copied().map(memory).sum::<usize>() > confine.memory {
+                    return Err(ConfineError::Memory { bytes: confine.memory });
+                }
+                if is_nearly_full(&confine.own) {
+                    return Err(ConfineError::Disk);
+                }
+            }
+        }
+        // The node is gone: whoever is the parent now wants nothing of the program.
+        if reap(program) || getppid() != node {
+            return Ok(());
+        }
+    }
+}
+
+/// Buries what has ended. True: the program itself is among it.
+fn reap(program: Pid) -> bool {
+    let mut ended = false;
+    while let Ok(Some((pid, _status))) = wait(WaitOptions::NOHANG) {
+        ended |= pid == program;
+    }
+    ended
+}
+
+/// Ends the program and all that it has started.
+async fn end_all(program: Pid) {
+    let begin = tokio::time::Instant::now();
+    loop {
+        reap(program);
+        let all = family(program);
+        if all.is_empty() {
+            return;
+        }
+        let signal = if begin.elapsed() < PROGRAM_ENDS_WITHIN {
+            Signal::TERM
+        } else {
+            Signal::KILL
+        };
+        for pid in all {
+            // An error says that it is gone already.
+            kill_process(pid, signal).unwrap_or_default();
+        }
+        // Those that are told once more have had some time; those that are killed, none.
+        let pause = if signal == Signal::TERM {
+            USAGE_CHECK_EVERY
+        } else {
+            Duration::from_millis(1)
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// All processes below this one. What detaches itself comes back here, since this process takes
+/// in orphans.
+fn family(program: Pid) -> Vec<Pid> {
+    let mut all = Vec::new();
+    let mut parents = vec![rustix::process::getpid()];
+    while let Some(parent) = parents.pop() {
+        let tasks = fs::read_dir(format!("/proc/{}/task", parent.as_raw_nonzero()));
+        for task in tasks.into_iter().flatten().flatten() {
+            let children = fs::read_to_string(task.path().join("children")).unwrap_or_default();
+            for pid in children.split_ascii_whitespace().flat_map(str::parse) {
+                if let Some(pid) = Pid::from_raw(pid) {
+                    all.push(pid);
+                    parents.push(pid);
+                }
+            }
+        }
+    }
+    // A kernel that lists no children still shows the program.
+    if all.is_empty() && fs::exists(format!("/proc/{}", program.as_raw_nonzero())).unwrap_or(false)
+    {
+        all.push(program);
+    }
+    all
+}
+
+/// Bytes that a process has in memory, but for what it shares.
+fn memory(pid: Pid) -> usize {
+    let pages = fs::read_to_string(format!("/proc/{}/statm", pid.as_raw_nonzero()));
+    let pages = pages.unwrap_or_default();
+    let mut pages = pages
+        .split(' ')
+        .map(|field| field.parse::<usize>().unwrap_or_default());
+    let (resident, shared) = (
+        pages.nth(1).unwrap_or_default(),
+        pages.next().unwrap_or_default(),
+    );
+    resident.saturating_sub(shared).saturating_mul(page_size())
+}
+
+/// Whether less is free than the node's own reserve and as much again: the node refuses calls
+/// below its reserve, and a program must not bring it there.
+fn is_nearly_full(own: &Path) -> bool {
+    let Ok(disk) = statvfs(own) else {
+        return false;
+    };
+    let reserve = (disk.f_blocks / 20)
+        .saturating_mul(disk.f_frsize)
+        .min(1 << 30);
+    disk.f_bavail.saturating_mul(disk.f_frsize) < reserve.saturating_mul(2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn everything_is_beside_a_folder_but_itself_and_what_it_is_in() {
+        let home = tempfile::tempdir().expect("a folder");
+        let private = home.path().join("one/node");
+        for folder in ["one/node/keys", "one/other", "two"] {
+            fs::create_dir_all(home.path().join(folder)).expect("a folder");
+        }
+        let found = beside(&private);
+        for seen in [
+            home.path().join("one/other"),
+            home.path().join("two"),
+            "/proc".into(),
+        ] {
+            assert!(found.contains(&seen), "{}", seen.display());
+        }
+        let hides = |path: &PathBuf| private.starts_with(path) || path.starts_with(&private);
+        assert!(!found.iter().any(hides));
+        assert_eq!(shared_folder(&private), private.parent());
+        assert_eq!(shared_folder(&private.join("keys")), None);
+    }
+}

@@ -1,0 +1,82 @@
+//! The texts of policies' former revisions, so that a denial can be shown beside its rule.
+
+use alloc::string::String;
+
+use super::ConsoleTables;
+use crate::audit_log::Entry;
+use crate::command::CONSOLE;
+use crate::rows::console::{ConsoleRow, FormerText};
+use crate::rows::{Policy, Row};
+use crate::{State, limits};
+
+impl ConsoleTables {
+    pub(super) fn insert_former(&mut self, former: FormerText) -> ConsoleRow {
+        let row = ConsoleRow::Former(former.name.clone(), former.revision);
+        self.former
+            .insert((former.name.clone(), former.revision), former);
+        row
+    }
+}
+
+impl State {
+    /// The text of a former revision, if it is still kept.
+    #[must_use]
+    pub fn former_text(&self, name: &str, revision: u64) -> Option<&str> {
+        Some(&self.console.former.get(&(name.into(), revision))?.text)
+    }
+
+    pub(crate) fn keep_former(
+        &mut self,
+        entry: &mut Entry,
+        Policy {
+            name,
+            revision,
+            text,
+            ..
+        }: Policy,
+    ) {
+        if self.version() < CONSOLE {
+            return;
+        }
+        self.forget_former(entry, &name, revision.saturating_sub(limits::FORMER_TEXTS));
+        let replaced = entry.t;
+        entry.touch(Row::Console(self.console.insert_former(FormerText {
+            name,
+            revision,
+            text,
+            replaced,
+        })));
+        let bytes: usize = self
+            .console
+            .former
+            .values()
+            .map(|former| former.text.len())
+            .sum();
+        let mut excess = bytes.saturating_sub(limits::FORMER_TEXTS_BYTES);
+        if excess == 0 {
+            return;
+        }
+        let mut by_age: alloc::vec::Vec<_> = self
+            .console
+            .former
+            .iter()
+            .map(|(key, former)| (former.replaced, key.clone(), former.text.len()))
+            .collect();
+        by_age.sort_unstable();
+        for (_, (name, revision), bytes) in by_age {
+            if excess == 0 {
+                break;
+            }
+            self.forget_former(entry, &name, revision);
+            excess = excess.saturating_sub(bytes);
+        }
+    }
+
+    /// Forgets a policy's texts up to this revision.
+    pub(crate) fn forget_former(&mut self, entry: &mut Entry, name: &str, last: u64) {
+        let old = (String::from(name), 0)..=(String::from(name), last);
+        for ((name, revision), _) in self.console.former.extract_if(old, |_, _| true) {
+            entry.touch(Row::Console(ConsoleRow::Former(name, revision)));
+        }
+    }
+}

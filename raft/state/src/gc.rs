@@ -1,0 +1,220 @@
+//! What nothing needs any more goes, some of it with each entry: so a state that has filled up for
+//! years shrinks without one long step. Every replica forgets the same with the same entry.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use crate::State;
+use crate::audit_log::Entry;
+use crate::command::{GrantId, Micros};
+use crate::evidence::day_of;
+use crate::grants::AdminChange;
+use crate::limits;
+use crate::rows::{Grant, Row, Sweep};
+use crate::text;
+
+impl Grant {
+    /// From when on it is over, as far as is known now.
+    pub(crate) fn end(&self) -> Option<Micros> {
+        self.revoked_at.or(self.expires)
+    }
+}
+
+impl State {
+    /// Before the entry has its own effects.
+    pub(crate) fn forget(&mut self, entry: &mut Entry) {
+        self.forget_counters(entry);
+        self.forget_rounds(entry);
+        self.forget_requests(entry);
+        self.forget_sums(entry);
+        self.forget_changes(entry);
+        self.forget_tickets(entry);
+        self.forget_day_keys(entry);
+        if self.head.is_some() {
+            self.forget_sign_ins(entry);
+            let before = Micros(entry.t.0.saturating_sub(limits::GRANT_KEEP_US));
+            self.forget_grants(entry, before, limits::FORGET_GRANTS);
+        }
+    }
+
+    /// Forgets up to `most` grants that ended at or before `before`, the first to end first.
+    pub(crate) fn forget_grants(&mut self, entry: &mut Entry, before: Micros, most: usize) {
+        // Few wait for what is missing to them, and not for long.
+        let ended = self
+            .ended
+            .iter()
+            .take(limits::FORGET_GRANTS.saturating_mul(4));
+        let ended = ended.take_while(|(end, _)| *end <= before);
+        let ended = ended.filter(|(_, id)| self.is_done_with(id));
+        let ended: BTreeSet<GrantId> = ended.map(|(_, id)| *id).take(most).collect();
+        if ended.is_empty() {
+            return;
+        }
+        // Its late outcome would have a number that the grant no longer counts.
+        let settled = self.settled.values();
+        let settled = settled.filter(|settled| ended.contains(&settled.grant));
+        let settled: Vec<_> = settled.map(|settled| settled.call).collect();
+        for call in settled {
+            self.forget_settled(entry, &call);
+        }
+        for id in ended {
+            self.forget_grant(entry, id);
+        }
+    }
+
+    /// Whether no call of the grant is open, and a census told how many records it has.
+    fn is_done_with(&self, grant: &GrantId) -> bool {
+        self.open_count_of(grant) == 0 && self.gs.get(grant) == self.counted.get(grant)
+    }
+
+    /// With all rows that are the grant's own. Keys of its days stay as long as the records that
+    /// they open, and its counters until their windows end.
+    fn forget_grant(&mut self, entry: &mut Entry, id: GrantId) {
+        let row = Row::Grant(id);
+        let before = self.row_digest(&row);
+        let Some(grant) = self.grants.remove(&id) else {
+            return;
+        };
+        entry.touch(row);
+        if let Some(end) = grant.end() {
+            self.ended.remove(&(end, id));
+        }
+        if self.grant_labels.get(&grant.label) == Some(&id) {
+            self.grant_labels.remove(&grant.label);
+        }
+        if self.gs.remove(&id).is_some() {
+            entry.touch(Row::Gs(id));
+        }
+        if self.counted.remove(&id).is_some() {
+            entry.touch(Row::Counted(id));
+        }
+        self.forget_handles(entry, id);
+        self.forget_rounds_of(entry, id);
+        if !entry.changed.grants.contains(&id) {
+            entry.changed.grants.push(id);
+        }
+        self.change(
+            entry,
+            &AdminChange {
+                actor: "tollbook",
+                action: "grant_remove",
+                target: &text::grant(&id),
+                name: &grant.label,
+                revision: grant.revision,
+                before,
+                after: None,
+            },
+        );
+    }
+
+    /// Goes on with removing keys of days whose records are gone.
+    fn forget_day_keys(&mut self, entry: &mut Entry) {
+        let Some(Sweep { day, upto }) = self.sweep else {
+            return;
+        };
+        let after = upto.map_or(Bound::Unbounded, Bound::Excluded);
+        let keys = self.day_keys.range((after, Bound::Unbounded));
+        let keys: Vec<_> = keys
+            .map(|(key, _)| *key)
+            .take(limits::FORGET_ROWS)
+            .collect();
+        for key in keys.iter().filter(|(_, of)| *of < day) {
+            self.day_keys.remove(key);
+            entry.touch(Row::DayKey(key.0, key.1));
+        }
+        let upto = keys.last().filter(|_| keys.len() == limits::FORGET_ROWS);
+        self.sweep = upto.map(|upto| Sweep {
+            day,
+            upto: Some(*upto),
+        });
+        entry.touch(Row::Sweep);
+    }
+
+    /// Begins to remove the keys of days that no record from `since` on was committed to with.
+    pub(crate) fn sweep_day_keys(&mut self, entry: &mut Entry, since: Micros) {
+        // A call has its key by the day in which it began, and its last record a day later at most.
+        let day = day_of(since).saturating_sub(1);
+        self.sweep = Some(Sweep { day, upto: None });
+        entry.touch(Row::Sweep);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::format;
+    use alloc::string::String;
+    use alloc::vec::Vec;
+
+    use crate::audit_log::{Entry, EntryMeta};
+    use crate::command::{GrantId, GrantPut, LASTING, Micros, ServerId, TokenHash, Upstream};
+    use crate::effects::{Bound, CommandResult};
+    use crate::rows::Server;
+    use crate::{State, limits};
+
+    const SERVER: ServerId = ServerId([7; 16]);
+
+    fn put(n: usize, expires: Option<Micros>) -> GrantPut {
+        let mut id = [b'0'; 12];
+        for (to, digit) in id.iter_mut().zip(format!("{n:012}").bytes()) {
+            *to = digit;
+        }
+        GrantPut {
+            actor: String::new(),
+            grant: GrantId(id),
+            label: format!("{n}"),
+            owner: None,
+            server: SERVER,
+            policy: None,
+            token: TokenHash([9; 32]),
+            not_before: None,
+            expires,
+            expected: 0,
+        }
+    }
+
+    #[test]
+    fn where_no_grant_has_room_the_first_that_ended_goes_before_its_time() {
+        let mut state = State::new();
+        state.cluster.version = LASTING;
+        let server = Server {
+            id: SERVER,
+            name: String::new(),
+            upstream: Upstream::Http {
+                url: String::new(),
+                headers: Vec::new(),
+            },
+            created: Micros(1),
+            revision: 1,
+        };
+        state.servers.insert(SERVER, server);
+        let meta = EntryMeta {
+            term: 1,
+            log_index: 1,
+            node: 1,
+            stamp: None,
+        };
+        let mut add = |n, expires| {
+            let mut entry = Entry::new(meta, Micros(1_000));
+            state.grant_put(&mut entry, put(n, expires))
+        };
+        let made = CommandResult::Put {
+            revision: 1,
+            changed: true,
+        };
+        assert_eq!(add(0, Some(Micros(999))), made);
+        assert_eq!(add(1, Some(Micros(1_001))), made);
+        for n in 2..limits::GRANTS {
+            assert_eq!(add(n, None), made);
+        }
+        assert_eq!(
+            add(limits::GRANTS, None),
+            made,
+            "there was one that had ended"
+        );
+        let full = CommandResult::Full(Bound::Grants);
+        assert_eq!(add(limits::GRANTS + 1, None), full);
+        assert_eq!(format!("{}", Bound::Grants), "262144 grants");
+        assert_eq!(state.grants().count(), limits::GRANTS);
+    }
+}

@@ -1,0 +1,223 @@
+//! The rules of signing in, and who has signed in, was removed, or is allowed again.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use sha2::{Digest as _, Sha256};
+
+use super::{Applying, DONE, OAuthTables, applied, within};
+use crate::audit_log::Entry;
+use crate::command::{GrantId, OAUTH, Person, PersonPut, ServerId, Subject};
+use crate::effects::{Bound, CommandResult, Unauthorised};
+use crate::grants::AdminChange;
+use crate::rows::Row;
+use crate::rows::oauth::{OAuthRow, SignInRules};
+use crate::users::{USER_KEYS, UserKey};
+use crate::{State, limits};
+
+const BARRED: CommandResult = CommandResult::Unauthorised(Unauthorised::Revoked);
+
+impl OAuthTables {
+    pub(super) fn insert_person(&mut self, person: Person) -> OAuthRow {
+        let owner = person.owner.clone();
+        self.groups_bytes = self.groups_bytes.saturating_add(bytes(&person.groups));
+        if let Some(old) = self.people.insert(key(&owner), person) {
+            self.groups_bytes = self.groups_bytes.saturating_sub(bytes(&old.groups));
+        }
+        OAuthRow::Person(owner)
+    }
+}
+
+pub(super) fn key(name: &str) -> (UserKey, String) {
+    (UserKey::of(name), name.into())
+}
+
+fn bytes(groups: &[String]) -> usize {
+    groups
+        .iter()
+        .map(|group| group.len().saturating_add(1))
+        .sum()
+}
+
+impl State {
+    /// The rules of signing in; none: nobody may.
+    #[must_use]
+    pub fn sign_in_rules(&self) -> Option<&SignInRules> {
+        self.oauth.rules.as_ref()
+    }
+
+    /// The user of this name who has signed in, or who was removed. Of two accounts whose names
+    /// differ only in letter case, only the exact spelling finds one.
+    #[must_use]
+    pub fn person(&self, owner: &str) -> Option<&Person> {
+        self.oauth.people.get(&key(owner)).or_else(|| {
+            let mut similar = self.people_of_key(owner);
+            similar.next().filter(|_| similar.next().is_none())
+        })
+    }
+
+    fn people_of_key(&self, owner: &str) -> impl Iterator<Item = &Person> {
+        let (key, is_keyed) = (UserKey::of(owner), self.version() >= USER_KEYS);
+        let from = self.oauth.people.range((key.clone(), String::new())..);
+        from.take_while(move |(found, _)| is_keyed && found.0 == key)
+            .map(|(_, person)| person)
+    }
+
+    /// All of them, by name.
+    pub fn people(&self) -> impl Iterator<Item = &Person> {
+        self.oauth.people.values()
+    }
+
+    /// Whether a grant that there was is revoked. Some time later it is forgotten, too.
+    #[must_use]
+    pub fn is_revoked(&self, grant: &GrantId) -> bool {
+        self.grants
+            .get(grant)
+            .is_none_or(|grant| grant.revoked_at.is_some())
+    }
+
+    pub(super) fn rules_put(&mut self, entry: &mut Entry, actor: &str, text: String) -> Applying {
+        within("rules", text.len(), limits::OAUTH_TEXT_BYTES)?;
+        let digest = |text: &str| -> [u8; 32] { Sha256::digest(text).into() };
+        let old = self.sign_in_rules();
+        let (before, after) = (old.map(|old| digest(&old.text)), Some(digest(&text)));
+        let changed = before != after;
+        let revision = old
+            .map_or(0, |old| old.revision)
+            .saturating_add(changed.into());
+        if changed {
+            self.oauth.rules = Some(SignInRules { text, revision });
+            entry.touch(Row::OAuth(OAuthRow::Rules));
+            let change = AdminChange {
+                actor,
+                action: "sign_in_rules",
+                target: "rules",
+                name: "",
+                revision,
+                before,
+                after,
+            };
+            self.change(entry, &change);
+        }
+        Ok(CommandResult::Put { revision, changed })
+    }
+
+    /// `Unauthorised::Unknown`: the name belongs to another account.
+    pub(super) fn person_put(&mut self, entry: &mut Entry, put: PersonPut) -> Applying {
+        let owner = put.tokens.owner.clone().ok_or(CommandResult::NotFound)?;
+        let mut person = match self.person(&owner) {
+            Some(known) if known.removed => return Err(BARRED),
+            Some(known) if known.subject.as_ref() == Some(&put.subject) => known.clone(),
+            None if self.people_of_key(&owner).next().is_none() => {
+                self.new_person(owner, put.subject)?
+            }
+            Some(_) | None => return Err(CommandResult::Unauthorised(Unauthorised::Unknown)),
+        };
+        self.check_groups(&person, &put.groups)?;
+        if let Some(code) = &put.code {
+            self.check_code(&person, code)?;
+        }
+        applied(self.credential_put(entry, put.tokens))?;
+        (person.groups, person.confirmed) = (put.groups, entry.t);
+        entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+        if let Some(code) = put.code {
+            entry.touch(Row::OAuth(self.oauth.insert_code(code)));
+        }
+        Ok(DONE)
+    }
+
+    fn new_person(&self, owner: String, subject: Subject) -> Result<Person, CommandResult> {
+        within("issuer", subject.issuer.len(), limits::URL_BYTES)?;
+        within("subject", subject.id.len(), limits::ADDRESS_BYTES)?;
+        if self.oauth.people.len() >= limits::PEOPLE {
+            return Err(CommandResult::Full(Bound::People));
+        }
+        // An account that was barred does not come back under another name.
+        let subject = Some(subject);
+        let mut same = self.people().filter(|other| other.subject == subject);
+        if same.any(|other| other.removed || other.grants.values().any(|id| self.is_revoked(id))) {
+            return Err(BARRED);
+        }
+        Ok(Person {
+            owner,
+            subject,
+            ..Person::default()
+        })
+    }
+
+    fn check_groups(&self, person: &Person, groups: &[String]) -> Result<(), CommandResult> {
+        within("groups", bytes(groups), limits::GROUPS_BYTES)?;
+        let more = bytes(groups).saturating_sub(bytes(&person.groups));
+        if self.oauth.groups_bytes.saturating_add(more) > limits::ALL_GROUPS_BYTES {
+            return Err(CommandResult::Full(Bound::Groups));
+        }
+        Ok(())
+    }
+
+    /// Refuses a person who was removed, or whose grant for this server was revoked.
+    pub(super) fn check_unbarred(
+        &self,
+        person: &Person,
+        server: &ServerId,
+    ) -> Result<(), CommandResult> {
+        let grant = person.grants.get(server);
+        if person.removed || grant.is_some_and(|grant| self.is_revoked(grant)) {
+            return Err(BARRED);
+        }
+        Ok(())
+    }
+
+    /// Groups that there is no room for confirm nothing.
+    pub(super) fn person_confirm(&mut self, entry: &mut Entry, owner: &str, groups: Vec<String>) {
+        if let Some(mut person) = self.person(owner).cloned()
+            && self.check_groups(&person, &groups).is_ok()
+        {
+            (person.groups, person.confirmed) = (groups, entry.t);
+            entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+        }
+    }
+
+    pub(super) fn person_restore(&mut self, entry: &mut Entry, person: Person) -> Applying {
+        if self.oauth.people.contains_key(&key(&person.owner)) {
+            return Err(CommandResult::Conflict { revision: 0 });
+        }
+        entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+        Ok(DONE)
+    }
+
+    /// Bars the name, also of somebody who has never signed in.
+    pub(crate) fn person_remove(&mut self, entry: &mut Entry, owner: &str) {
+        if self.version() < OAUTH {
+            return;
+        }
+        let known = self.person(owner);
+        let person = Person {
+            owner: known.map_or(owner, |known| &known.owner).into(),
+            subject: known.and_then(|known| known.subject.clone()),
+            removed: true,
+            ..Person::default()
+        };
+        entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+        // The name may be given to another account before these codes are over.
+        let codes = self.oauth.codes.values();
+        let codes = codes.filter(|code| self.is_same_user(&code.owner, owner));
+        for id in codes.map(|code| code.id).collect::<Vec<_>>() {
+            self.remove_code(entry, id);
+        }
+    }
+
+    /// A name that was removed is free for any account afterwards.
+    pub(super) fn owner_allow(&mut self, entry: &mut Entry, actor: &str, owner: &str) -> Applying {
+        let mut person = self.person(owner).ok_or(CommandResult::NotFound)?.clone();
+        let (removed, stored) = (person.removed, key(&person.owner));
+        person.grants.retain(|_, grant| !self.is_revoked(grant));
+        if removed {
+            person.groups.clear();
+        }
+        entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+        if removed {
+            self.oauth.people.remove(&stored);
+        }
+        Ok(self.admin_record(entry, actor, "owner_allow", "people", owner))
+    }
+}
