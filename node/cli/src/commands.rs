@@ -132,17 +132,19 @@ enum ProgramCommand {
     #[command(subcommand)]
     Client(client::Clients),
     /// People, with their grants and credentials
-    #[command(subcommand)]
-    Owner(credential::Owners),
+    #[command(subcommand, alias = "owner")]
+    User(credential::Owners),
     /// People with a role on the admin plane
-    #[command(subcommand)]
-    Admin(role::Admins),
+    #[command(subcommand, alias = "admin")]
+    Role(role::Admins),
     /// Calls and changes that wait for a person
     #[command(subcommand)]
     Approval(approval::ApprovalCommand),
+    /// Show or set which changes need two-person approval
+    TwoPerson(policy::two_person::SetSecondPerson),
     /// People who sign in with their company account
-    #[command(subcommand)]
-    SignIn(sso::SignIns),
+    #[command(subcommand, alias = "sign-in")]
+    Sso(sso::SignIns),
     /// The keys that seal credentials
     #[command(subcommand)]
     Seal(seal::SealCommand),
@@ -256,10 +258,11 @@ fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failu
         ProgramCommand::Grant(grant) => grant::run(grant, form.plain()?),
         ProgramCommand::Credential(command) => credential::run(command, form.plain()?),
         ProgramCommand::Client(command) => client::run(command, form.plain()?),
-        ProgramCommand::Owner(command) => credential::owner(command, form.plain()?),
-        ProgramCommand::Admin(command) => role::run(command, form.plain()?),
+        ProgramCommand::User(command) => credential::owner(command, form.plain()?),
+        ProgramCommand::Role(command) => role::run(command, form.plain()?),
         ProgramCommand::Approval(command) => approval::run(command, form.plain()?),
-        ProgramCommand::SignIn(command) => sso::run(command, form.plain()?),
+        ProgramCommand::TwoPerson(asked) => policy::two_person::run(asked, form.plain()?),
+        ProgramCommand::Sso(command) => sso::run(command, form.plain()?),
         ProgramCommand::Seal(command) => seal::run(command, form.plain()?),
         ProgramCommand::Cluster(cluster) => cluster::run(cluster, form.plain()?),
         ProgramCommand::Backup(backup) => backup::run(backup, form.plain()?),

@@ -40,9 +40,11 @@ pub(super) enum ApprovalCommand {
     /// Show a request with its arguments, its rules, and what its owner has seen
     Show(OneRequest),
     /// Approve exactly this call; it passes once, when the agent makes it again
-    Give(OneRequest),
+    #[command(alias = "give")]
+    Approve(OneRequest),
     /// Refuse it, whoever has approved
-    Refuse {
+    #[command(aliases = ["refuse", "deny"])]
+    Reject {
         #[command(flatten)]
         request: OneRequest,
         /// Why, for the audit log; the agent does not get it
@@ -75,7 +77,7 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
         ApprovalCommand::Show(OneRequest { id, node }) => {
             show(&node.client()?.get(&["approvals", &id])?, output)?;
         }
-        ApprovalCommand::Give(OneRequest { id, node }) => {
+        ApprovalCommand::Approve(OneRequest { id, node }) => {
             let request: AskedCall =
                 node.client()?
                     .send(Method::POST, &["approvals", &id, "give"], &())?;
@@ -87,7 +89,7 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
                 });
             }
         }
-        ApprovalCommand::Refuse {
+        ApprovalCommand::Reject {
             request: OneRequest { id, node },
             reason,
             message,

@@ -67,7 +67,7 @@ pub(super) struct TailArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Example:\n  tollbook audit search --grant ci-bot --verdict deny \
+    after_help = "Example:\n  tollbook audit search --grant ci-bot --decision deny \
                         --output jsonl | jq -r .rule"
 )]
 pub(super) struct SearchArgs {
@@ -84,8 +84,8 @@ pub(super) struct SearchArgs {
     #[arg(long, value_name = "S")]
     server: Option<String>,
     /// What was decided
-    #[arg(long, value_enum)]
-    verdict: Option<VerdictFilter>,
+    #[arg(long, alias = "verdict", value_enum)]
+    decision: Option<VerdictFilter>,
     /// The rule that denied, as denials name it
     #[arg(long, value_name = "RULE")]
     rule: Option<String>,
@@ -181,7 +181,7 @@ pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> 
 }
 
 fn search(search: SearchArgs, output: Output) -> Result<Exit, Failure> {
-    let verdict = search.verdict.map(|verdict| match verdict {
+    let verdict = search.decision.map(|verdict| match verdict {
         VerdictFilter::Allow => "allow".to_owned(),
         VerdictFilter::Deny => "deny".to_owned(),
     });

@@ -35,8 +35,9 @@ pub(super) enum ClusterCommand {
     ///
     /// For when a machine was lost or stolen that had been a member: it could sign certificates.
     /// All members must be up. Join tokens made before are worth nothing after.
-    #[command(after_help = "Example:\n  tollbook cluster renew-authority --dir gate-1")]
-    RenewAuthority(Plain),
+    #[command(after_help = "Example:\n  tollbook cluster rotate-ca --dir gate-1")]
+    #[command(alias = "renew-authority")]
+    RotateCa(Plain),
     /// Let this node take no new calls and lead no more, before it is stopped
     #[command(after_help = "Example:\n  tollbook cluster drain --dir gate-1")]
     Drain(Plain),
@@ -90,7 +91,7 @@ pub(super) fn run(cluster: ClusterCommand, output: Output) -> Result<Exit, Failu
                 Output::Json | Output::Jsonl => out::json(&done)?,
             }
         }
-        ClusterCommand::RenewAuthority(Plain { node }) => {
+        ClusterCommand::RotateCa(Plain { node }) => {
             let path = ["cluster", "authority"];
             let client = node.client()?;
             let done: AuthorityRenewed = client.send(Method::POST, &path, &json!({}))?;

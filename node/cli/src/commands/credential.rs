@@ -39,7 +39,8 @@ pub(super) enum Owners {
     /// Let a person sign in again who was removed, or whose grant was revoked
     Allow(OwnerNameArgs),
     /// Somebody has looked at what a person's agents have read: that sum starts at 0 again
-    Review {
+    #[command(alias = "review")]
+    ResetLabel {
         #[command(flatten)]
         person: OwnerNameArgs,
         /// Which sum
@@ -213,7 +214,7 @@ pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
             let owner: Owner = node.client()?.get(&["owners", &name])?;
             show_owner(&owner, output)?;
         }
-        Owners::Review {
+        Owners::ResetLabel {
             person: OwnerNameArgs { name, node },
             label,
             reason,

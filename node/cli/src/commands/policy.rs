@@ -23,7 +23,7 @@ mod replay;
 mod schema;
 mod test;
 mod trace;
-mod two_person;
+pub(super) mod two_person;
 
 /// Bytes of a file that is read as calls, one of them at a time.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -35,8 +35,10 @@ pub(super) enum PolicyCommand {
     /// Let a policy wait until somebody else approves it; approvers may do this
     Propose(Apply),
     /// Judge recorded calls again by a draft
-    Rehearse(replay::Rehearse),
-    /// Show or say which changes need a second person
+    #[command(alias = "rehearse")]
+    Replay(replay::Rehearse),
+    /// Same as `tollbook two-person`
+    #[command(hide = true)]
     SecondPerson(two_person::SetSecondPerson),
     /// List all policies
     List(PolicyListArgs),
@@ -103,7 +105,7 @@ pub(super) fn run(
     match policy {
         PolicyCommand::Apply(apply) => self::apply(apply, false, form.plain()?),
         PolicyCommand::Propose(apply) => self::apply(apply, true, form.plain()?),
-        PolicyCommand::Rehearse(asked) => replay::run(asked, form.plain()?),
+        PolicyCommand::Replay(asked) => replay::run(asked, form.plain()?),
         PolicyCommand::SecondPerson(asked) => two_person::run(asked, form.plain()?),
         PolicyCommand::List(PolicyListArgs { node }) => {
             let output = form.plain()?;

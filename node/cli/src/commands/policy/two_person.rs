@@ -19,7 +19,7 @@ pub(in crate::commands) struct SetSecondPerson {
     node: NodeArgs,
 }
 
-pub(super) fn run(
+pub(in crate::commands) fn run(
     SetSecondPerson {
         setting,
         break_glass,
