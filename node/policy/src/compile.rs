@@ -36,6 +36,7 @@ pub struct Policy {
     source: Option<Box<str>>,
     inspects_named_tools: bool,
     names_secrets_v2: bool,
+    names_approvers: bool,
 }
 
 /// One place of the policy that can deny, as plain data. A denial names it by its row.
@@ -187,6 +188,11 @@ impl Policy {
         self.names_secrets_v2
     }
 
+    /// Whether its text uses the field `approvers`, which release 0.2 knows only as `people`.
+    pub fn names_approvers(&self) -> bool {
+        self.names_approvers
+    }
+
     /// The text of such a policy: it judges the tasks that it admitted even after it is replaced.
     pub fn source(&self) -> Option<&str> {
         self.source.as_deref()
@@ -260,6 +266,7 @@ pub(crate) fn compile(
         mut audit,
         controls_tools,
         names_secrets_v2,
+        names_approvers,
     } = document;
     hide.sort_unstable_by(|one, two| by_length(one, two));
     tools.sort_unstable_by(|one, two| one.name.cmp(&two.name));
@@ -283,6 +290,7 @@ pub(crate) fn compile(
         default,
         source: controls_tools.then(|| text.into()),
         names_secrets_v2,
+        names_approvers,
         inspects_named_tools: plans.iter().any(|(_, plan)| plan.inspects()),
         hide: hide.into(),
         tools: plans.into(),

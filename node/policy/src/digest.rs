@@ -34,6 +34,9 @@ pub(crate) enum DocumentPart {
     Schemas,
     /// All else: here an empty list means something.
     Other,
+    /// A tool's `deny_if`, and one rule of it.
+    Rules,
+    Rule,
     Tool,
     Tools,
 }
@@ -52,6 +55,8 @@ impl DocumentPart {
             | Self::Schema
             | Self::Schemas
             | Self::Other
+            | Self::Rules
+            | Self::Rule
             | Self::Tools => &[],
             Self::Tool => &["deny_if", "limits", "require", "results"],
         }
@@ -67,9 +72,20 @@ impl DocumentPart {
         )
     }
 
+    /// The name under which a field is hashed: an alias must not change the digest.
+    fn canonical(self, key: Cow<'_, str>) -> Cow<'_, str> {
+        if self == Self::Rule && key == "approvers" {
+            Cow::Borrowed("people")
+        } else {
+            key
+        }
+    }
+
     fn element(self) -> Self {
         if matches!(self, Self::InCall | Self::Schema) {
             self
+        } else if self == Self::Rules {
+            Self::Rule
         } else {
             Self::Other
         }
@@ -81,6 +97,7 @@ impl DocumentPart {
             (Self::Document, "methods") => Self::Methods,
             (Self::Document, "tools") => Self::Tools,
             (Self::Tools, _) => Self::Tool,
+            (Self::Tool, "deny_if") => Self::Rules,
             (Self::Call | Self::InCall, _) => Self::InCall,
             (Self::Shape, "inputSchema" | "outputSchema") | (Self::Schemas, _) => Self::Schema,
             (Self::Schema, _) => match holds(key) {
@@ -145,7 +162,7 @@ fn add(hasher: &mut Sha256, part: DocumentPart, value: Value<'_>) {
             };
             let mut members: Vec<(Cow<'_, str>, Value<'_>)> = value
                 .entries()
-                .map(|(key, member)| (key.as_str().unwrap_or_default(), member))
+                .map(|(key, member)| (part.canonical(key.as_str().unwrap_or_default()), member))
                 .filter(says)
                 .collect();
             members.sort_by(|(one, _), (two, _)| one.cmp(two));

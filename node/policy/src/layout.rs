@@ -65,7 +65,7 @@ impl ValueLayout {
                 "on_deny",
             ],
             Self::Methods => &["allow", "deny"],
-            Self::Rule => &["conditions", "on_deny", "ask", "people"],
+            Self::Rule => &["conditions", "on_deny", "ask", "approvers", "people"],
             Self::Result => &["find", "value", "except", "do", "on_deny"],
             Self::Tool => &[
                 "deny", "only", "schema", "require", "deny_if", "limits", "labels", "results",

@@ -33,6 +33,7 @@ pub(crate) struct Document {
     /// It has a word that nodes from before tool control do not know.
     pub(crate) controls_tools: bool,
     pub(crate) names_secrets_v2: bool,
+    pub(crate) names_approvers: bool,
 }
 
 /// One entry of `tools`.

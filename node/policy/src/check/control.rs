@@ -119,15 +119,36 @@ impl<'d> Checker<'d> {
         })
     }
 
+    /// The number of approvers, with the field name that the rule uses for it. `people` is the
+    /// older name of `approvers`.
+    pub(super) fn approvers(
+        &mut self,
+        approvers: Option<Value<'d>>,
+        people: Option<Value<'d>>,
+    ) -> Option<(&'static str, Value<'d>)> {
+        self.names_approvers |= approvers.is_some();
+        if let (Some(_), Some(people)) = (approvers, people) {
+            let message = "a rule cannot have both `approvers` and `people`".into();
+            let help = "remove `people`, which is the older name of `approvers`".into();
+            self.findings
+                .error_with_help(code::ASK, people, message, help);
+        }
+        let documented = approvers.map(|count| ("approvers", count));
+        documented.or_else(|| people.map(|count| ("people", count)))
+    }
+
     pub(super) fn ask(
         &mut self,
         time: Option<Value<'d>>,
-        people: Option<Value<'d>>,
+        approvers: Option<(&str, Value<'d>)>,
         in_deny_if: bool,
     ) -> Option<Ask> {
+        let (name, people) = approvers.unzip();
+        let name = name.unwrap_or("approvers");
         let place = time.or(people)?;
         self.controls_tools = true;
-        let time = self.or_error(time, code::ASK, place, "`people` needs an `ask` beside it")?;
+        let fault = format!("`{name}` requires `ask` in the same rule");
+        let time = self.or_error(time, code::ASK, place, &fault)?;
         let fault = "only a rule of `deny_if` can ask";
         self.or_error(in_deny_if.then_some(()), code::ASK, time, fault)?;
         let fault = "`ask` is a time from \"1m\" to \"7d\", such as \"4h\"";
@@ -138,7 +159,7 @@ impl<'d> Checker<'d> {
                 count.filter(|count| (1..=5).contains(count)),
                 code::ASK,
                 people,
-                "`people` is a whole number from 1 to 5",
+                &format!("`{name}` must be a whole number from 1 to 5"),
             )
         });
         Some(Ask {

@@ -28,6 +28,7 @@ pub(super) struct Checker<'d> {
     /// A word of tool control was read.
     pub(super) controls_tools: bool,
     pub(super) names_secrets_v2: bool,
+    pub(super) names_approvers: bool,
 }
 
 impl<'d> Checker<'d> {
@@ -42,6 +43,7 @@ impl<'d> Checker<'d> {
             finders: BTreeMap::new(),
             controls_tools: false,
             names_secrets_v2: false,
+            names_approvers: false,
         }
     }
 
@@ -84,7 +86,11 @@ impl<'d> Checker<'d> {
             Some(near) => format!("did you mean `{near}`?"),
             None => match field_alias(&name).filter(|alias| known.contains(alias)) {
                 Some(alias) => format!("did you mean `{alias}`?"),
-                None => format!("its fields are {}", list(known)),
+                None => {
+                    // `people` still loads, but only `approvers` is documented.
+                    let documented = known.iter().copied().filter(|name| *name != "people");
+                    format!("its fields are {}", list(&Vec::from_iter(documented)))
+                }
             },
         };
         self.findings

@@ -80,8 +80,9 @@ impl<'d> Checker<'d> {
                 self.findings.error(code::RULES_LIMIT, element, message);
             }
             let what = "a rule";
-            let known = ["conditions", "on_deny", "ask", "people"];
-            let Some([conditions, on_deny, ask, people]) = self.fields(element, what, known) else {
+            let known = ["conditions", "on_deny", "ask", "approvers", "people"];
+            let fields = self.fields(element, what, known);
+            let Some([conditions, on_deny, ask, approvers, people]) = fields else {
                 continue;
             };
             if element.get("conditions").is_none() {
@@ -89,8 +90,9 @@ impl<'d> Checker<'d> {
             }
             let conditions = conditions.map(|list| self.filled_list(list, "`conditions`"));
             let conditions = conditions.unwrap_or_default();
+            let approvers = self.approvers(approvers, people);
             rules.push(Rule {
-                ask: self.ask(ask, people, in_deny_if),
+                ask: self.ask(ask, approvers, in_deny_if),
                 conditions: conditions
                     .into_iter()
                     .filter_map(|condition| self.condition(condition, in_deny_if))

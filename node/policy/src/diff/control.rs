@@ -133,7 +133,8 @@ fn stricter_if_greater(order: Ordering) -> Direction {
 /// What changes in whom two rules ask, if anything does.
 pub(super) fn compare_ask(one: Value<'_>, two: Value<'_>) -> Option<(Direction, String)> {
     let people = |rule: Value<'_>| {
-        rule.get("people")
+        rule.get("approvers")
+            .or_else(|| rule.get("people"))
             .and_then(|count| number(count)?.as_whole())
             .unwrap_or(1)
     };

@@ -10,7 +10,7 @@ use core::cmp::Ordering;
 use super::{Change, Direction};
 use crate::check::shortened;
 use crate::constant::number;
-use crate::digest::digest;
+use crate::digest::{DocumentPart, digest, digest_of};
 use crate::json::{Kind, Value};
 use crate::number::NumberReading;
 
@@ -62,7 +62,8 @@ impl<'o, 'n> Paired<'o, 'n> {
                 .enumerate()
                 .collect(),
         };
-        paired.pair(|value| vec![digest(value).to_vec()]);
+        // Conditions and limits have no field with an alias, so they can be hashed like rules.
+        paired.pair(|value| vec![digest_of(DocumentPart::Rule, value).to_vec()]);
         paired
     }
 

@@ -73,6 +73,63 @@ fn a_wrong_word_is_refused_with_its_place() {
     }
 }
 
+/// A policy whose one rule requires approval, with the number of approvers in the field `name`.
+fn approved_by(name: &str, count: u8) -> String {
+    let mut rule = rule("args.n", "gt", 1);
+    (rule["ask"], rule[name]) = ("1h".into(), count.into());
+    document(&json!({"deny_if": [rule]}))
+}
+
+#[test]
+fn approvers_and_people_are_the_same_field() {
+    let [new, old] = ["approvers", "people"].map(|name| approved_by(name, 2));
+    let digest = |text: &str| check(text).unwrap().digest();
+    assert_eq!(digest(&new), digest(&old));
+    assert_ne!(digest(&new), digest(&approved_by("approvers", 3)));
+    assert!(check(&new).unwrap().names_approvers());
+    assert!(!check(&old).unwrap().names_approvers());
+    let directions = |old: &str, new: &str| {
+        let changes = diff(read(&old).root(), read(&new).root());
+        Vec::from_iter(changes.iter().map(|change| change.direction))
+    };
+    assert_eq!(directions(&old, &new), []);
+    let fewer = approved_by("approvers", 1);
+    assert_eq!(directions(&old, &fewer), [Direction::Loosens]);
+    assert_eq!(directions(&fewer, &new), [Direction::Tightens]);
+    for (text, name, other) in [(new, "approvers", "people"), (old, "people", "approvers")] {
+        let laid_out = layout(&text).unwrap();
+        assert!(laid_out.contains(name) && !laid_out.contains(other));
+        let found = check(&approved_by(name, 6)).unwrap_err();
+        assert!(found[0].message.starts_with(&format!("`{name}` must be")));
+    }
+}
+
+#[test]
+fn a_rule_with_both_approvers_and_people_is_refused() {
+    let mut both = asking(1, "1h", 2);
+    both["approvers"] = 2.into();
+    let found = check(&document(&json!({"deny_if": [both]}))).unwrap_err();
+    assert_eq!((found.len(), found[0].code), (1, "TB-POL-084"));
+    assert!(found[0].message.contains("`approvers` and `people`"));
+}
+
+#[test]
+fn approvers_is_an_alias_only_as_the_field_of_a_rule() {
+    let digests = |name: &str| {
+        let compared = json!({"deny_if": [rule("args.n", "eq", json!({name: 2}))]});
+        let tool = json!({"version": "1", "tools": {name: {}}});
+        let call = json!({"arguments": {"deny_if": [{name: 2}]}});
+        [
+            check(&document(&compared)).unwrap().digest(),
+            check(&tool.to_string()).unwrap().digest(),
+            call_digest(read(&call).root()),
+        ]
+    };
+    for (new, old) in digests("approvers").into_iter().zip(digests("people")) {
+        assert_ne!(new, old);
+    }
+}
+
 #[test]
 fn rules_without_effect_are_warned_of() {
     let (plain, seen) = (rule("args.n", "gt", 100), rule("seen.a", "gt", 0));
