@@ -1,5 +1,5 @@
 # 1, 3 or 5 nodes. Three tolerate one failure and five tolerate two. Changing the number later takes
-# further steps; see docs/containers.md first.
+# further steps; see docs/how-to/containers.md first.
 replicas: 3
 
 image:
@@ -30,7 +30,8 @@ tls:
 # The address that clients use, such as https://mcp.example.com. Empty means the Service's address.
 publicUrl: ""
 
-# Further settings by section, as in docs/configuration.md. A change restarts the pods one by one.
+# Further settings by section, as in docs/reference/configuration.md. A change restarts the pods
+# one by one.
 config:
   log:
     format: json
@@ -57,7 +58,7 @@ networkPolicy:
   # Who may connect to the gateway and SSO ports. The default is pods in the same namespace.
   clients:
     - podSelector: {}
-  # Who may connect to the admin port if it is exposed. The default is nobody.
+  # Who may connect to the admin port if it is exposed. By default all are denied.
   admins: []
   # Where the nodes may connect, apart from each other and DNS. Add your upstream servers and your
   # identity provider. The default is pods in the same namespace.

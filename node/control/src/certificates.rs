@@ -45,7 +45,7 @@ impl Certificates {
         Ok(Self {
             own: own.transpose()?,
             upstream_ca: ca("upstream.ca_file", &config.upstream.ca_file)?,
-            provider_ca: ca("people.ca_file", &config.people.ca_file)?,
+            provider_ca: ca("sso.ca_file", &config.people.ca_file)?,
         })
     }
 

@@ -12,6 +12,7 @@ use tollbook_gate::limits::{Deadlines, Limits};
 
 mod address;
 mod bootstrap;
+mod former_names;
 mod keys;
 mod layers;
 mod log;
@@ -21,6 +22,7 @@ mod text_formats;
 
 pub use address::Address;
 pub use bootstrap::BootstrapSettings;
+pub use former_names::current_name;
 pub use keys::{KEYS, Setting};
 pub use layers::ConfigLayers;
 pub use log::UnknownLevel;
@@ -45,9 +47,9 @@ pub struct Config {
     pub log: LogConfig,
     /// `[limits]`.
     pub limits: Limits,
-    /// `[deadlines]`.
+    /// `[timeouts]`.
     pub deadlines: Deadlines,
-    /// `[programs]`.
+    /// `[stdio]`.
     pub programs: Programs,
     /// `[tls]`.
     pub tls: TlsFiles,
@@ -55,9 +57,9 @@ pub struct Config {
     pub upstream: UpstreamConfig,
     /// `[seal]`.
     pub seal: SealConfig,
-    /// `[people]`.
+    /// `[sso]`.
     pub people: People,
-    /// `[rehearsal]`.
+    /// `[replay]`.
     pub rehearsal: RehearsalSettings,
     /// `[bootstrap]`.
     pub bootstrap: BootstrapSettings,
@@ -170,8 +172,23 @@ pub enum ConfigError {
         /// The earlier key.
         other: &'static str,
     },
+    /// One file, or the environment, gives a setting different values under its two names.
+    #[error(
+        "{place}: `{key}` and `{other}` ({other_place}) are two names for one setting, and their \
+         values differ; remove one of them"
+    )]
+    Conflict {
+        /// Where `key` is.
+        place: ValueOrigin,
+        /// One name.
+        key: String,
+        /// Where `other` is.
+        other_place: ValueOrigin,
+        /// The other name.
+        other: String,
+    },
     /// A required key is neither in the file nor in the environment.
-    #[error("{place}: `{key}` is missing; docs/configuration.md says what it is")]
+    #[error("{place}: `{key}` is missing; see docs/reference/configuration.md")]
     Missing {
         /// The file.
         place: ValueOrigin,
@@ -265,9 +282,9 @@ impl Config {
     /// The text of a new node's file. Reading it back gives `self`.
     pub fn write(&self) -> String {
         let mut text = String::from(
-            "# A node's configuration. Sections [limits], [deadlines], [http], [tls], [upstream],\n\
-             # [programs], [seal], [people], [rehearsal] and [log] may be added. Each key may\n\
-             # also be set in the environment, as TOLLBOOK_<SECTION>_<KEY>.\n",
+            "# A node's configuration. You can add the sections [limits], [timeouts], [http],\n\
+             # [tls], [upstream], [stdio], [seal], [sso], [replay] and [log]. The environment\n\
+             # variable TOLLBOOK_<SECTION>_<KEY> overrides a setting.\n",
         );
         let mut open = "";
         for ((key, value), (_, usual)) in self.values().zip(Self::default().values()) {
@@ -333,7 +350,7 @@ impl ConfigError {
             Self::Read { .. } => "TB-CONFIG-READ",
             Self::Syntax { .. } => "TB-CONFIG-SYNTAX",
             Self::Unknown { .. } => "TB-CONFIG-UNKNOWN",
-            Self::Value { .. } => "TB-CONFIG-VALUE",
+            Self::Conflict { .. } | Self::Value { .. } => "TB-CONFIG-VALUE",
         }
     }
 }

@@ -46,7 +46,7 @@ pub enum ReloadError {
 /// A reload that was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reloaded {
-    /// The settings whose values changed.
+    /// The settings whose values changed, by [`Setting::stable_name`].
     pub changed: Vec<String>,
 }
 
@@ -62,7 +62,7 @@ pub struct SettingsInUse {
 /// One setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingInUse {
-    /// As `limits.body_bytes`.
+    /// Its [`Setting::stable_name`], such as `limits.body_bytes`.
     pub key: String,
     /// As TOML; none: it is not set.
     pub value: Option<String>,
@@ -102,13 +102,12 @@ impl SettingsInUse {
     pub fn of(active: &ConfigLayers, on_disk: &Config) -> Self {
         let pairs = active.config.values().zip(on_disk.values());
         let settings = pairs.map(|((setting, value), (_, next))| {
-            let key = setting.to_string();
-            let source = active.source(&key);
+            let source = active.source(&setting.to_string());
             SettingInUse {
                 source: source.map_or_else(|| "default".to_owned(), ToString::to_string),
                 reloadable: setting.is_reloadable(),
                 pending: (next != value).then(|| next.unwrap_or_else(|| "not set".to_owned())),
-                key,
+                key: setting.stable_name(),
                 value,
             }
         });
@@ -202,7 +201,7 @@ impl Reloader {
         self.gate.set_deadlines(next.config.deadlines);
         self.log_level.send_replace(next.config.log.level.clone());
         *self.identity.active.lock() = next;
-        let changed = changed.iter().map(ToString::to_string).collect();
+        let changed = changed.iter().map(|key| key.stable_name()).collect();
         Ok(Reloaded { changed })
     }
 
@@ -271,7 +270,7 @@ fn needing_restart(changed: &[&Setting], old: &Certificates, new: &Certificates)
     for (key, differs) in [
         ("tls.certificate", old.own.is_some() != new.own.is_some()),
         ("upstream.ca_file", old.upstream_ca != new.upstream_ca),
-        ("people.ca_file", old.provider_ca != new.provider_ca),
+        ("sso.ca_file", old.provider_ca != new.provider_ca),
     ] {
         if differs && !keys.iter().any(|listed| listed == key) {
             keys.push(key.to_owned());

@@ -70,13 +70,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   {{- $_ := set $sections "tls" (dict "certificate" "/etc/tollbook/tls/tls.crt" "key" "/etc/tollbook/tls/tls.key" "admin" .Values.admin.expose) -}}
 {{- end -}}
 {{- with .Values.sso.url -}}
-  {{- $_ := set $sections "people" (dict "listen" (printf "%s:7303" $address) "url" .) -}}
+  {{- $_ := set $sections "sso" (dict "listen" (printf "%s:7303" $address) "url" .) -}}
 {{- end -}}
 
 {{- range $section, $settings := .Values.config -}}
   {{- $merged := get $sections $section | default dict -}}
   {{- range $key, $value := $settings -}}
-    {{- if or (hasKey $merged $key) (has $section (list "node" "cluster")) -}}
+    {{- /* `people` is the former name of `sso`; Tollbook reads both. */ -}}
+    {{- $isChartSso := and (eq $section "people") (not (empty $.Values.sso.url)) (has $key (list "listen" "url")) -}}
+    {{- if or (hasKey $merged $key) $isChartSso (has $section (list "node" "cluster")) -}}
       {{- fail (printf "config.%s.%s is set by the chart; use the chart's own value for it (see values.yaml)" $section $key) -}}
     {{- end -}}
     {{- $_ := set $merged $key $value -}}

@@ -257,6 +257,7 @@ impl Probe {
 }
 
 /// The settings whose difference makes a request's result depend on the node that it reaches.
+/// They go by their stable names, which nodes of every version send.
 fn shared_settings(config: &Config) -> BTreeMap<String, String> {
     const BY_VALUE: [&str; 17] = [
         "deadlines.call",
@@ -285,7 +286,7 @@ fn shared_settings(config: &Config) -> BTreeMap<String, String> {
         "upstream.ca_file",
     ];
     let shared = config.values().filter_map(|(key, value)| {
-        let key = key.to_string();
+        let key = key.stable_name();
         let value = if BY_PRESENCE.contains(&&*key) {
             value.map(|_| "set".to_owned())
         } else if BY_VALUE.contains(&&*key) {
@@ -350,6 +351,20 @@ mod tests {
             read.question,
             StatusQuestion::Applied { index: 7 }
         ));
+    }
+
+    #[test]
+    fn shared_settings_keep_the_names_that_other_versions_send() {
+        let shared = shared_settings(&Config::default());
+        assert_eq!(shared.len(), 21);
+        for key in [
+            "deadlines.call",
+            "people.listen",
+            "programs.mode",
+            "rehearsal.keep",
+        ] {
+            assert!(shared.contains_key(key), "{key}");
+        }
     }
 
     #[test]

@@ -204,72 +204,72 @@ pub const KEYS: &[Setting] = &[
         SettingValue::OptionBytes(|c| &mut c.limits.disk_reserve),
     ),
     key(
-        "deadlines",
+        "timeouts",
         "admit",
         SettingValue::Time(|c| &mut c.deadlines.admit),
     ),
     key(
-        "deadlines",
+        "timeouts",
         "call",
         SettingValue::Time(|c| &mut c.deadlines.call),
     ),
     key(
-        "deadlines",
+        "timeouts",
         "call_max",
         SettingValue::Time(|c| &mut c.deadlines.call_max),
     ),
     key(
-        "deadlines",
+        "timeouts",
         "tools",
         SettingValue::Time(|c| &mut c.deadlines.tools),
     ),
     key(
-        "deadlines",
+        "timeouts",
         "outcome",
         SettingValue::Time(|c| &mut c.deadlines.outcome),
     ),
     key(
-        "deadlines",
+        "timeouts",
         "settle",
         SettingValue::Time(|c| &mut c.deadlines.settle),
     ),
     key(
-        "deadlines",
+        "timeouts",
         "drain",
         SettingValue::Time(|c| &mut c.deadlines.drain),
     ),
     key(
-        "deadlines",
+        "timeouts",
         "head",
         SettingValue::Time(|c| &mut c.deadlines.head),
     ),
     key(
-        "deadlines",
+        "timeouts",
         "body",
         SettingValue::Time(|c| &mut c.deadlines.body),
     ),
     key(
-        "deadlines",
+        "timeouts",
         "connect",
         SettingValue::Time(|c| &mut c.deadlines.connect),
     ),
     key(
-        "programs",
+        "stdio",
         "mode",
         SettingValue::Mode(|c| &mut c.programs.mode),
     ),
     key(
-        "programs",
+        "stdio",
         "processes",
         SettingValue::Count(|c| &mut c.programs.processes),
     ),
     key(
-        "programs",
+        "stdio",
         "memory",
         SettingValue::Size(|c| &mut c.programs.memory),
     ),
     key(
-        "programs",
+        "stdio",
         "idle",
         SettingValue::Time(|c| &mut c.programs.idle),
     ),
@@ -284,47 +284,47 @@ pub const KEYS: &[Setting] = &[
         SettingValue::OptionText(|c| &mut c.seal.program, PROGRAM),
     ),
     key(
-        "people",
+        "sso",
         "listen",
         SettingValue::OptionAddress(|c| &mut c.people.listen),
     ),
     key(
-        "people",
+        "sso",
         "url",
         SettingValue::OptionText(|c| &mut c.people.url, PEOPLE_URL),
     ),
     key(
-        "people",
+        "sso",
         "requests_per_second",
         SettingValue::Count32(|c| &mut c.people.requests_per_second),
     ),
     key(
-        "people",
+        "sso",
         "access_max",
         SettingValue::Time(|c| &mut c.people.access_max),
     ),
     key(
-        "people",
+        "sso",
         "account_check",
         SettingValue::Time(|c| &mut c.people.account_check),
     ),
     key(
-        "people",
+        "sso",
         "refresh_overlap",
         SettingValue::Time(|c| &mut c.people.refresh_overlap),
     ),
     key(
-        "people",
+        "sso",
         "ca_file",
         SettingValue::OptionText(|c| &mut c.people.ca_file, FILE),
     ),
     key(
-        "rehearsal",
-        "keep",
+        "replay",
+        "retention",
         SettingValue::Retention(|c| &mut c.rehearsal.keep),
     ),
     key(
-        "rehearsal",
+        "replay",
         "bytes",
         SettingValue::Size(|c| &mut c.rehearsal.bytes),
     ),
@@ -361,13 +361,13 @@ const fn key(section: &'static str, name: &'static str, value: SettingValue) -> 
 impl Setting {
     /// The environment variable that overrides it.
     pub fn variable(&self) -> String {
-        format!("TOLLBOOK_{}_{}", self.section, self.name).to_ascii_uppercase()
+        self.current().variable()
     }
 
     /// Whether `config reload` can change it. All other settings need a restart.
     pub fn is_reloadable(&self) -> bool {
         match (self.section, self.name) {
-            ("deadlines", name) => name != "connect",
+            ("timeouts", name) => name != "connect",
             ("http", name) => ["allowed_hosts", "allowed_origins"].contains(&name),
             ("tls", name) => name != "admin",
             (section, name) => (section, name) == ("log", "level"),
@@ -486,29 +486,11 @@ impl LogFormat {
     }
 }
 
-/// Whether a section of this name exists.
-pub(super) fn section(name: &str) -> bool {
-    KEYS.iter().any(|key| key.section == name)
-}
-
 /// All sections, in the table's order.
 pub(super) fn sections() -> Vec<&'static str> {
     let mut all: Vec<&'static str> = KEYS.iter().map(|key| key.section).collect();
     all.dedup();
     all
-}
-
-/// The keys of a section.
-pub(super) fn names(section: &str) -> Vec<&'static str> {
-    KEYS.iter()
-        .filter(|key| key.section == section)
-        .map(|key| key.name)
-        .collect()
-}
-
-pub(super) fn find(section: &str, name: &str) -> Option<&'static Setting> {
-    KEYS.iter()
-        .find(|key| key.section == section && key.name == name)
 }
 
 const WANTED_COUNT: &str = "a whole number from 1 to 1048576, without quotes";

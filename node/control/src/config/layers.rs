@@ -10,6 +10,7 @@ use toml::de::{DeTable, DeValue};
 use tollbook_gate::token::Token;
 use tollbook_upstream::text_files::plain;
 
+use super::former_names::{self, Spelling};
 use super::{Config, ConfigError, GivenValue, KEYS, Setting, ValueOrigin, keys};
 use crate::suggest::nearest;
 
@@ -18,11 +19,14 @@ use crate::suggest::nearest;
 pub struct ConfigLayers {
     /// The result so far.
     pub config: Config,
-    /// By key, for all that do not have their default.
+    /// By current name, for all that do not have their default.
     sources: BTreeMap<String, ValueOrigin>,
     /// The first file: a missing key belongs there.
     first_file: Option<String>,
 }
+
+/// The settings that one layer has set so far, by current name, each as it was spelled.
+type SetInLayer = BTreeMap<String, (Spelling, ValueOrigin)>;
 
 impl ConfigLayers {
     /// Applies a TOML file.
@@ -48,19 +52,28 @@ impl ConfigLayers {
             place: place(error.span().map_or(0, |span| span.start)),
             message: error.message().to_owned(),
         })?;
+        let mut layer = SetInLayer::new();
         for (section, body) in table.get_ref() {
             let at = place(section.span().start);
             let section = section.get_ref();
-            let Some(body) = body.get_ref().as_table().filter(|_| keys::section(section)) else {
+            let known = former_names::in_section(section);
+            let Some(body) = body.get_ref().as_table().filter(|_| !known.is_empty()) else {
                 return Err(unknown(at, "section", section, &keys::sections()));
             };
             for (name, value) in body {
-                let Some(key) = keys::find(section, name.get_ref()) else {
+                let Some(key) = known.iter().find(|(_, key)| key.name == name.get_ref()) else {
                     let at = place(name.span().start);
-                    return Err(unknown(at, "key", name.get_ref(), &keys::names(section)));
+                    let names: Vec<&str> = known.iter().map(|(_, key)| key.name).collect();
+                    return Err(unknown(at, "key", name.get_ref(), &names));
                 };
                 let source = place(value.span().start);
-                self.set(key, &given(value.get_ref()), source, shown(value))?;
+                self.set(
+                    &mut layer,
+                    *key,
+                    &given(value.get_ref()),
+                    source,
+                    shown(value),
+                )?;
             }
         }
         Ok(self)
@@ -71,8 +84,12 @@ impl ConfigLayers {
         mut self,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ConfigError> {
-        for key in KEYS {
-            let name = key.variable();
+        let mut layer = SetInLayer::new();
+        let spellings = KEYS
+            .iter()
+            .flat_map(|key| key.spellings().map(move |spelling| (key, spelling)));
+        for (key, spelling) in spellings {
+            let name = spelling.variable();
             let Some(value) = variable(&name) else {
                 continue;
             };
@@ -103,19 +120,34 @@ impl ConfigLayers {
                 | keys::SettingValue::Text(..)
                 | keys::SettingValue::Time(_) => GivenValue::Text(&text),
             };
-            self.set(key, &given, ValueOrigin::Variable(name), text.to_string())?;
+            let place = ValueOrigin::Variable(name);
+            self.set(&mut layer, (key, spelling), &given, place, text.to_string())?;
         }
         Ok(self)
     }
 
     fn set(
         &mut self,
-        key: &Setting,
+        layer: &mut SetInLayer,
+        (key, spelling): (&Setting, Spelling),
         given: &GivenValue<'_>,
         place: ValueOrigin,
         found: String,
     ) -> Result<(), ConfigError> {
+        let before = key.written(&mut self.config);
         let Err(wanted) = self.config.set(key, given) else {
+            let earlier = layer.insert(key.to_string(), (spelling, place.clone()));
+            // Parsed values are compared, so `60s` agrees with `1m`.
+            if let Some((other, other_place)) = earlier
+                && before != key.written(&mut self.config)
+            {
+                return Err(ConfigError::Conflict {
+                    place,
+                    key: spelling.dotted(),
+                    other_place,
+                    other: other.dotted(),
+                });
+            }
             self.sources.insert(key.to_string(), place);
             return Ok(());
         };
@@ -126,13 +158,13 @@ impl ConfigLayers {
         let is_hidden = names_secret || Token::parse(found.trim()).is_ok();
         Err(ConfigError::Value {
             place,
-            key: key.to_string(),
+            key: spelling.dotted(),
             found: if is_hidden { "…".to_owned() } else { found },
             wanted,
         })
     }
 
-    /// Where a key got its value; none: it has its default.
+    /// Where a key, given by its current name, got its value; none: it has its default.
     pub fn source(&self, key: &str) -> Option<&ValueOrigin> {
         self.sources.get(key)
     }
@@ -223,15 +255,11 @@ impl ConfigLayers {
                 "upstream.proxy",
                 "upstream.proxy_credentials",
             ),
-            (
-                is_public && people.url.is_none(),
-                "people.url",
-                "people.listen",
-            ),
+            (is_public && people.url.is_none(), "sso.url", "sso.listen"),
             (
                 people.url.is_some() && people.listen.is_none(),
-                "people.listen",
-                "people.url",
+                "sso.listen",
+                "sso.url",
             ),
             (
                 bootstrap.nodes.len() > 1 && bootstrap.secret_file.is_none(),

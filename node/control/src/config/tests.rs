@@ -276,8 +276,128 @@ fn a_file_without_its_identity_is_refused() {
 
 #[test]
 fn no_two_keys_share_a_name_or_a_variable() {
-    let mut names: Vec<String> = KEYS.iter().map(Setting::variable).collect();
+    let mut names: Vec<String> = KEYS
+        .iter()
+        .flat_map(Setting::spellings)
+        .map(former_names::Spelling::variable)
+        .collect();
+    let count = names.len();
     names.sort();
     names.dedup();
-    assert_eq!(names.len(), KEYS.len());
+    assert_eq!(names.len(), count);
+}
+
+const CURRENT: &str = "[stdio]\nmode = \"confined\"\n[sso]\nlisten = \"127.0.0.1:7303\"\n\
+    [timeouts]\ncall = \"7s\"\n[replay]\nretention = \"7d\"\nbytes = \"1MiB\"\n";
+const FORMER: &str = "[programs]\nmode = \"confined\"\n[people]\nlisten = \"127.0.0.1:7303\"\n\
+    [deadlines]\ncall = \"7s\"\n[rehearsal]\nkeep = \"7d\"\nbytes = \"1MiB\"\n";
+
+#[test]
+fn former_names_in_a_file_mean_the_same_and_are_not_written() {
+    let config = read(&format!("{LEAST}{FORMER}")).unwrap();
+    assert_eq!(config, read(&format!("{LEAST}{CURRENT}")).unwrap());
+    assert_eq!(config.rehearsal.keep, Some(Duration::from_hours(7 * 24)));
+    let text = config.write();
+    for section in ["[programs]", "[people]", "[deadlines]", "[rehearsal]"] {
+        assert!(!text.contains(section), "{text}");
+    }
+    assert_eq!(read(&text).unwrap(), config);
+}
+
+#[test]
+fn variables_have_both_names() {
+    let wanted = read(&format!("{LEAST}{CURRENT}")).unwrap();
+    let variables = [
+        ("TOLLBOOK_STDIO_MODE", "TOLLBOOK_PROGRAMS_MODE", "confined"),
+        (
+            "TOLLBOOK_SSO_LISTEN",
+            "TOLLBOOK_PEOPLE_LISTEN",
+            "127.0.0.1:7303",
+        ),
+        ("TOLLBOOK_TIMEOUTS_CALL", "TOLLBOOK_DEADLINES_CALL", "7s"),
+        ("TOLLBOOK_REPLAY_RETENTION", "TOLLBOOK_REHEARSAL_KEEP", "7d"),
+        ("TOLLBOOK_REPLAY_BYTES", "TOLLBOOK_REHEARSAL_BYTES", "1MiB"),
+    ];
+    let current = variables.map(|(name, _, value)| (name, value));
+    let former = variables.map(|(_, name, value)| (name, value));
+    for set in [&current[..], &former, &[current, former].concat()] {
+        assert_eq!(read_with(LEAST, set).unwrap(), wanted);
+    }
+}
+
+#[test]
+fn a_later_layer_wins_under_either_name() {
+    for (first, second) in [("timeouts", "deadlines"), ("deadlines", "timeouts")] {
+        let layers = ConfigLayers::default()
+            .text("own", &format!("[{first}]\ncall = \"1s\"\n"))
+            .and_then(|layers| layers.text("over", &format!("[{second}]\ncall = \"2s\"\n")))
+            .unwrap();
+        assert_eq!(layers.config.deadlines.call, Duration::from_secs(2));
+        assert_eq!(
+            layers.source("timeouts.call").unwrap().to_string(),
+            "over:2"
+        );
+        let variable = format!("TOLLBOOK_{first}_CALL").to_uppercase();
+        let layers = layers.environment(|name| (name == variable).then(|| "3s".into()));
+        assert_eq!(
+            layers.unwrap().config.deadlines.call,
+            Duration::from_secs(3)
+        );
+    }
+}
+
+#[test]
+fn both_names_in_one_layer_must_agree() {
+    let both = |former: &str| {
+        read(&format!(
+            "{LEAST}[timeouts]\ncall = \"1m\"\n[deadlines]\n{former}\n"
+        ))
+    };
+    both("call = \"60s\"").unwrap();
+    both("admit = \"2s\"").unwrap();
+    let error = both("call = \"2m\"").unwrap_err();
+    assert_eq!(error.code(), "TB-CONFIG-VALUE");
+    for part in ["`timeouts.call`", "`deadlines.call`", "toml:6", "toml:8"] {
+        assert!(error.to_string().contains(part), "{error}");
+    }
+    let variables = [
+        ("TOLLBOOK_REPLAY_RETENTION", "0s"),
+        ("TOLLBOOK_REHEARSAL_KEEP", "7d"),
+    ];
+    let error = read_with(LEAST, &variables).unwrap_err();
+    for (name, _) in variables {
+        assert!(error.to_string().contains(name), "{error}");
+    }
+}
+
+#[test]
+fn an_error_names_the_key_as_it_was_written() {
+    for (added, part) in [
+        ("[replay]\nretention = 1\n", "`replay.retention` cannot be"),
+        ("[rehearsal]\nkeep = 1\n", "`rehearsal.keep` cannot be"),
+        ("[replay]\nkeep = \"1d\"\n", "known here: retention, bytes"),
+    ] {
+        let error = read(&format!("{LEAST}{added}")).unwrap_err();
+        assert!(error.to_string().contains(part), "{error}");
+    }
+}
+
+#[test]
+fn json_output_keeps_the_former_names() {
+    let layers = ConfigLayers::default().text("own", CURRENT).unwrap();
+    let shown = crate::reload::SettingsInUse::of(&layers, &layers.config).settings;
+    let set = shown.iter().filter(|one| one.source != "default");
+    let keys: Vec<&str> = set.map(|one| one.key.as_str()).collect();
+    let former = [
+        "deadlines.call",
+        "programs.mode",
+        "people.listen",
+        "rehearsal.keep",
+        "rehearsal.bytes",
+    ];
+    assert_eq!(keys, former);
+    for key in KEYS {
+        assert_eq!(current_name(&key.stable_name()), key.to_string());
+    }
+    assert_eq!(current_name("later.key"), "later.key");
 }

@@ -7,6 +7,7 @@ use tollbook_state::{Micros, State};
 
 use super::{DAY_SECONDS, Diagnosis};
 use crate::cluster::status::{NodeReport, Probe};
+use crate::config::current_name;
 use crate::times::time;
 
 /// A leader stops writing at five seconds.
@@ -167,7 +168,9 @@ fn check_settings(nodes: &[(&str, &NodeReport)]) -> Vec<Diagnosis> {
             .iter()
             .filter_map(|(name, report)| Some((*name, &**report.settings.get(key)?)));
         let values = differing(&values.collect::<Vec<_>>())?;
-        let message = format!("`{key}` differs between nodes: {values}; set it alike on all nodes");
+        let key = current_name(key);
+        let message =
+            format!("`{key}` differs between nodes: {values}; use the same value on all nodes");
         Some(Diagnosis::warning("settings", message))
     };
     keys.into_iter().filter_map(check).collect()

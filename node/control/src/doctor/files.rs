@@ -18,7 +18,7 @@ use tollbook_upstream::with_causes;
 use super::{DAY_SECONDS, Diagnosis, disk};
 use crate::certificates::Certificates;
 use crate::cluster::bootstrap;
-use crate::config::{Config, ProgramMode};
+use crate::config::{Config, ProgramMode, current_name};
 use crate::dir::{Dir, DirError};
 use crate::reload::Reloader;
 
@@ -81,7 +81,7 @@ pub fn check_config(config: &Config) -> Vec<Diagnosis> {
     let listeners = [
         ("listen.data", Some(&config.listen.data), has_tls),
         ("listen.admin", Some(&config.listen.admin), config.tls.admin),
-        ("people.listen", config.people.listen.as_ref(), has_tls),
+        ("sso.listen", config.people.listen.as_ref(), has_tls),
     ];
     for (key, address, has_tls) in listeners {
         // A host name may resolve to a loopback address; the node checks that when it starts.
@@ -162,8 +162,8 @@ pub(super) fn check_pending(reloader: &Reloader) -> Option<Diagnosis> {
     let settings = reloader.settings();
     let pending = || settings.settings.iter().filter(|one| one.pending.is_some());
     let restart = reloader.needing_restart();
-    let mut keys: BTreeSet<&str> = pending().map(|one| one.key.as_str()).collect();
-    keys.extend(restart.iter().map(String::as_str));
+    let mut keys: BTreeSet<String> = pending().map(|one| current_name(&one.key)).collect();
+    keys.extend(restart.iter().cloned());
     let keys = Vec::from_iter(keys);
     let remedy = if restart.is_empty() {
         "run `tollbook config reload`"
