@@ -20,7 +20,7 @@ END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --
 
 .PHONY: help setup build install packages demo test lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
-	deploy-test
+	deploy-test docs cli-reference
 
 help: ## List the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
@@ -56,11 +56,21 @@ test: setup ## All tests that need no other program
 	suite=$$(bash .ci/schema-suite) && TOLLBOOK_SCHEMA_SUITE="$$suite" \
 		$(CARGO) test --locked --workspace --test policy -- --ignored public_suite
 
-lint: setup ## Formatting, lints, dependency licences, scripts and workflows
+lint: setup ## Formatting, lints, dependency licences, scripts, workflows and the manual's terms
+	python3 -B .ci/docs/terms.py
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	bash .ci/lint-deps
 	bash .ci/deploy/lint
+
+docs: ## Build the manual as a searchable site, and check its links and its search
+	bash .ci/docs/build $(CARGO_TARGET_DIR)/manual
+	.ci/install node nodejs
+	node .ci/docs/search.mjs $(CARGO_TARGET_DIR)/manual
+	@echo 'open $(CARGO_TARGET_DIR)/manual/index.html'
+
+cli-reference: setup ## Generate docs/reference/cli.md from the help
+	TOLLBOOK_BLESS=1 $(CARGO) test --locked --workspace --lib the_cli_reference
 
 end-to-end: setup ## The tests that start `tollbook`, against the release binary
 	$(ALL_PROGRAMS)
@@ -138,7 +148,7 @@ speed: setup ## Three nodes' times under load, compared with etcd: half an hour,
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),--figures docs/figures)
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint test end-to-end console instructions sim planted upgrade peers fuzz crashes chaos deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade peers fuzz crashes chaos deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 $(CARGO) test --locked --workspace --test policy \
 		oracle -- --nocapture
 
