@@ -135,15 +135,15 @@ fn each_security_promise_names_tests_that_exist() {
     tree::none(&findings);
 }
 
-/// Every test and every group of rows that `docs/attacks.md` names is there.
+/// Every test and every group of rows that `docs/internals/attacks.md` names is there.
 #[test]
 fn the_tests_of_known_attacks_exist() {
-    let page = tree::read("docs/attacks.md");
+    let page = tree::read("docs/internals/attacks.md");
     let rows = tree::read("node/cli/tests/way/rows.jsonl");
     let mut findings = Vec::new();
     for (test, _) in named_tests(&page).into_iter().filter(|test| !test.1) {
         findings.push(format!(
-            "docs/attacks.md names the test `{test}`, which is not there"
+            "docs/internals/attacks.md names the test `{test}`, which is not there"
         ));
     }
     for group in page.split("rows ").skip(1) {
@@ -153,7 +153,7 @@ fn the_tests_of_known_attacks_exist() {
             .collect();
         if !rows.contains(&format!("\"case\": \"{group}")) {
             findings.push(format!(
-                "docs/attacks.md names rows {group}, and there are none"
+                "docs/internals/attacks.md names rows {group}, and there are none"
             ));
         }
     }
@@ -163,7 +163,7 @@ fn the_tests_of_known_attacks_exist() {
 /// Every field of `Limits` and `Deadlines` is a row of the page of settings.
 #[test]
 fn every_limit_is_in_the_page_of_settings() {
-    let page = tree::read("docs/configuration.md");
+    let page = tree::read("docs/reference/configuration.md");
     let limits = tree::read("node/gate/src/limits.rs");
     let mut findings = Vec::new();
     for line in limits.lines().filter(|line| line.starts_with("    pub ")) {
@@ -174,7 +174,7 @@ fn every_limit_is_in_the_page_of_settings() {
             .unwrap_or_default();
         if !name.contains(' ') && !page.contains(&format!("`{name}`")) {
             findings.push(format!(
-                "docs/configuration.md does not name the limit `{name}`"
+                "docs/reference/configuration.md does not name the limit `{name}`"
             ));
         }
     }

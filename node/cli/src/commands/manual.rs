@@ -7,6 +7,9 @@ use clap_complete::Shell;
 
 use super::{Exit, Failure, out};
 
+#[cfg(test)]
+mod tests;
+
 /// Print a completion script for a shell
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  source <(tollbook completion bash)")]

@@ -89,10 +89,10 @@ fn each_warning_is_printed_and_none_of_them_refuses() {
     }
 }
 
-/// What `docs/errors.md` says of codes is what the program says of them.
+/// What `docs/reference/errors.md` says of codes is what the program says of them.
 #[test]
 fn the_documentation_lists_every_code() {
-    let page = fs::read_to_string(folder("../../docs/errors.md")).unwrap();
+    let page = fs::read_to_string(folder("../../docs/reference/errors.md")).unwrap();
     let rows: Vec<&str> = page
         .lines()
         .filter(|line| line.starts_with("| `TB-POL-"))
