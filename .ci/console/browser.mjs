@@ -1,4 +1,4 @@
-// Chromium, with a watch on all that a page must never do.
+// Chromium helpers. They also record script errors, CSP violations and cross-origin requests.
 
 import assert from "node:assert/strict";
 import axe from "axe-core";

@@ -1,4 +1,4 @@
-// A real node, a server behind it whose tools a test sets, and the company's provider.
+// The test fixture: a real node, an upstream server with configurable tools, and an OIDC provider.
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -28,7 +28,7 @@ export const POLICY = `{
     "create_refund": {
       "require": [{
         "conditions": [{ "path": "args.amount", "op": "lte", "value": 100 }],
-        "on_deny": "Refunds over 100 need a person."
+        "on_deny": "Refunds over 100 are not allowed."
       }],
       "limits": [{ "counter": "refunds", "window": "day", "scope": "grant", "max": 500 }]
     },
@@ -72,7 +72,7 @@ export class Company {
     );
     appendFileSync(
       `${this.dir}/tollbook.toml`,
-      `\n[rehearsal]\nkeep = "7d"\n[people]\nlisten = "${people}"\n`,
+      `\n[replay]\nretention = "7d"\n[sso]\nlisten = "${people}"\n`,
     );
     await this.start();
     await this.command(`server add shop --url ${this.urls.shop}`);
@@ -160,7 +160,7 @@ export class Company {
     return this.ask(grant, "tools/call", { name, arguments: values }, client);
   }
 
-  /** npm's oidc-provider, at another site than the gate's.
+  /** npm's oidc-provider, at another site than the gateway's.
    * @returns {Promise<void>} */
   async addProvider() {
     // @ts-expect-error The package has no types.
@@ -181,6 +181,6 @@ export class Company {
       networks: ["127.0.0.0/8"],
     };
     const rules = { version: "1", provider, grants: [{ server: "shop", policy: "refunds" }] };
-    await this.command(`sign-in apply ${this.file("sign-in.json", JSON.stringify(rules))}`);
+    await this.command(`sso apply ${this.file("sign-in.json", JSON.stringify(rules))}`);
   }
 }

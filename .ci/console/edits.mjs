@@ -1,4 +1,4 @@
-// Changes to a log, as accidents and forgers make them.
+// Mutations of an audit log that imitate accidental damage and forgery.
 
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -32,7 +32,7 @@ function partsOf(files) {
     });
 }
 
-/** Hashes frames anew; `chains` also numbers them, and mends what seals say of that.
+/** Rehashes frames. With `chains`, also renumbers them and updates the seals to match.
  * @type {(files: Files, parts: Part[], chains: boolean) => void} */
 function write(files, parts, chains) {
   for (const name of Object.keys(files)) if (name.endsWith(".tbs")) delete files[name];

@@ -1,4 +1,4 @@
-// Sizes, which must hold, and times, which rest on the machine and are reported.
+// Asserts the console's size limits, and reports timings, which depend on the machine.
 
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, statSync } from "node:fs";
@@ -15,9 +15,9 @@ test("verify.html checks a million records from a disk", async (t) => {
   await run("book", "--make", `${company.home}/copy`, "1000000");
   const page = await open(browser, `file://${process.cwd()}/verify.html`);
   await page.context().setOffline(true);
-  await page.getByLabel("The book's folder").setInputFiles(`${company.home}/copy`);
+  await page.getByLabel("Audit log folder").setInputFiles(`${company.home}/copy`);
   const begun = Date.now();
-  await press(page, "Check the book");
+  await press(page, "Verify audit log");
   assert.match(await page.innerText("main strong", { timeout: 240_000 }), /✓ valid/);
   const { processInfo } = await (await browser.newBrowserCDPSession()).send(
     "SystemInfo.getProcessInfo",
@@ -33,7 +33,7 @@ test("verify.html checks a million records from a disk", async (t) => {
   await page.close();
 });
 
-test(`pages with a book of ${RECORDS} records`, async (t) => {
+test(`pages with an audit log of ${RECORDS} records`, async (t) => {
   await company.stop();
   await run(
     "loadtest",
@@ -77,9 +77,9 @@ test(`pages with a book of ${RECORDS} records`, async (t) => {
     "servers",
     "grants",
     "nodes",
-    "book",
-    "book?tool=none",
-    "now",
+    "audit-log",
+    "audit-log?tool=none",
+    "overview",
   ]) {
     t.diagnostic(`${view}: ${await go(page, view)} ms (aim: 1000)`);
     assert.notEqual(await page.innerText("h1"), "This page cannot be shown");

@@ -1,4 +1,4 @@
-// People at the console. The tests follow one another on one node.
+// User workflows in the console. The tests run in order, against one node.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -24,22 +24,22 @@ const request = requestIn(await company.call("close_account", { customer: "cu_17
 company.tools[3].description = "Works on every customer's account.";
 await company.ask("support-desk", "tools/list", {});
 const tokens = {
-  ann: await company.command("admin add ann --role administrator"),
-  bob: await company.command("admin add bob --role approver"),
+  ann: await company.command("role add ann --role administrator"),
+  bob: await company.command("role add bob --role approver"),
 };
 /** @type {(person: "ann" | "bob") => Promise<string>} */
 const linkOf = (person) =>
   company.command(`console --print --token-file ${company.file(person, tokens[person])}`);
 const link = await linkOf("ann");
 const page = await open(browser, link);
-const draft = page.getByLabel("The policy");
+const draft = page.getByLabel("Policy text");
 /** @type {(name: string) => Promise<void>} */
 const follow = (name) => page.getByRole("link", { name, exact: true }).first().click();
 
 test("every page passes axe-core, light and dark, wide and narrow", async () => {
-  await sees(page, "waits for approval until");
+  await sees(page, "is pending approval until");
   assert.equal(new URL(page.url()).hash, "");
-  await audit(page, "now");
+  await audit(page, "overview");
   for (const view of [
     "policies",
     "servers",
@@ -48,7 +48,7 @@ test("every page passes axe-core, light and dark, wide and narrow", async () => 
     "nodes",
     "approvals",
     `approvals?id=${request}`,
-    "book?record=40",
+    "audit-log?record=40",
     "servers?name=shop",
     "denied",
   ]) {
@@ -56,28 +56,52 @@ test("every page passes axe-core, light and dark, wide and narrow", async () => 
     assert.notEqual(await page.innerText("h1"), "This page cannot be shown", view);
     await audit(page, { "servers?name=shop": "servers", grants: "grants", nodes: "nodes" }[view]);
   }
-  await follow("See why");
+  await follow("View rule");
   assert.match(await page.innerText("mark"), /"lte", "value": 100/);
   await audit(page, "denied");
-  await follow("Change this rule");
+  await follow("Edit rule");
   await draft.fill(
     POLICY.replace("100", "80").replace('"tools": {', '"tools": {\n    "send_receipt": {},'),
   );
   await sees(page, "tightens");
-  await press(page, "Rehearse");
+  await press(page, "Replay calls");
   await sees(page, "■ 6");
   await audit(page, "policies");
-  await press(page, "Discard the draft");
-  await go(page, "book");
+  await press(page, "Discard draft");
+  await go(page, "audit-log");
   await page.getByLabel("Your trust file").setInputFiles(`${company.dir}/trust.policy`);
   await page
-    .getByLabel("A checkpoint")
+    .getByLabel("Saved checkpoint")
     .setInputFiles(
       company.file("kept.note", readFileSync(`${company.dir}/log/checkpoint`, "utf8")),
     );
-  await press(page, "Check the book");
+  await press(page, "Verify audit log");
   await sees(page, /✓ (valid|exceptions)/);
-  await audit(page, "book");
+  await audit(page, "audit-log");
+});
+
+test("the former URLs of renamed pages still work", async () => {
+  for (const [view, title, shown] of /** @type {const} */ ([
+    ["book", "Audit log", /^The audit log has/],
+    ["book?record=40", "Audit log", /^Record 40:/],
+    ["now", "Overview", /denied in the last hour$/],
+  ])) {
+    await go(page, view);
+    assert.match(await page.innerText("h1"), shown);
+    assert.equal(await page.innerText("nav [aria-current=page]"), title);
+  }
+  assert.equal(
+    await page.getByRole("link", { name: "Audit log", exact: true }).getAttribute("href"),
+    "#/audit-log",
+  );
+});
+
+test("the editor says when edits change no decision", async () => {
+  await go(page, "policies?name=refunds");
+  await draft.fill(POLICY.replace("are not allowed", "are denied"));
+  await sees(page, "These edits do not change any decision");
+  await press(page, "Discard draft");
+  await sees(page, "The draft has no changes");
 });
 
 test("by keyboard alone from a denial to a stricter rule", async (t) => {
@@ -91,17 +115,17 @@ test("by keyboard alone from a denial to a stricter rule", async (t) => {
     await page.keyboard.press("Enter");
     keys += 1;
   };
-  await choose("See why");
-  await sees(page, "The rule that denied");
-  await choose("Change this rule");
-  await sees(page, "It loads");
+  await choose("View rule");
+  await sees(page, "Denying rule");
+  await choose("Edit rule");
+  await sees(page, "The policy is valid");
   await page.keyboard.type("50");
-  await choose("Put in force");
-  await sees(page, "Revision 2 is in force");
+  await choose("Apply policy");
+  await sees(page, "Revision 2 is active");
   t.diagnostic(`${keys} keys, ${Date.now() - begun} ms`);
   assert.ok(keys <= 25);
   await page.goBack();
-  await sees(page, "Now it says");
+  await sees(page, "Current revision");
   assert.match(await company.call("create_refund", { amount: 51 }), /POLICY DENIED/);
   assert.match(await company.call("create_refund", { amount: 50 }), /Done/);
 });
@@ -113,11 +137,11 @@ test("a finding selects its place, and a draft outlasts the session", async () =
   await page.getByLabel("Your token").fill(tokens.ann);
   await audit(page);
   await press(page, "Sign in");
-  await sees(page, "It does not load");
+  await sees(page, "The policy is invalid");
   await page.reload();
   await page.getByRole("button", { name: "Line 9" }).click();
   assert.equal(await page.evaluate(() => `${getSelection()}`), '"under"');
-  await press(page, "Discard the draft");
+  await press(page, "Discard draft");
   await sees(await open(browser, link), "This link was used already");
 });
 
@@ -139,8 +163,8 @@ test("markup from clients and servers makes no element", async () => {
     assert.doesNotMatch(`${await page.textContent("html")}`, /\u202e/);
   };
   for (const view of [
-    "now",
-    "book",
+    "overview",
+    "audit-log",
     "servers?name=shop",
     `approvals?id=${id}`,
     `denied?tool=${encodeURIComponent(canary)}`,
@@ -148,17 +172,17 @@ test("markup from clients and servers makes no element", async () => {
     await go(page, view);
     await isText();
   }
-  await follow("See why");
-  await isText("One of the calls");
+  await follow("View rule");
+  await isText("Example call");
   await page.locator("dd a").click();
-  await isText("Save its proof");
+  await isText("Download proof");
   await go(page, "servers");
   await isText("Last error");
   await go(page, "policies?name=refunds");
   await draft.fill('{"version": "1", "default": "allow"}');
-  await press(page, "Rehearse");
+  await press(page, "Replay calls");
   await isText("<x-canary>");
-  await press(page, "Discard the draft");
+  await press(page, "Discard draft");
   await assert.rejects(page.evaluate("document.body.innerHTML = '<i>'"), /TrustedHTML/);
   assert.match(`${faults.pop()}`, /TrustedHTML/);
 });
@@ -166,69 +190,69 @@ test("markup from clients and servers makes no element", async () => {
 test("tools, calls and changes are decided on the page, but none of one's own", async () => {
   await go(page, "servers?name=shop");
   await page.locator("section", { hasText: "send_receipt is changed" }).getByRole("button").click();
-  await sees(page, "1 held");
+  await sees(page, "1 quarantined");
   await go(page, `approvals?id=${requestIn(await company.call("close_account", { customer: 1 }))}`);
-  await press(page, "Approve this call once");
-  await sees(page, "You have approved it");
+  await press(page, "Approve call once");
+  await sees(page, "Request approved");
   assert.match(await company.call("close_account", { customer: 1 }), /Done/);
   await go(page, "policies");
   await page.getByRole("combobox").selectOption("loosens");
-  await press(page, "Set it");
-  await sees(page, "It is set");
+  await press(page, "Save setting");
+  await sees(page, "Setting saved");
   await go(page, "policies?name=refunds");
   await draft.fill(POLICY);
-  await press(page, "Ask a second person");
-  await follow("The change waits for a second person.");
-  await sees(page, "somebody else must approve it");
+  await press(page, "Request approval");
+  await follow("The change is pending approval.");
+  await sees(page, "You cannot approve your own request");
   assert.equal(await page.getByRole("button", { name: "Approve" }).count(), 0);
   const second = await open(browser, await linkOf("bob"));
-  await second.getByRole("link", { name: "Read it" }).click();
+  await second.getByRole("link", { name: "Review change" }).click();
   await sees(second, "loosens");
   await audit(second);
-  await press(second, "Approve and put in force");
-  await sees(second, "You have approved it");
+  await press(second, "Approve and apply change");
+  await sees(second, "Request approved");
   assert.match(await company.call("create_refund", { amount: 100 }), /Done/);
 });
 
-test("a proof, the report and the check are saved as files", async () => {
+test("a proof, the report and the verifier are saved as files", async () => {
   /** @type {(name: string) => Promise<string>} */
   const saved = async (name) =>
     (await Promise.all([page.waitForEvent("download"), press(page, name)]))[0].path();
-  await go(page, "book?record=40");
+  await go(page, "audit-log?record=40");
   assert.match(
     await run(
       "tollbook",
       "audit",
       "check-proof",
-      await saved("Save its proof"),
+      await saved("Download proof"),
       "--trust",
       `${company.dir}/trust.policy`,
     ),
     /"k":/,
   );
-  await go(page, "book");
-  assert.match(readFileSync(await saved("Save the report"), "utf8"), /create_refund/);
+  await go(page, "audit-log");
+  assert.match(readFileSync(await saved("Download report"), "utf8"), /create_refund/);
   assert.equal(
-    readFileSync(await saved("Save the check as a file"), "utf8"),
+    readFileSync(await saved("Download verifier"), "utf8"),
     readFileSync("verify.html", "utf8"),
   );
 });
 
-test("somebody collects a token and stores a key that no administrator sees", async () => {
+test("a user collects a token and stores a key that no administrator sees", async () => {
   await company.command(`server add desk --url ${company.urls.shop} --header X-Key:own:desk`);
   await go(page, "grants");
   await page.getByLabel("Name", { exact: true }).fill("pat-laptop");
   await page.getByLabel("Owner", { exact: true }).fill("pat");
   await page.locator("select[name=server]").selectOption("desk");
-  await press(page, "Make the grant");
+  await press(page, "Create grant");
   const address = await page.innerText("pre");
   const [own, late] = [await open(browser, address), await open(browser, address)];
   await press(own, "Collect my token");
   await sees(own, "only if amount is at most 100");
   const [token, lines] = await own.locator("pre").allInnerTexts();
   await own.getByLabel("Your key").fill("a-key");
-  await press(own, "Store my key for this server");
-  await sees(own, "It is stored");
+  await press(own, "Store key");
+  await sees(own, "Key stored");
   company.grants.own = { token, endpoint: JSON.parse(lines).mcpServers.desk.url };
   assert.match(await company.call("create_refund", { amount: 1 }, "own"), /Done/);
   await own.reload();
@@ -238,7 +262,7 @@ test("somebody collects a token and stores a key that no administrator sees", as
   await sees(late, "used already");
 });
 
-test("people sign in with the company account, and get what their name has", async () => {
+test("users sign in with SSO, and get their own role and grants", async () => {
   await company.addProvider();
   const [atConsole, atAccess] = [`${company.urls.admin}/#/nodes`, `${company.urls.people}/me`];
   for (const [name, address, shown] of [
@@ -247,7 +271,7 @@ test("people sign in with the company account, and get what their name has", asy
     ["pat", atAccess, "You have 3 grants"],
   ]) {
     const tab = await open(browser, address);
-    await press(tab, "Sign in with the company account");
+    await press(tab, "Sign in with SSO");
     await press(tab, "Continue");
     for (const field of ["login", "password"]) await tab.fill(`[name=${field}]`, name);
     await press(tab, "Sign-in");
@@ -257,11 +281,11 @@ test("people sign in with the company account, and get what their name has", asy
 });
 
 test("a broken stream says so, and continues where it stopped", async () => {
-  await go(page, "now");
-  const rows = page.locator("section", { hasText: "As they come" }).locator("tbody tr");
+  await go(page, "overview");
+  const rows = page.locator("section", { hasText: "Recent calls" }).locator("tbody tr");
   await rows.nth(9).waitFor();
   await company.stop();
-  await sees(page, "The stream broke");
+  await sees(page, "Connection lost");
   await company.start();
   await company.call("called_meanwhile", {});
   await page.getByLabel("Your token").fill(tokens.ann);

@@ -1,4 +1,4 @@
-// The verifier of verify.html beside `tollbook-verify`: the same verdict, check, file, frame and record.
+// Compares verify.html with `tollbook-verify`: the same result, check, file, frame and record.
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -145,8 +145,8 @@ test("the page names the place of a changed byte", async () => {
     [name]: Buffer.from(goldens[0][name]).fill(0, 1000, 1001),
   });
   const form = await open(browser, address);
-  await form.getByLabel("The book's folder").setInputFiles("copy");
-  await press(form, "Check the book");
+  await form.getByLabel("Audit log folder").setInputFiles("copy");
+  await press(form, "Verify audit log");
   await sees(form, "✕ tampered");
   assert.equal(["tampered", ...(await form.locator("dd").allInnerTexts())].join(" "), said);
   await audit(form);

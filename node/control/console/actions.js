@@ -1,4 +1,4 @@
-// Forms, each with the command that does the same.
+// Form helpers. An action form also shows the equivalent CLI command.
 
 import { address, box, button, el, fill, problem } from "./dom.js";
 
@@ -51,10 +51,10 @@ export function action({ label, fields, words, warning, run }) {
   return form;
 }
 
-/** A form whose fields go into the address.
- * @type {(page: string, ...fields: Child[]) => HTMLElement} */
-export function filters(page, ...fields) {
-  const form = el("form", { className: "bar", role: "search" }, fields, el("button", {}, "Show"));
+/** A form whose fields go into the URL.
+ * @type {(page: string, label: string, ...fields: Child[]) => HTMLElement} */
+export function filters(page, label, ...fields) {
+  const form = el("form", { className: "bar", role: "search" }, fields, el("button", {}, label));
   form.onsubmit = (event) => {
     event.preventDefault();
     history.pushState(null, "", address(`#/${page}`, valuesOf(form)));
@@ -65,10 +65,10 @@ export function filters(page, ...fields) {
 
 /** @type {(text: string, what: string) => Child} */
 export function copyable(text, what) {
-  const copy = button(`Copy the ${what}`, () =>
+  const copy = button(`Copy ${what}`, () =>
     navigator.clipboard.writeText(text).then(
       () => fill(copy, "Copied"),
-      () => fill(copy, "Select it and copy it"),
+      () => fill(copy, "Cannot copy: select the text instead"),
     ),
   );
   return [el("pre", {}, text), box("", copy)];

@@ -1,4 +1,4 @@
-// Requests to the node. One that finds the session over waits for a sign-in, and is made again.
+// The API client. A request whose session has expired waits for a sign-in and is then retried.
 
 export const isConsole = !location.pathname.endsWith("/me/");
 /** "My access" has an API of its own, at the SSO listener, whose address may have a path. */
@@ -44,13 +44,13 @@ export async function request(path, options = {}) {
   };
   const response = await fetch(BASE + path, sent).catch(() => {
     throw new Error(
-      `The node does not answer.${method === "GET" ? "" : " It may have done what you asked: look first."}`,
+      `The node is not responding.${method === "GET" ? "" : " The action may have succeeded, so check before you try again."}`,
     );
   });
   if (response.ok) return response;
   const said = await response.json().catch(() => ({}));
   const refusal = new Refusal({
-    detail: `the answer has status ${response.status}; try again`,
+    detail: `the request failed with status ${response.status}; try again`,
     ...said,
   });
   if (response.status !== 401 || path === "session") throw refusal;
@@ -69,7 +69,7 @@ export const path = (...names) => names.map(encodeURIComponent).join("/");
  * @type {(me: Api["Me"], role: "approver" | "administrator") => boolean} */
 export const may = (me, role) => me.role === role || me.role === "administrator";
 
-/** A code from a link or from the company's sign-in, which leaves the address here.
+/** A code from a link or from SSO. It is removed from the URL here.
  * @type {() => {code?: string, verifier?: string, error?: string}} */
 export function takeCode() {
   const answer = new URLSearchParams(location.search || location.hash.slice(1));
@@ -77,7 +77,7 @@ export function takeCode() {
   const begun = location.search ? JSON.parse(sessionStorage.signIn ?? "{}") : { state: null };
   history.replaceState(null, "", location.pathname + (begun.hash ?? ""));
   if (answer.get("state") !== begun.state)
-    return { error: "This sign-in was begun in another tab." };
+    return { error: "This sign-in was started in another tab." };
   const error = begun.state && answer.get("error_description");
   return { code: answer.get("code") ?? undefined, verifier: begun.verifier, error };
 }

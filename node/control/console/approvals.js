@@ -1,4 +1,4 @@
-// Calls and changes that wait for a person. What is decided on is shown whole.
+// The Approvals page: pending calls and policy changes. A request is always shown in full.
 
 import { action, command, refresh } from "./actions.js";
 import { api, path } from "./api.js";
@@ -32,11 +32,11 @@ export async function page({ query: { id }, me }) {
     Server: asked.server,
     Tool: foreign(asked.tool),
     Rules: asked.rules.map((rule) => box("", rule)),
-    "Has seen": Object.entries(asked.seen).map(([label, bytes]) =>
+    "Labelled data received": Object.entries(asked.seen).map(([label, bytes]) =>
       box("", `${number(bytes)} bytes of ${label}`),
     ),
     Approvals: [`${approvers.length} of ${asked.people} `, foreign(approvers.join(", "))],
-    Until: time(asked.until),
+    Expires: time(asked.until),
   });
   const differences = (asked.differences ?? []).map(({ direction, tool, text }) => [
     el("strong", {}, direction),
@@ -48,10 +48,10 @@ export async function page({ query: { id }, me }) {
   );
   return [
     heading(
-      `This ${change ? "change" : "call"} ${status === "waiting" ? "waits for a person" : `is ${status}`}`,
+      `This ${change ? "change" : "call"} ${status === "waiting" ? "is pending approval" : `is ${status.replace("refused", "rejected")}`}`,
     ),
     section(
-      "The request",
+      "Request",
       about,
       sent,
       table(["Effect", "Tool", "Difference"], differences),
@@ -65,31 +65,31 @@ export async function page({ query: { id }, me }) {
 function decision({ id, change, owner }, me) {
   if (!me.is_person)
     return line(
-      "A node's admin.token belongs to nobody. Sign in with a token of your own to decide.",
+      "A node's admin.token cannot approve or reject requests. Sign in with your own token.",
     );
   const isOwn = owner?.toLowerCase() === me.name.toLowerCase();
   const give = action({
-    label: change ? "Approve and put in force" : "Approve this call once",
-    words: () => ["approval", "give", id],
+    label: change ? "Approve and apply change" : "Approve call once",
+    words: () => ["approval", "approve", id],
     run: (body) =>
-      api(path("approvals", id, "give"), { body }).then(() => done("You have approved it.")),
+      api(path("approvals", id, "give"), { body }).then(() => done("Request approved.")),
   });
   const refuse = action({
-    label: isOwn ? "Withdraw it" : "Refuse it",
+    label: isOwn ? "Withdraw request" : "Reject request",
     fields: [
       field("Reason", { name: "reason", required: true }),
       !change && field("Message to the agent", { name: "message" }),
     ],
     words: ({ reason, message }) =>
-      ["approval", "refuse", id, `--reason=${reason}`].concat(
+      ["approval", "reject", id, `--reason=${reason}`].concat(
         message ? [`--message=${message}`] : [],
       ),
     run: (body) =>
-      api(path("approvals", id, "refuse"), { body }).then(() => done("You have refused it.")),
+      api(path("approvals", id, "refuse"), { body }).then(() =>
+        done(isOwn ? "Request withdrawn." : "Request rejected."),
+      ),
   });
-  return isOwn
-    ? [line("It is your own, so somebody else must approve it."), change && refuse]
-    : [give, refuse];
+  return isOwn ? [line("You cannot approve your own request."), change && refuse] : [give, refuse];
 }
 
 /** An approved call may have passed already, and then its request is gone.
@@ -111,8 +111,8 @@ function list(all) {
       time(until),
     ]);
   return [
-    heading(`${counted(waiting.length, "request waits", "requests wait")} for a person`),
-    table(["Request", "What", "Whose", "Until"], rows),
+    heading(`${counted(waiting.length, "request is", "requests are")} pending approval`),
+    table(["Request", "Tool or change", "User", "Expires"], rows),
     command("approval", "list"),
   ];
 }

@@ -1,4 +1,4 @@
-// Book: what happened, and is the book unchanged?
+// The Audit log page: search, verification and reports.
 
 import { action, command, filters } from "./actions.js";
 import { api, BASE, path, request } from "./api.js";
@@ -43,7 +43,7 @@ export async function page({ query, signal }) {
     ),
   ]);
   const rows = found.records.map((one) => [
-    link(number(one.index), "book", { record: one.index }),
+    link(number(one.index), "audit-log", { record: one.index }),
     time(one.t),
     one.k,
     foreign(one.label ?? one.actor ?? one.person ?? one.grant),
@@ -55,7 +55,8 @@ export async function page({ query, signal }) {
     (one.verdict ?? one.status) && verdict(one.verdict ?? one.status),
   ]);
   const search = filters(
-    "book",
+    "audit-log",
+    "Search records",
     SEARCHED.map((label) =>
       field(label, {
         name: label.toLowerCase(),
@@ -64,33 +65,31 @@ export async function page({ query, signal }) {
       }),
     ),
     choice("Kind", KINDS, { name: "kind", value: wanted.kind ?? "" }),
-    field("Day, UTC", { name: "day", type: "date", value: day }),
+    field("Day (UTC)", { name: "day", type: "date", value: day }),
   );
   return [
     heading(
-      `The book has ${number(status.records)} records, ${number(status.signed)} of them signed`,
+      `The audit log has ${number(status.records)} records, ${number(status.signed)} of them signed`,
     ),
     section(
-      "Is the book unchanged?",
-      line("Your browser checks it here, from the bytes."),
+      "Verify the audit log",
+      line("Your browser reads the log files and checks their hashes and signatures."),
       checkForm("/console/verify.js", filesAtNode, signal),
-      command("audit", "verify", "DIR", "--trust", "FILE", "--known", "NOTE"),
+      command("audit", "verify", "DIR", "--trust", "FILE", "--known", "CHECKPOINT"),
       line(
-        "This page came from the node whose book you check. Keep the check as a file: it can be read, and it runs without a network.",
+        "This page is served by the node that you are verifying. You can download the verifier as one HTML file, review its code, and run it offline.",
       ),
-      action({ label: "Save the check as a file", run: saveCheck }),
+      action({ label: "Download verifier", run: saveCheck }),
     ),
     section(
-      "What happened",
+      "Records",
       search,
-      table(["Record", "Time", "Kind", "Who", "What", "Verdict"], rows),
+      table(["Record", "Time", "Kind", "Actor", "Details", "Result"], rows),
       !rows.length &&
         line(
-          found.before
-            ? `Nothing matches down to record ${number(found.before)}.`
-            : "Nothing matches.",
+          found.before ? `No matches back to record ${number(found.before)}.` : "No records match.",
         ),
-      !!found.before && link("Older records", "book", { ...query, before: found.before }),
+      !!found.before && link("Older records", "audit-log", { ...query, before: found.before }),
       command(
         "audit",
         "search",
@@ -100,9 +99,12 @@ export async function page({ query, signal }) {
       ),
     ),
     section(
-      "A report",
+      "Report",
       report(),
-      line("The book with its report, as a folder: ", command("audit", "export", "DIR", "OUT")),
+      line(
+        "To export the audit log together with its report: ",
+        command("audit", "export", "DIR", "OUT"),
+      ),
     ),
   ];
 }
@@ -132,15 +134,15 @@ async function saveCheck() {
     at % 2 ? (await read(part)).replace(/^import .*\n/gm, "") : part,
   );
   save("verify.html", (await Promise.all(filled)).join(""));
-  return "It is saved as verify.html.";
+  return "Downloaded as verify.html.";
 }
 
 /** @type {() => Child} */
 const report = () =>
   action({
-    label: "Save the report",
+    label: "Download report",
     fields: [
-      field("Of the grant", { name: "grant" }),
+      field("Grant", { name: "grant" }),
       field("From", { name: "from", type: "date" }),
       field("To", { name: "to", type: "date" }),
       choice("Format", ["html", "csv", "json"], { name: "format" }),
@@ -155,7 +157,7 @@ const report = () =>
       // A download cannot ask for a sign-in.
       await api("me");
       el("a", { href: address(`${BASE}audit/report`, values), download: "" }).click();
-      return "The node verifies the book, and then your browser saves the report.";
+      return "The download starts when the node has verified the audit log.";
     },
   });
 
@@ -163,25 +165,25 @@ const report = () =>
 function oneRecord(record) {
   const { index, k: kind, call, rule } = record;
   const proof = action({
-    label: "Save its proof",
+    label: "Download proof",
     words: () => ["audit", "prove", "DIR", `--index=${index}`],
     run: async () => {
       save(`record-${index}.proof`, await (await request(path("audit", "proofs", index))).text());
-      return "It is saved.";
+      return "Proof downloaded.";
     },
   });
   return [
     heading(`Record ${number(index)}: ${kind}`),
     kind === "intent" &&
       section(
-        "The call",
+        "Call",
         callFacts(record),
-        rule && link("See the rule", "denied", { rule, record: index }),
+        rule && link("View rule", "denied", { rule, record: index }),
       ),
     section(
-      "The record",
+      "Record",
       el("pre", {}, JSON.stringify(record, null, 2)),
-      call && link("All records of this call", "book", { call }),
+      call && link("All records of this call", "audit-log", { call }),
       proof,
     ),
   ];

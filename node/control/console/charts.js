@@ -1,4 +1,4 @@
-// Pictures, drawn at the width that they have, each with a sentence and a table.
+// SVG charts and meters. Each chart adapts to its width and has a title and a data table.
 
 import { box, el, fill, kindOf, number, table, time } from "./dom.js";
 
@@ -33,7 +33,7 @@ export function chart(title, height, [from, to], draw, data) {
       if (width > 16) fill(svg, shape("title", {}, title), draw(x), labels);
     },
   ).observe(frame);
-  return [frame, el("details", {}, el("summary", {}, "As a table"), data)];
+  return [frame, el("details", {}, el("summary", {}, "Show table"), data)];
 }
 
 /** Passed calls go up, denied ones down, on one scale.
@@ -55,7 +55,7 @@ export function callsByMinute({ rows, since, now }, title) {
   /** @type {Drawing} */
   const draw = (x) => [
     [AXIS - 80, AXIS].map((y) => shape("line", { x1: 0, x2: "100%", y1: y, y2: y })),
-    shape("text", { x: 8, y: 14 }, `${number(most)} a minute. Up: passed. Down: denied.`),
+    shape("text", { x: 8, y: 14 }, `${number(most)} a minute. Up: allowed. Down: denied.`),
     minutes.map(({ t, allow, deny, unsure }) => {
       const bar = { x: x(t), width: 0.8 * (x(t + MINUTE) - x(t)) };
       return [
@@ -70,7 +70,13 @@ export function callsByMinute({ rows, since, now }, title) {
     time(t),
     ...[allow, deny, unsure].map(number),
   ]);
-  return chart(title, 152, range, draw, table(["Minute", "Passed", "Denied", "No outcome"], data));
+  return chart(
+    title,
+    152,
+    range,
+    draw,
+    table(["Minute", "Allowed", "Denied", "Outcome unknown"], data),
+  );
 }
 
 /** @type {(value: number, max: number, label: string) => Child} */
@@ -93,8 +99,11 @@ export const limitsLeft = (limits) =>
     ),
   );
 
-/** Says so while counts are behind the book.
+/** Says so while counts are behind the audit log.
  * @type {(counts: Api["CallCounts"]) => Child} */
 export const stillCounting = ({ behind }) =>
   behind > 10_000 &&
-  box("unsure", `◆ These numbers are too low: ${number(behind)} records are still being counted.`);
+  box(
+    "unsure",
+    `◆ These counts are incomplete: ${number(behind)} records are still being counted.`,
+  );

@@ -1,23 +1,30 @@
-// The form that lets the browser check a book, in the console and in verify.html.
+// The form that verifies an audit log in the browser. Used by the console and by verify.html.
 
-import { box, button, el, facts, field, fill, line, number, problem } from "./dom.js";
+import { box, button, counted, el, facts, field, fill, line, number, problem } from "./dom.js";
 
 /** @type {Record<string, [string, string]>} */
 const VERDICTS = {
-  valid: ["allow", "✓ valid: nothing was changed."],
-  exceptions: ["allow", "✓ exceptions: nothing that is signed was changed, but read the list."],
-  tampered: ["deny", "✕ tampered: the book is not what was written. Keep this copy."],
-  diverged: ["deny", "✕ diverged: the book does not go on from your checkpoint. Keep both."],
-  incomplete: ["unsure", "◆ incomplete: nothing wrong was found, but signatures are missing."],
-  unreadable: ["unsure", "◆ unreadable: the check could not be made."],
+  valid: ["allow", "✓ valid: nothing was changed since it was signed."],
+  exceptions: ["allow", "✓ exceptions: the signed records are valid, with the warnings below."],
+  tampered: [
+    "deny",
+    "✕ tampered: the audit log was changed after it was written. Keep this copy as evidence.",
+  ],
+  diverged: [
+    "deny",
+    "✕ diverged: the audit log contradicts your saved checkpoint. Keep both as evidence.",
+  ],
+  incomplete: ["unsure", "◆ incomplete: no modification was found, but signatures are missing."],
+  unreadable: ["unsure", "◆ unreadable: the audit log could not be verified."],
 };
 /** @type {Record<string, string>} */
 const HINTS = {
-  browser: "This browser cannot do the check. Use a newer one.",
-  read: "Choose the folder that holds seg, or a node's directory.",
-  other_log: "The trust file is that of another book.",
-  outdated_trust: "The nodes have changed since your trust file was made. Ask for the present one.",
-  unsupported: "A newer program wrote this book. Use its verifier.",
+  browser: "This browser cannot run the verifier. Use a newer browser.",
+  read: "Choose the folder that contains seg, or a node's data directory.",
+  other_log: "The trust file belongs to another audit log.",
+  outdated_trust:
+    "The cluster's members have changed since your trust file was created. Ask for the current one.",
+  unsupported: "A newer version of Tollbook wrote this audit log. Use that version's verifier.",
 };
 /** A page may make the policy once. It gives one address, whatever it is asked.
  * @type {string | undefined} */
@@ -26,7 +33,7 @@ let workerAddress;
 /** @type {(source: File, path?: string) => LogFile} */
 const logFile = (source, path = source.name) => ({ path, size: source.size, source });
 
-/** A chosen folder is a book, or holds one as `log`.
+/** A chosen folder is an audit log, or contains one as `log`.
  * @type {(chosen: File[]) => {files: LogFile[], trust?: LogFile}} */
 function filesOnDisk(chosen) {
   const all = chosen.map((file) => logFile(file, file.webkitRelativePath.replace(/^[^/]*\//, "")));
@@ -54,15 +61,16 @@ function shownReport({ verdict, finding, summary }, { trust, known }, isOwnTrust
       }),
     summary &&
       facts({
-        Book: summary.origin,
+        "Log ID": summary.origin,
         Checkpoint: `${number(summary.size)} records, root ${summary.root}`,
         Signers: summary.isSingleSigner ? "a single signer" : summary.signers.join(", "),
-        "Trust file": `${trust.path}, ${isOwnTrust ? "from your disk" : "which came with the book, and so proves nothing to a stranger"}`,
+        "Trust file": `${trust.path}, ${isOwnTrust ? "from your disk" : "found next to the audit log, so it could have been replaced too"}`,
         "Your checkpoint": known
-          ? "agrees"
-          : "none was given, so whoever has the keys could have written all of it anew",
-        "Passed over":
-          members + records > 0 && `${members} members and ${records} records of a newer program`,
+          ? "matches"
+          : "none given, so anyone with the signing keys could have rewritten the whole log",
+        Skipped:
+          members + records > 0 &&
+          `${counted(members, "field")} and ${counted(records, "record")} from a newer version`,
         ...Object.fromEntries(summary.exceptions.map(([what, count]) => [what, number(count)])),
       }),
   ];
@@ -71,7 +79,7 @@ function shownReport({ verdict, finding, summary }, { trust, known }, isOwnTrust
 /** Without `atNode` a folder must be chosen.
  * @type {(script: string, atNode?: () => Promise<CheckJob>, signal?: AbortSignal) => Node} */
 export function checkForm(script, atNode, signal) {
-  const [bar, far] = [el("progress", { ariaLabel: "Records checked", hidden: true }), line()];
+  const [bar, far] = [el("progress", { ariaLabel: "Records verified", hidden: true }), line()];
   const said = el("div", { role: "status", className: "stack" });
   /** @type {Worker | undefined} */
   let worker;
@@ -83,7 +91,7 @@ export function checkForm(script, atNode, signal) {
     fill(said, children);
   };
   const stop = Object.assign(
-    button("Stop", () => end("The check was stopped.")),
+    button("Stop verification", () => end("Verification stopped.")),
     { hidden: true },
   );
   const form = el(
@@ -91,14 +99,14 @@ export function checkForm(script, atNode, signal) {
     {},
     box(
       "bar",
-      field(atNode ? "A copy on your disk, or else the node's book" : "The book's folder", {
+      field(atNode ? "Local copy (optional)" : "Audit log folder", {
         type: "file",
         webkitdirectory: true,
         required: !atNode,
       }),
       field("Your trust file", { type: "file" }),
-      field("A checkpoint that you kept", { type: "file" }),
-      el("button", { type: "submit" }, "Check the book"),
+      field("Saved checkpoint", { type: "file" }),
+      el("button", { type: "submit" }, "Verify audit log"),
       stop,
     ),
     bar,
@@ -111,7 +119,8 @@ export function checkForm(script, atNode, signal) {
     ]);
     const found = atNode && !folder.length ? await atNode() : filesOnDisk(folder);
     const trust = own ? logFile(own) : found.trust;
-    if (!trust) throw new Error("Choose a trust file: it says whose signatures count.");
+    if (!trust)
+      throw new Error("Choose a trust file. It lists the keys whose signatures you accept.");
     const job = { files: found.files, trust, known: kept && logFile(kept) };
     end();
     workerAddress ??=
@@ -132,8 +141,8 @@ export function checkForm(script, atNode, signal) {
       });
       fill(
         far,
-        `${number(data.records)} of ${number(data.total)} records, nothing wrong so far.`,
-        data.records > (data.kept ?? Infinity) && " Your checkpoint agrees.",
+        `${number(data.records)} of ${number(data.total)} records verified, no problems so far.`,
+        data.records > (data.kept ?? Infinity) && " Your checkpoint matches.",
       );
     };
     worker.postMessage(job);

@@ -1,4 +1,4 @@
-// Denied: by which rule, and was it right?
+// The Denied page: denied calls, grouped by the rule that denied them.
 
 import { command, filters } from "./actions.js";
 import { api, may, path } from "./api.js";
@@ -34,13 +34,13 @@ export async function page({ query, me }) {
   const { rows, total } = counts;
   const denied = [
     counted(total, "call"),
-    grant && [" of ", foreign(grant)],
+    grant && [" from ", foreign(grant)],
     total === 1 ? " was denied" : " were denied",
   ];
   const same = command(
     "audit",
     "search",
-    "--verdict=deny",
+    "--decision=deny",
     `--since=${since}`,
     grant && `--grant=${grant}`,
     tool && `--tool=${tool}`,
@@ -52,11 +52,11 @@ export async function page({ query, me }) {
       heading(total ? [denied, " by one rule"] : "This call was denied"),
       box(
         "columns",
-        section("The rule that denied", line(foreign(intent.rule)), await ruleOf(intent, me)),
+        section("Denying rule", line(foreign(intent.rule)), await ruleOf(intent, me)),
         section(
-          "One of the calls",
+          "Example call",
           callFacts(intent),
-          link("This call and those before it", "book", {
+          link("View this call and earlier ones", "audit-log", {
             grant,
             tool,
             rule,
@@ -68,7 +68,7 @@ export async function page({ query, me }) {
     ];
   }
   const groups = rows.slice(0, GROUPS_MAX).map((row) => [
-    link("See why", "denied", {
+    link("View rule", "denied", {
       since,
       grant: row.grant,
       tool: row.tool,
@@ -85,15 +85,17 @@ export async function page({ query, me }) {
     stillCounting(counts),
     filters(
       "denied",
+      "Filter calls",
       field("Grant", { name: "grant", value: grant }),
       field("Tool", { name: "tool", value: tool }),
-      choice("Last", ["1h", "24h", "7d", "30d"], { name: "since", value: since }),
+      choice("Period", ["1h", "24h", "7d", "30d"], { name: "since", value: since }),
     ),
     total > 0 &&
       section(
         "By rule",
-        table(["Call", "Rule", "Grant", "Tool", "Calls", "First", "Last"], groups),
-        rows.length > GROUPS_MAX && line("Smaller groups are left out; filter to see them."),
+        table(["Details", "Rule", "Grant", "Tool", "Calls", "First", "Last"], groups),
+        rows.length > GROUPS_MAX &&
+          line("Smaller groups are not shown. Use the filters to find them."),
       ),
     same,
   ];
@@ -104,8 +106,8 @@ export async function page({ query, me }) {
 async function ruleOf({ policy, pointer = "", rule = "", server_name }, me) {
   if (rule.startsWith("/pin/"))
     return line(
-      "The tool was new or had changed. ",
-      link("Compare it", "servers", { name: server_name }),
+      "The tool was quarantined because it was new or had changed. ",
+      link("Review tool", "servers", { name: server_name }),
     );
   if (!policy) return line("The grant has no policy, so every call is denied.");
   const { name, revision, digest } = policy;
@@ -115,16 +117,19 @@ async function ruleOf({ policy, pointer = "", rule = "", server_name }, me) {
       api(at).catch(() => undefined),
     ),
   );
-  // A policy that was removed and made again counts its revisions anew.
+  // A policy that was removed and recreated restarts its revision numbers.
   const [before, after] = [then?.digest === digest ? then : undefined, now].map(
     (one) => one && excerpt(one.text, pointer || rule),
   );
   return [
-    line(`Policy ${name}, revision ${revision}`, before ? ":" : ", whose text is not kept."),
+    line(
+      `Policy ${name}, revision ${revision}`,
+      before ? ":" : ". The text of this revision is no longer stored.",
+    ),
     before,
-    after && after.textContent !== before?.textContent && [line("Now it says:"), after],
+    after && after.textContent !== before?.textContent && [line("Current revision:"), after],
     now &&
-      link(may(me, "approver") ? "Change this rule" : "See the policy", "policies", {
+      link(may(me, "approver") ? "Edit rule" : "View policy", "policies", {
         name,
         at: pointer || rule,
       }),

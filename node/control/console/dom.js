@@ -1,4 +1,4 @@
-// Elements from data. Text enters a page only here, as text, with unseen characters as signs.
+// DOM helpers. All text enters a page here, as text nodes, with invisible characters made visible.
 
 const UNSEEN = /(?![\n\t])[\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu;
 const SHOWN_CHARS = 200;
@@ -51,8 +51,9 @@ export const number = (value) => value.toLocaleString("en");
 export const counted = (count, one, many = `${one}s`) =>
   `${number(count)} ${count === 1 ? one : many}`;
 
-/** @type {(label: string, options: string[], properties: Partial<HTMLSelectElement>) => Node} */
-export const choice = (label, options, properties) =>
+/** @type {(label: string, options: string[], properties: Partial<HTMLSelectElement>,
+ *   texts?: Record<string, string>) => Node} */
+export const choice = (label, options, properties, texts) =>
   el(
     "label",
     {},
@@ -60,7 +61,7 @@ export const choice = (label, options, properties) =>
     el(
       "select",
       properties,
-      options.map((value) => el("option", { value }, value || "any")),
+      options.map((value) => el("option", { value }, texts?.[value] ?? (value || "any"))),
     ),
   );
 
@@ -167,7 +168,7 @@ export function kindOf(outcome) {
  * @type {(outcome: string) => HTMLElement} */
 export function verdict(outcome) {
   const kind = kindOf(outcome);
-  const words = { allow: "✓ allowed", deny: "✕ denied", unsure: "◆ no outcome" }[kind];
+  const words = { allow: "✓ allowed", deny: "✕ denied", unsure: "◆ outcome unknown" }[kind];
   return span(
     `verdict ${kind}`,
     words,

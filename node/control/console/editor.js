@@ -1,4 +1,4 @@
-// A draft of one policy. It stays in the tab until it is applied.
+// The policy editor. A draft is stored in the browser tab until it is applied.
 
 import { action, refresh } from "./actions.js";
 import { api, may, path, Refusal } from "./api.js";
@@ -55,8 +55,8 @@ const differences = (text, all) => [
     .slice(0, SHOWN_MAX)
     .map((one) =>
       line(
-        one.pointer ? `Line ${lineOf(text, locate(text, one.pointer)[0])} ` : "It ",
-        el("strong", {}, one.direction.replace("neutral", "is neutral")),
+        one.pointer && `Line ${lineOf(text, locate(text, one.pointer)[0])}, `,
+        el("strong", {}, one.direction),
         ": ",
         one.tool && [foreign(one.tool), ", "],
         prose(one.text),
@@ -77,7 +77,7 @@ export async function page({ query: { name, at, since }, me, signal }) {
   const draft = JSON.parse(sessionStorage[key] ?? "null") ?? policy;
   const area = el("textarea", {
     value: draft.text,
-    ariaLabel: "The policy",
+    ariaLabel: "Policy text",
     spellcheck: false,
     wrap: "off",
     readOnly: !may(me, "approver"),
@@ -87,19 +87,26 @@ export async function page({ query: { name, at, since }, me, signal }) {
     el("div", { className: "stack", role: "status" }),
   ];
   const isAdministrator = may(me, "administrator");
-  const label = span("", "Put in force");
+  const label = span("", "Apply policy");
   const check = async () => {
     const body = area.value;
     /** @type {Api["DraftChecked"] | Error} */
     const found = await api(`${route}/check`, { body, signal }).catch((error) => error);
     if (body !== area.value) return;
     if (found instanceof Refusal && found.problem.findings)
-      return fill(said, problem("It does not load."), findings(area, found.problem.findings));
+      return fill(said, problem("The policy is invalid."), findings(area, found.problem.findings));
     if (found instanceof Error) return fill(said, problem(found));
-    fill(label, isAdministrator && !found.waits ? "Put in force" : "Ask a second person");
+    const isNeutral = found.differences.every(({ direction }) => direction === "neutral");
+    fill(label, isAdministrator && !found.waits ? "Apply policy" : "Request approval");
     fill(
       said,
-      span("allow", found.differences.length ? "✓ It loads." : "✓ It loads, and changes nothing."),
+      span(
+        "allow",
+        "✓ The policy is valid.",
+        !found.differences.length
+          ? " The draft has no changes."
+          : isNeutral && " These edits do not change any decision.",
+      ),
       differences(body, found.differences),
       findings(area, found.warnings),
     );
@@ -126,7 +133,7 @@ export async function page({ query: { name, at, since }, me, signal }) {
     select(area, ...locate(area.value, `${at}/${/\/limits\/\d+$/.test(at) ? "max" : "value"}`));
   addEventListener("shown", toPlace, { once: true, signal });
   const editor = box("editor", numbers, area);
-  if (area.readOnly) return [heading(`${name}: revision ${policy.revision} is in force`), editor];
+  if (area.readOnly) return [heading(`${name}: revision ${policy.revision} is active`), editor];
 
   /** @type {(notice: Child) => undefined} */
   const discard = (notice) => {
@@ -137,7 +144,9 @@ export async function page({ query: { name, at, since }, me, signal }) {
   const apply = action({
     label,
     words: () => ["policy", isAdministrator ? "apply" : "propose", name, `${name}.json`],
-    warning: isOutdated ? "This replaces what was changed since you began the draft." : undefined,
+    warning: isOutdated
+      ? "The policy has changed since you started this draft. Overwrite those changes?"
+      : undefined,
     run: async () => {
       const sent = { body: area.value, revision: policy.revision };
       /** @type {Api["PolicyApplied"]} */
@@ -146,32 +155,32 @@ export async function page({ query: { name, at, since }, me, signal }) {
         : api(`${route}/proposals`, sent));
       return discard(
         request
-          ? link("The change waits for a second person.", "approvals", { id: request })
-          : `Revision ${revision} is in force.`,
+          ? link("The change is pending approval.", "approvals", { id: request })
+          : `Revision ${revision} is active.`,
       );
     },
   });
   await check();
   return [
-    heading(`${name}: a draft, and what it would have done`),
+    heading(`Edit policy ${name}`),
     isOutdated &&
       box(
         "unsure",
-        `◆ You began this draft on revision ${draft.revision}. Now ${policy.revision} is in force.`,
+        `◆ This draft is based on revision ${draft.revision}, but revision ${policy.revision} is now active.`,
       ),
     box(
       "columns",
-      section("The draft", editor, said),
+      section("Draft", editor, said),
       box(
         "stack",
         policy.revision > 0 && rehearsal(name, area, since),
         section(
-          "When it is right",
+          "Apply changes",
           apply,
           line(
             button(
-              "Discard the draft",
-              () => confirm("Discard what you have typed?") && discard("The draft is discarded."),
+              "Discard draft",
+              () => confirm("Discard your edits?") && discard("Draft discarded."),
             ),
           ),
         ),

@@ -1,4 +1,4 @@
-// Grants: who may do what, until when, and when they last did.
+// The Grants page: list, create, extend and revoke grants, and show their usage.
 
 import { action, command, copyable, filters, refresh } from "./actions.js";
 import { api, may, path } from "./api.js";
@@ -7,13 +7,13 @@ import {
   address,
   choice,
   counted,
+  el,
   facts,
   field,
   foreign,
   heading,
   line,
   link,
-  number,
   section,
   table,
   time,
@@ -34,21 +34,25 @@ export async function page(view) {
     grant.server,
     policyOf(grant),
     grant.status === "expired" ? "expired" : time(grant.expires),
-    time(last_used) ?? "not in 30 days",
+    time(last_used) ?? "no calls in the last 30 days",
     limitsLeft(limits),
   ]);
   const live = found.grants.filter(({ grant }) => grant.status === "live");
   return [
     heading(
       counted(live.length, "grant is", "grants are"),
-      " live",
+      " active",
       (after || found.after || find || attention) && " on this page",
     ),
-    filters("grants", field("Name, owner or policy", { name: "find", value: find })),
+    filters(
+      "grants",
+      "Search grants",
+      field("Name, owner or policy", { name: "find", value: find }),
+    ),
     section(
       "Grants",
-      table(["Name", "Owner", "Server", "Policy", "Until", "Last used", "Limits"], rows),
-      found.after && link("The next 100", "grants", { find, attention, after: found.after }),
+      table(["Name", "Owner", "Server", "Policy", "Expires", "Last used", "Limits"], rows),
+      found.after && link("Next 100 grants", "grants", { find, attention, after: found.after }),
       command("grant", "list"),
     ),
     may(view.me, "administrator") && section("New grant", await newGrant()),
@@ -65,14 +69,14 @@ async function newGrant() {
   ]);
   if (!servers.length || !policies.length)
     return line(
-      "A grant needs ",
+      "To create a grant, first add ",
       link("a server", "servers"),
       " and ",
       link("a policy", "policies"),
       ".",
     );
   return action({
-    label: "Make the grant",
+    label: "Create grant",
     fields: [
       field("Name", { name: "name", required: true }),
       field("Owner", { name: "owner" }),
@@ -86,7 +90,7 @@ async function newGrant() {
         policies.map(({ name }) => name),
         { name: "policy" },
       ),
-      field("For", { name: "expires", value: "90d", size: 6 }),
+      field("Valid for", { name: "expires", value: "90d", size: 6 }),
     ],
     words: ({ name, ...flags }) => [
       "grant",
@@ -102,12 +106,12 @@ async function newGrant() {
       });
       if (made.link)
         return [
-          line("Send this link to its owner. It works once, within 72 hours."),
+          line("Send this link to the grant's owner. It works once, within 72 hours."),
           copyable(made.link, "link"),
         ];
       return [
         line(
-          `The token for ${made.endpoint} is shown this once. With the setting people.listen you would get a link for its owner.`,
+          `The token for ${made.endpoint} is shown only once. To get a one-time link for the owner instead, set sso.listen.`,
         ),
         copyable(`${made.token}`, "token"),
       ];
@@ -136,65 +140,72 @@ async function oneGrant({ query, me }) {
       time(one.refreshed),
       mayChange &&
         action({
-          label: "End it",
-          words: () => ["sign-in", "end", one.id],
+          label: "End sign-in",
+          words: () => ["sso", "end", one.id],
           run: () =>
             api(path("sign-ins", one.id), { method: "DELETE" }).then(() =>
-              refresh("The sign-in has ended."),
+              refresh("Sign-in ended."),
             ),
         }),
     ]);
   const seen = Object.entries(person?.seen ?? {}).map(([label, bytes]) =>
     section(
-      `Its owner has seen ${number(bytes)} bytes of ${label}`,
+      [
+        "Labelled data received by ",
+        foreign(owner ?? name),
+        ` in the last 24 hours: ${counted(bytes, "byte")} of `,
+        el("code", {}, label),
+      ],
       may(me, "approver") &&
         action({
-          label: "Set it to 0",
-          fields: field("What you have looked at", { name: "reason", required: true }),
+          label: "Reset counter",
+          fields: field("Reason for the reset", { name: "reason", required: true }),
           words: ({ reason }) => [
-            "owner",
-            "review",
+            "user",
+            "reset-label",
             owner ?? id,
             `--label=${label}`,
             `--reason=${reason}`,
           ],
           run: ({ reason }) =>
             api(path("owners", owner ?? id, "review"), { body: { label, reason } }).then(() =>
-              refresh("It is reviewed."),
+              refresh("Counter reset."),
             ),
         }),
     ),
   );
   const extend = action({
-    label: "Extend it",
-    fields: field("From now on for", { name: "expires", value: "90d" }),
+    label: "Extend grant",
+    fields: field("Valid from now for", { name: "expires", value: "90d" }),
     words: ({ expires }) => ["grant", "extend", name, `--expires=${expires}`],
     run: (body) =>
-      api(path("grants", id, "extend"), { body, revision }).then(() => refresh("It is extended.")),
+      api(path("grants", id, "extend"), { body, revision }).then(() => refresh("Grant extended.")),
   });
   const revoke = action({
-    label: "Revoke it",
-    warning: `Revoke ${name} for good?`,
+    label: "Revoke grant",
+    warning: `Revoke ${name}? This cannot be undone.`,
     words: () => ["grant", "revoke", name],
-    run: () => api(path("grants", id), { method: "DELETE" }).then(() => refresh("It is revoked.")),
+    run: () => api(path("grants", id), { method: "DELETE" }).then(() => refresh("Grant revoked.")),
   });
   return [
-    heading(`The grant ${name} is ${grant.status.replace("not_yet", "not valid yet")}`),
+    heading(
+      `Grant ${name} is ${grant.status.replace("not_yet", "not valid yet").replace("live", "active")}`,
+    ),
     section(
-      "The grant",
+      "Details",
       facts({
         Owner: foreign(owner),
         Server: grant.server,
         Policy: policyOf(grant),
         Endpoint: grant.endpoint,
-        Until: time(grant.expires),
+        Expires: time(grant.expires),
         "Last used": time(used?.last_used),
         Limits: limitsLeft(used?.limits ?? []),
       }),
-      link("Its records", "book", { grant: id }),
-      table(["Signed-in client", "Since", "Refreshed", "Action"], clients),
+      link("View audit records", "audit-log", { grant: id }),
+      table(["Signed-in client", "Signed in", "Last refreshed", "Action"], clients),
     ),
     seen,
-    mayChange && section("Change it", !used?.is_of_sign_ins && extend, revoke),
+    mayChange && section("Manage grant", !used?.is_of_sign_ins && extend, revoke),
   ];
 }

@@ -1,4 +1,4 @@
-// Calls as they come. The table stands still while it is paused or has the focus.
+// The live table of recent calls. It does not update while it is paused or has the focus.
 
 import { request } from "./api.js";
 import {
@@ -10,7 +10,6 @@ import {
   fill,
   foreign,
   link,
-  number,
   section,
   span,
   table,
@@ -19,14 +18,14 @@ import {
   verdict,
 } from "./dom.js";
 
-const HEADS = ["Time", "Grant", "Server", "Tool", "Verdict", "Rule"];
+const HEADS = ["Time", "Grant", "Server", "Tool", "Result", "Rule"];
 const [ROWS_MAX, AGAIN_MS, SPOKEN_MS, SILENT_MS] = [500, 1000, 10_000, 10_000];
 
 /** @type {(call: Api["LiveCall"]) => HTMLElement} */
 function row({ index, t, grant, server, tool, rule, outcome }) {
   const opens = rule
     ? link(time(t), "denied", { grant, tool, rule, record: index })
-    : link(time(t), "book", { record: index });
+    : link(time(t), "audit-log", { record: index });
   return tableRow(HEADS, [
     opens,
     foreign(grant),
@@ -59,14 +58,14 @@ async function* stream(after, signal) {
 
 /** @type {(signal: AbortSignal) => Child} */
 export function live(signal) {
-  const [rows, more] = [table(HEADS, []), span("faint", "No call has come yet.")];
+  const [rows, more] = [table(HEADS, []), span("faint", "No calls yet.")];
   const [broken, spoken] = ["unsure", "spoken"].map((className) =>
     el("span", { className, role: "status" }),
   );
   let [isPaused, missed, unspoken, spokenAt] = [false, 0, 0, Date.now()];
-  const pause = button("Pause", () => {
+  const pause = button("Pause updates", () => {
     isPaused = !isPaused;
-    fill(pause, isPaused ? "Go on" : "Pause");
+    fill(pause, isPaused ? "Resume updates" : "Pause updates");
   });
   /** @type {(news: Api["LiveCalls"]) => void} */
   const add = ({ calls, skipped }) => {
@@ -76,10 +75,10 @@ export function live(signal) {
     while (body.rows.length > ROWS_MAX) body.deleteRow(-1);
     rows.hidden = !body.rows.length;
     missed += skipped + calls.length - drawn.length;
-    if (calls.length) fill(more, missed > 0 && `${number(missed)} more came while you read.`);
+    if (calls.length) fill(more, missed > 0 && `${counted(missed, "call")} not shown.`);
     unspoken += skipped + calls.length;
     if (!unspoken || Date.now() - spokenAt < SPOKEN_MS) return;
-    fill(spoken, `${counted(unspoken, "call")} came.`);
+    fill(spoken, `${counted(unspoken, "new call")}.`);
     [unspoken, spokenAt] = [0, Date.now()];
   };
   const follow = async () => {
@@ -97,10 +96,10 @@ export function live(signal) {
         }
       } catch {
         if (!broken.textContent)
-          fill(broken, "◆ The stream broke. It continues here when the node answers.");
+          fill(broken, "◆ Connection lost. Updates resume when the node responds.");
       }
     }
   };
   follow();
-  return section("As they come", box("bar", pause, more, broken, spoken), rows);
+  return section("Recent calls", box("bar", pause, more, broken, spoken), rows);
 }

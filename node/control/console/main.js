@@ -1,12 +1,17 @@
-// The frame of the console: who is signed in, which page the address names, and the keys.
+// The console's shell: the signed-in user, navigation, routing and keyboard shortcuts.
 
 import { api, signIn, takeCode } from "./api.js";
 import { box, button, choice, el, facts, fill, heading, line, link, problem, span } from "./dom.js";
 
-const TITLES = ["Now", "Denied", "Policies", "Servers", "Grants", "Nodes", "Book"];
-const PAGES = [...TITLES.map((title) => title.toLowerCase()), "approvals"];
+const TITLES = ["Overview", "Denied", "Policies", "Servers", "Grants", "Nodes", "Audit log"];
+const PAGES = [...TITLES.map((title) => title.toLowerCase().replace(" ", "-")), "approvals"];
+/** The former names of pages. They still work in URLs, and they name the pages' modules. */
+const FORMER = new Map([
+  ["overview", "now"],
+  ["audit-log", "book"],
+]);
 const [header, main] = document.body.children;
-const [links, who] = [TITLES.map((title) => link(title, title.toLowerCase())), span("faint")];
+const [links, who] = [TITLES.map((title, at) => link(title, PAGES[at])), span("faint")];
 let shown = new AbortController();
 /** @type {Api["Me"]} */
 let me;
@@ -31,11 +36,12 @@ async function show(event) {
     if (code)
       await api("session", { body: { code, verifier } }).then(greet, (why) => signIn(why.message));
     if (!me) greet(await api("me"));
-    const [, name = "now", rest] = location.hash.match(/^#\/(\w+)\??(.*)/) ?? [];
-    if (!PAGES.includes(name)) throw new Error("The console has no such page.");
+    const [, asked = "overview", rest] = location.hash.match(/^#\/([\w-]+)\??(.*)/) ?? [];
+    const name = PAGES.find((one) => one === asked || FORMER.get(one) === asked);
+    if (!name) throw new Error("This page does not exist.");
     for (const [at, one] of links.entries()) one.ariaCurrent = PAGES[at] === name ? "page" : null;
     /** @type {{page: Page}} */
-    const { page } = await import(`./${name}.js`);
+    const { page } = await import(`./${FORMER.get(name) ?? name}.js`);
     parts = await page({ query: Object.fromEntries(new URLSearchParams(rest)), me, signal });
   } catch (error) {
     parts = [
@@ -65,11 +71,11 @@ function applyColours() {
 /** @type {HTMLDialogElement} */
 const settings = el(
   "dialog",
-  { ariaLabel: "Keys and colours" },
-  el("h2", {}, "Keys and colours"),
-  facts({ "/": "Go to the search", "?": "Show this" }),
-  choice("These two keys", ["on", "off"], { name: "keys", value: localStorage.keys ?? "on" }),
-  choice("Colours", ["system", "light", "dark"], {
+  { ariaLabel: "Preferences" },
+  el("h2", {}, "Preferences"),
+  facts({ "/": "Go to search", "?": "Open preferences" }),
+  choice("Keyboard shortcuts", ["on", "off"], { name: "keys", value: localStorage.keys ?? "on" }),
+  choice("Theme", ["system", "light", "dark"], {
     name: "colours",
     value: localStorage.colours ?? "system",
   }),
@@ -89,7 +95,7 @@ addEventListener("keydown", (event) => {
   const search = () => main.querySelector("[role=search]")?.querySelector("input");
   if (search()) return search()?.focus();
   addEventListener("shown", () => search()?.focus(), { once: true });
-  location.hash = "#/book";
+  location.hash = "#/audit-log";
 });
 addEventListener("signed-in", (event) => event instanceof CustomEvent && greet(event.detail));
 addEventListener("hashchange", show);
@@ -103,7 +109,7 @@ header.prepend(
   el(
     "button",
     { className: "skip", onclick: () => main.querySelector("h1")?.focus() },
-    "To the page",
+    "Skip to content",
   ),
 );
 header.append(
@@ -111,7 +117,7 @@ header.append(
   box(
     "bar",
     who,
-    button("Keys and colours", () => settings.showModal()),
+    button("Preferences", () => settings.showModal()),
     button("Sign out", () => signOut().catch(alert)),
   ),
   settings,

@@ -1,4 +1,4 @@
-// My access: somebody's own grants.
+// The My access page, where users see and manage their own grants.
 
 import { action, copyable } from "./actions.js";
 import { api, path, signIn, takeCode } from "./api.js";
@@ -35,7 +35,7 @@ const OPERATORS = {
   regex: "matches",
   not_regex: "does not match",
   not_contains: "does not contain",
-  url_in: "is an address under",
+  url_in: "is a URL under",
   path_in: "is a path under",
 };
 
@@ -46,7 +46,7 @@ const inWords = ({ conditions }) =>
     .map(({ path, op, value }) => {
       const subject = path
         .replace(/^args\./, "")
-        .replace(/^seen\.(.*)/, "the $1 text that you read, in bytes,");
+        .replace(/^seen\.(.*)/, "the $1 data that you received, in bytes,");
       return op === "exists"
         ? `${subject} is ${value === false ? "missing" : "given"}`
         : `${subject} ${OPERATORS[op] ?? op} ${JSON.stringify(value)}`;
@@ -57,9 +57,7 @@ const inWords = ({ conditions }) =>
 function allowance({ deny, only, require = [], deny_if = [] }) {
   const parts = [
     ...require.map((rule) => `only if ${inWords(rule)}`),
-    ...deny_if.map(
-      (rule) => `${rule.ask ? "with a person's approval" : "not"} if ${inWords(rule)}`,
-    ),
+    ...deny_if.map((rule) => `${rule.ask ? "with approval" : "not"} if ${inWords(rule)}`),
   ];
   if (only) parts.push(`with no arguments but ${only.join(", ") || "none"}`);
   return deny === undefined ? parts.join("; ") : "never";
@@ -67,7 +65,7 @@ function allowance({ deny, only, require = [], deny_if = [] }) {
 
 /** @type {(token: string) => Child} */
 const shownToken = (token) => [
-  line("This is your token. It is shown this once."),
+  line("This is your token. It is shown only once."),
   copyable(token, "token"),
 ];
 
@@ -75,8 +73,8 @@ const shownToken = (token) => [
 function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
   if (is_of_sign_ins)
     return [
-      line("Add this address to your client, which then signs you in."),
-      copyable(`${location.origin}/mcp/${grant.server}`, "address"),
+      line("Add this URL to your MCP client. The client will ask you to sign in."),
+      copyable(`${location.origin}/mcp/${grant.server}`, "URL"),
     ];
   const [lines, secret] = [box("stack"), box("stack", token && shownToken(token))];
   /** @type {(chosen: Api["ClientLines"]) => unknown} */
@@ -84,16 +82,16 @@ function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
     fill(
       lines,
       line(prose(chosen.place)),
-      copyable(chosen.text, "lines"),
+      copyable(chosen.text, "configuration"),
       line(prose(chosen.token)),
     );
   show(clients[0]);
   const renew = action({
-    label: "New token",
-    warning: "Your present token stops working at once.",
+    label: "Rotate token",
+    warning: "Rotate the token? Your current token will stop working immediately.",
     run: async (body) => {
       fill(secret, shownToken((await api(path("grants", grant.id, "token"), { body })).token));
-      return "The new token stands above.";
+      return "Your new token is shown above.";
     },
   });
   return [
@@ -126,26 +124,26 @@ function card(own, token) {
   if (allowance(all)) tools.push(["Every tool", allowance(all)]);
   const keys = Object.entries(own.keys).map(([name, isStored]) =>
     action({
-      label: "Store my key for this server",
+      label: "Store key",
       fields: field(
-        `Your key ${name}, ${isStored ? "in place of the stored one" : "which is still missing"}`,
+        `Your key ${name} (${isStored ? "replaces the stored key" : "not stored yet"})`,
         { name: "value", type: "password", required: true, autocomplete: "off" },
       ),
       run: (body) =>
         api(path("grants", grant.id, "keys", name), { method: "PUT", body }).then(
-          () => "It is stored, and is shown to nobody.",
+          () => "Key stored. It is not shown to anyone.",
         ),
     }),
   );
   const giveBack = action({
-    label: "Give it back",
-    warning: "Only an administrator can give you this access again.",
+    label: "Revoke grant",
+    warning: "Revoke this grant? Only an administrator can give you this access again.",
     run: () => api(path("grants", grant.id), { method: "DELETE" }).then(() => show(false)),
   });
   return section(
     `${grant.server}: ${grant.name}`,
     facts({
-      [grant.status === "expired" ? "Ended" : "Until"]: time(grant.expires),
+      [grant.status === "expired" ? "Expired" : "Expires"]: time(grant.expires),
       Limits: limitsLeft(limits),
     }),
     table(["Tool", "Allowed"], tools),
@@ -186,8 +184,8 @@ async function start() {
   if (code && !verifier)
     return fill(
       main,
-      heading("A grant waits for you"),
-      line("This link works once."),
+      heading("Your grant is ready"),
+      line("This link works only once."),
       action({ label: "Collect my token", run: () => begin().then(() => show(true)) }),
     );
   if (code) await begin();

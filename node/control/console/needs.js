@@ -1,4 +1,4 @@
-// What needs somebody, from all parts of the gate.
+// The "Needs attention" list on the Overview page, collected from several API routes.
 
 import { counted, el, foreign, kindOf, link, number, span, time, verdict } from "./dom.js";
 
@@ -6,7 +6,7 @@ import { counted, el, foreign, kindOf, link, number, span, time, verdict } from 
 const EACH_MAX = 5;
 const MANY_DENIALS = 20;
 const WEEK_MS = 7 * 864e5;
-/** The book's size when all of it was last seen to be signed, and when that was. */
+/** The audit log's size when all of it was last seen to be signed, and when that was. */
 let unsigned = { records: 0, since: 0 };
 
 /** @type {(text: Child, action?: Child) => HTMLElement} */
@@ -19,18 +19,18 @@ const requests = (all) =>
     .map(({ id, change, owner, grant, tool, until }) =>
       change
         ? item(
-            ["A change by ", foreign(owner), ` waits for a second person: ${change}.`],
-            link("Read it", "approvals", { id }),
+            ["A change by ", foreign(owner), ` is pending approval: ${change}.`],
+            link("Review change", "approvals", { id }),
           )
         : item(
             [
-              `A call of ${grant} to `,
+              `A call from ${grant} to `,
               foreign(tool),
-              " waits for approval until ",
+              " is pending approval until ",
               time(until),
               ".",
             ],
-            link("Decide", "approvals", { id }),
+            link("Review call", "approvals", { id }),
           ),
     );
 
@@ -42,11 +42,11 @@ const calls = ({ rows }) => [
       item(
         [
           verdict("unknown"),
-          ` ${counted(count, "call")} of ${grant} to `,
+          ` ${counted(count, "call")} from ${grant} to `,
           foreign(tool),
           " may have run.",
         ],
-        link("Look at it", "book", { record: index }),
+        link("View record", "audit-log", { record: index }),
       ),
     ),
   ...rows
@@ -54,11 +54,11 @@ const calls = ({ rows }) => [
     .map(({ count, grant, rule, tool }) =>
       item(
         [
-          `${number(count)} calls of ${grant || "other grants"} to `,
+          `${number(count)} calls from ${grant || "other grants"} to `,
           foreign(tool),
           " were denied by one rule.",
         ],
-        link("See why", "denied", { grant, rule, tool }),
+        link("View rule", "denied", { grant, rule, tool }),
       ),
     ),
 ];
@@ -69,8 +69,8 @@ const servers = (all) =>
     .filter(({ held }) => held)
     .map(({ name, held }) =>
       item(
-        `${counted(held, "tool")} of ${name} must be accepted.`,
-        link("Compare", "servers", { name }),
+        `${counted(held, "tool")} of ${name} ${held === 1 ? "is" : "are"} quarantined.`,
+        link("Review tools", "servers", { name }),
       ),
     );
 
@@ -80,8 +80,8 @@ const grants = (page) =>
     const full = limits.find(({ used, max }) => used > 0.8 * max);
     const text = full
       ? ` has used ${number(full.used)} of ${number(full.max)} ${full.counter}.`
-      : [" ends at ", time(expires), "."];
-    return item([`The grant ${name}`, text], link("Open it", "grants", { name }));
+      : [" expires at ", time(expires), "."];
+    return item([`Grant ${name}`, text], link("View grant", "grants", { name }));
   });
 
 /** @type {(setting: Api["SecondPersonSetting"]) => Child[]} */
@@ -90,12 +90,12 @@ const glass = ({ glass_broken, reason }) =>
     ? [
         item(
           [
-            "The need for a second person was changed by force at ",
+            "Two-person approval was changed by break-glass at ",
             time(glass_broken),
             ": ",
             foreign(reason),
           ],
-          link("See the setting", "policies"),
+          link("View setting", "policies"),
         ),
       ]
     : [];
@@ -108,18 +108,20 @@ export async function needs(get) {
     const unready = cluster.nodes.filter((node) => !node.up || node.not_ready.length);
     summary[0] = `${cluster.nodes.length - unready.length} of ${counted(cluster.nodes.length, "node is", "nodes are")} ready. `;
     return unready.map(({ name, up }) =>
-      item(
-        `The node ${name} ${up ? "is not ready" : "does not answer"}.`,
-        link("See the nodes", "nodes"),
-      ),
+      item(`Node ${name} is not ${up ? "ready" : "responding"}.`, link("View nodes", "nodes")),
     );
   };
   /** @type {(status: Api["Status"]) => Child[]} */
   const book = ({ records, signed }) => {
-    summary[1] = `${number(signed)} of the book's ${number(records)} records are signed.`;
+    summary[1] = `${number(signed)} of ${number(records)} audit records are signed.`;
     if (signed >= unsigned.records) unsigned = { records, since: Date.now() };
     return Date.now() - unsigned.since > 9000
-      ? [item(`${number(records - signed)} records stay unsigned.`, link("See the nodes", "nodes"))]
+      ? [
+          item(
+            `${counted(records - signed, "record is", "records are")} still not signed.`,
+            link("View nodes", "nodes"),
+          ),
+        ]
       : [];
   };
   /** @type {<T>(path: string, items: (answer: T) => Child[], more: Child) => Promise<Child[]>} */
@@ -129,18 +131,18 @@ export async function needs(get) {
       .then(
         (all) =>
           all.length > EACH_MAX
-            ? [...all.slice(0, EACH_MAX), item("There are more of this kind.", more)]
+            ? [...all.slice(0, EACH_MAX), item("There are more items like these.", more)]
             : all,
-        (error) => [item(span("unsure", `◆ Not known: ${path.split("?")[0]}. ${error.message}`))],
+        (error) => [item(span("unsure", `◆ Cannot load /${path.split("?")[0]}. ${error.message}`))],
       );
   const all = await Promise.all([
     ask("second-person", glass, null),
     ask("cluster", nodes, link("All nodes", "nodes")),
     ask("status", book, null),
     ask("approvals", requests, link("All requests", "approvals")),
-    ask("counts?by=grant,tool,rule,outcome", calls, link("All records", "book")),
+    ask("counts?by=grant,tool,rule,outcome", calls, link("All records", "audit-log")),
     ask("servers", servers, link("All servers", "servers")),
-    ask("usage?attention=true", grants, link("All of them", "grants", { attention: true })),
+    ask("usage?attention=true", grants, link("All affected grants", "grants", { attention: true })),
   ]);
   return { summary, items: all.flat() };
 }

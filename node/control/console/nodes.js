@@ -1,4 +1,4 @@
-// Nodes: is each one ready, and why not?
+// The Nodes page: the readiness of each node, and cluster operations.
 
 import { action, command, copyable, refresh } from "./actions.js";
 import { api, may } from "./api.js";
@@ -6,19 +6,19 @@ import { choice, counted, duration, heading, line, number, section, span, table 
 
 /** @type {Record<string, string>} */
 const REASONS = {
-  draining: "takes no new calls",
-  disk_full: "its disk is nearly full",
-  clock: "its clock jumped",
-  no_quorum: "hears no majority",
-  learner: "has no vote yet",
-  catching_up: "is behind the leader",
+  draining: "draining",
+  disk_full: "disk nearly full",
+  clock: "clock jumped",
+  no_quorum: "no quorum",
+  learner: "learner, not yet a voter",
+  catching_up: "catching up with the leader",
   policy: "cannot compile a policy",
-  sealed: "cannot open the credentials",
+  sealed: "cannot decrypt credentials",
 };
 
 /** @type {(node: Api["ClusterNode"]) => Child} */
 function state({ up, not_ready }) {
-  if (!up) return span("deny", "✕ does not answer");
+  if (!up) return span("deny", "✕ not responding");
   return not_ready.length
     ? span("unsure", "◆ ", not_ready.map((why) => REASONS[why] ?? why).join("; "))
     : span("allow", "✓ ready");
@@ -40,20 +40,24 @@ export async function page({ me }) {
   ]);
   const voters = nodes.filter(({ role, up }) => role === "voter" && up).map(({ name }) => name);
   const transfer = action({
-    label: "Hand leadership over",
-    fields: choice("To", voters, { name: "to" }),
+    label: "Transfer leadership",
+    fields: choice("New leader", voters, { name: "to" }),
     words: ({ to }) => ["cluster", "transfer", "--to", to],
-    run: (body) => api("cluster/transfer", { body }).then(() => refresh(`${body.to} leads.`)),
+    run: (body) =>
+      api("cluster/transfer", { body }).then(() => refresh(`${body.to} is now the leader.`)),
   });
   const drain = action({
-    label: "Drain the node of this page",
-    warning: "It takes no calls until it is started again.",
+    label: "Drain this node",
+    fields: span("faint", `The node that serves this console, at ${location.host}:`),
+    warning: "Drain this node? It will reject new calls until it is restarted.",
     words: () => ["cluster", "drain"],
     run: (body) =>
-      api("cluster/drain", { body }).then(({ name }) => refresh(`${name} takes no new calls.`)),
+      api("cluster/drain", { body }).then(({ name }) =>
+        refresh(`${name} is draining and rejects new calls.`),
+      ),
   });
   const join = action({
-    label: "Make a join token",
+    label: "Create join token",
     words: () => ["cluster", "token"],
     run: async (body) => {
       /** @type {Api["JoinTokenMade"]} */
@@ -61,7 +65,7 @@ export async function page({ me }) {
       return [
         copyable(token, "token"),
         line(
-          "Within 15 minutes, on the new machine: ",
+          "Run this on the new machine within 15 minutes: ",
           command("join", peer, "--token-file", "FILE", "--dir", "DIR"),
         ),
       ];
@@ -88,6 +92,6 @@ export async function page({ me }) {
       command("cluster", "status"),
     ),
     may(me, "administrator") &&
-      section("Change the cluster", join, voters.length > 0 && transfer, drain),
+      section("Manage cluster", join, voters.length > 0 && transfer, drain),
   ];
 }

@@ -1,4 +1,4 @@
-// Now: does everything work, and does somebody have to act?
+// The Overview page: call counts, items that need attention, and recent calls.
 
 import { api } from "./api.js";
 import { callsByMinute, stillCounting } from "./charts.js";
@@ -10,7 +10,7 @@ const AGAIN_MS = 10_000;
 
 /** @type {Page} */
 export async function page({ signal }) {
-  const [title, state, picture, list] = [heading(), line(), box("stack"), box("", "Looking…")];
+  const [title, state, picture, list] = [heading(), line(), box("stack"), box("", "Loading…")];
   /** @type {(part: Element, ...children: Child[]) => unknown} */
   const redraw = (part, ...children) =>
     part.matches(":focus-within, :has([open])") || fill(part, children);
@@ -21,7 +21,7 @@ export async function page({ signal }) {
     // A silent node, or a lost quorum, holds up these answers and not the numbers.
     needs(get).then(({ summary, items }) => {
       fill(state, summary);
-      redraw(list, items.length ? el("ul", {}, items) : line("Nothing needs anybody."));
+      redraw(list, items.length ? el("ul", {}, items) : line("Nothing needs attention."));
     });
     /** @type {Api["CallCounts"]} */
     const counts = await get("counts?by=outcome&step=1m");
@@ -29,7 +29,7 @@ export async function page({ signal }) {
       (sum, row) => sum + (kindOf(row.outcome) === "deny" ? row.count : 0),
       0,
     );
-    const sentence = `${counted(counts.total - denied, "call")} passed in the last hour, ${number(denied)} ${denied === 1 ? "was" : "were"} denied`;
+    const sentence = `${counted(counts.total - denied, "call")} allowed and ${number(denied)} denied in the last hour`;
     fill(title, sentence);
     redraw(picture, stillCounting(counts), callsByMinute(counts, sentence));
   };
@@ -44,8 +44,8 @@ export async function page({ signal }) {
   return [
     title,
     state,
-    section("By minute", picture),
-    section("Needs somebody", list),
+    section("Calls per minute", picture),
+    section("Needs attention", list),
     live(signal),
   ];
 }

@@ -1,4 +1,4 @@
-// Places in the text of a policy.
+// Maps JSON pointers, lines and columns to offsets in the text of a policy.
 
 /** Where the value stands that a JSON pointer names, or else the nearest one around it.
  * @type {(text: string, pointer: string) => [number, number]} */

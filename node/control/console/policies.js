@@ -1,13 +1,18 @@
-// Policies: which are in force, and who must agree to a change.
+// The Policies page: the active policies, and the setting for two-person approval.
 
 import { action, filters, refresh } from "./actions.js";
 import { api, may } from "./api.js";
 import { choice, counted, field, heading, line, link, section, table, time } from "./dom.js";
 
 const MEANS = {
-  never: "An administrator changes a policy alone.",
-  loosens: "A stricter policy is in force at once. Any other waits for a second person.",
-  always: "Every change waits for a second person.",
+  never: "An administrator can change a policy without approval.",
+  loosens: "A stricter policy is applied immediately. Any other change requires approval.",
+  always: "Every policy change requires approval.",
+};
+const OPTIONS = {
+  never: "No changes (never)",
+  loosens: "All but stricter (loosens)",
+  always: "All changes (always)",
 };
 
 /** @type {Page} */
@@ -22,34 +27,42 @@ export async function page(view) {
     digest.slice(0, 12),
   ]);
   const change = action({
-    label: "Set it",
-    fields: choice("A second person", Object.keys(MEANS), { name: "setting", value: setting }),
-    words: (values) => ["policy", "second-person", values.setting],
+    label: "Save setting",
+    fields: choice(
+      "Changes that require approval",
+      Object.keys(MEANS),
+      { name: "setting", value: setting },
+      OPTIONS,
+    ),
+    words: (values) => ["two-person", values.setting],
     run: async (body) => {
       const { request } = await api("second-person", { method: "PUT", body });
       return refresh(
         request
-          ? link("The change waits for a second person.", "approvals", { id: request })
-          : "It is set.",
+          ? link("The change is pending approval.", "approvals", { id: request })
+          : "Setting saved.",
       );
     },
   });
   return [
-    heading(`${counted(all.length, "policy is", "policies are")} in force`),
+    heading(`${counted(all.length, "policy is", "policies are")} active`),
     section(
       "Policies",
-      table(["Name", "Revision", "Since", "Digest"], rows),
+      table(["Name", "Revision", "Applied", "Digest"], rows),
       may(view.me, "approver") &&
         filters(
           "policies",
-          field("A draft for a new policy, named", { name: "name", required: true }),
+          "Create draft",
+          field("New policy name", { name: "name", required: true }),
         ),
     ),
     section(
-      "A second person",
+      "Two-person approval",
       line(MEANS[setting]),
       approvers < 2 &&
-        line("Fewer than two people may approve, so “never” is the setting that works."),
+        line(
+          "Two-person approval needs at least two users with the approver or administrator role.",
+        ),
       may(view.me, "administrator") && change,
     ),
   ];

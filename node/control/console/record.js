@@ -1,4 +1,4 @@
-// One record of the book.
+// Fetches and displays one audit record.
 
 import { command } from "./actions.js";
 import { api } from "./api.js";
@@ -8,7 +8,8 @@ import { address, box, facts, foreign, link, number, span, time, verdict } from 
 export async function fetchRecord(index) {
   /** @type {Api["RecordPage"]} */
   const { records } = await api(address("audit/pages", { from: index, before: +index + 1 }));
-  if (!records.length) throw new Error("This node's book has no such record; it may be pruned.");
+  if (!records.length)
+    throw new Error("This record is not in the node's audit log. It may have been pruned.");
   return records[0];
 }
 
@@ -21,9 +22,9 @@ export function callFacts(intent) {
   const keys = intent.argument_keys ?? [];
   const hidden = keys.filter((key) => !clear.has(`args.${key}`));
   return facts({
-    Record: link(number(intent.index), "book", { record: intent.index }),
+    Record: link(number(intent.index), "audit-log", { record: intent.index }),
     Time: time(intent.t),
-    Verdict: [verdict(intent.verdict), intent.reason && `, ${intent.reason}`],
+    Decision: [verdict(intent.verdict), intent.reason && `, ${intent.reason}`],
     Grant: foreign(intent.label),
     Owner: foreign(intent.owner),
     Client: foreign(intent.client),
@@ -31,10 +32,10 @@ export function callFacts(intent) {
     Tool: foreign(intent.tool ?? intent.method),
     Arguments: [
       Array.from(clear, ([path, value]) => box("", foreign(`${path} = ${value}`))),
-      hidden.map((key) => box("", foreign(key), span("faint", ": the value is not in the book"))),
+      hidden.map((key) => box("", foreign(key), span("faint", ": value not recorded"))),
     ],
     Message: foreign(intent.message),
-    "To check a value":
+    "Verify a value":
       hidden.length > 0 &&
       intent.commitments &&
       command("audit", "disclose", "DIR", "--call", intent.call, "--path", "args"),

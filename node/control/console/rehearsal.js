@@ -1,4 +1,4 @@
-// What a draft would have done with the calls in the book.
+// Policy replay: a dry run of a draft against past calls from the audit log.
 
 import { action } from "./actions.js";
 import { api, path } from "./api.js";
@@ -28,18 +28,15 @@ export function rehearsal(name, area, range = "7d") {
   const [result, outdated] = [box("stack"), box("unsure")];
   let judged = "";
   const compare = () =>
-    fill(
-      outdated,
-      judged && judged !== area.value && "◆ The draft has changed since this rehearsal.",
-    );
+    fill(outdated, judged && judged !== area.value && "◆ The draft has changed since this replay.");
   area.addEventListener("input", compare);
   const form = action({
-    label: "Rehearse",
-    fields: choice("Calls of the last", ["1h", "24h", "7d", "30d"], {
+    label: "Replay calls",
+    fields: choice("Period", ["1h", "24h", "7d", "30d"], {
       name: "since",
       value: range,
     }),
-    words: ({ since }) => ["policy", "rehearse", name, `${name}.json`, "--since", since],
+    words: ({ since }) => ["policy", "replay", name, `${name}.json`, "--since", since],
     run: async ({ since }) => {
       const body = area.value;
       history.replaceState(null, "", address("#/policies", { name, since }));
@@ -51,26 +48,31 @@ export function rehearsal(name, area, range = "7d") {
       return numbers(found);
     },
   });
-  return section("What it would have done", form, outdated, result);
+  return section("Replay (dry run)", form, outdated, result);
 }
 
 /** @type {(found: Api["Rehearsal"]) => Child} */
 const numbers = ({ denied, passed, unknown, unchanged, ...found }) => [
   facts({
-    "Would be denied now": span("deny", `${SIGNS.deny} ${number(denied.count)}`),
-    "Would pass now": span("allow", `${SIGNS.allow} ${number(passed.count)}`),
-    "Cannot be said": [
+    "Would now be denied": span("deny", `${SIGNS.deny} ${number(denied.count)}`),
+    "Would now be allowed": span("allow", `${SIGNS.allow} ${number(passed.count)}`),
+    Inconclusive: [
       span("unsure", `${SIGNS.unsure} ${number(unknown.count)}`),
-      unknown.count > 0 && prose(` (the newest: ${unknown.newest[0].why})`),
+      unknown.count > 0 && prose(` (most recent: ${unknown.newest[0].why})`),
     ],
     Unchanged: number(unchanged),
   }),
   unknown.count > 0 &&
     !found.keeps_arguments &&
-    box("faint", "This node keeps no arguments. The setting rehearsal.keep changes that."),
-  found.silent_nodes.map((node) => box("unsure", `◆ Node ${node} does not answer.`)),
+    box("faint", "This node does not retain arguments. To retain them, set replay.retention."),
+  found.silent_nodes.map((node) => box("unsure", `◆ Node ${node} is not responding.`)),
   !found.is_complete &&
-    box("unsure", "◆ Calls after ", time(found.until), " were not judged. Choose a shorter time."),
+    box(
+      "unsure",
+      "◆ Calls after ",
+      time(found.until),
+      " were not evaluated. Choose a shorter period.",
+    ),
 ];
 
 /** One lane for each tool, and one sign for each call that changes.
@@ -78,8 +80,8 @@ const numbers = ({ denied, passed, unknown, unchanged, ...found }) => [
 function picture({ denied, passed, unknown, until }) {
   const kinds = /** @type {const} */ ([
     ["deny", "would be denied", denied],
-    ["allow", "would pass", passed],
-    ["unsure", "cannot be said", unknown],
+    ["allow", "would be allowed", passed],
+    ["unsure", "inconclusive", unknown],
   ]);
   const calls = kinds.flatMap(([kind, words, { newest }]) =>
     newest.map((call) => ({ ...call, kind, words })),
@@ -97,17 +99,17 @@ function picture({ denied, passed, unknown, until }) {
       ];
     });
   const rows = calls.map((call) => [
-    link(time(call.t), "book", { record: call.index }),
+    link(time(call.t), "audit-log", { record: call.index }),
     foreign(call.tool),
     span(call.kind, call.words),
     foreign(call.why),
   ]);
-  const title = `The newest ${calls.length} calls that would or may have ended differently`;
+  const title = `The most recent calls whose decision would or might change (${calls.length})`;
   return chart(
     title,
     lanes.length * LANE_PIXELS,
     [Math.min(...calls.map(({ t }) => t)), until],
     draw,
-    table(["Time", "Tool", "Result", "Why"], rows),
+    table(["Time", "Tool", "Result", "Reason"], rows),
   );
 }

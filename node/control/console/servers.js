@@ -1,4 +1,4 @@
-// Servers: which respond, how fast, with which tools, and for whom.
+// The Servers page: outcomes, latency and tools of each server, and review of quarantined tools.
 
 import { action, command, refresh } from "./actions.js";
 import { api, may, path } from "./api.js";
@@ -24,11 +24,13 @@ import {
 
 /** @type {Record<string, string>} */
 const ERRORS = {
-  rpc_error: "It answered with an error",
-  timeout: "It did not answer in time",
-  upstream_down: "It could not be reached",
-  unknown: "No answer came",
+  rpc_error: "Error response",
+  timeout: "Timed out",
+  upstream_down: "Unreachable",
+  unknown: "No response",
 };
+/** @type {Record<string, string>} */
+const ON_CHANGE = { hold: "quarantine it (hold)", note: "only record the change (note)" };
 
 /** @type {Page} */
 export async function page(view) {
@@ -52,12 +54,12 @@ export async function page(view) {
     const error = own.find(({ outcome }) => `${outcome}` in ERRORS);
     return [
       link(name, "servers", { name }),
-      [number(tools), held > 0 && span("unsure", `, ◆ ${held} held`)],
+      [number(tools), held > 0 && span("unsure", `, ◆ ${held} quarantined`)],
       own.map(({ outcome, count }) => box("", `${number(count)} `, verdict(`${outcome}`))),
       duration(timed?.p50_us),
       !!timed?.p99_us && meter(timed.p99_us, 1.25 * slowest, `${duration(timed.p99_us)}`),
       error && [
-        link(time(error.last), "book", { record: error.index }),
+        link(time(error.last), "audit-log", { record: error.index }),
         " ",
         ERRORS[`${error.outcome}`],
         error.cause && [": ", foreign(error.cause)],
@@ -69,13 +71,13 @@ export async function page(view) {
   );
   return [
     heading(
-      `${number(answered.length)} of ${counted(all.length, "server")} answered calls in the last hour`,
+      `${number(answered.length)} of ${counted(all.length, "server")} responded to calls in the last hour`,
     ),
     stillCounting(counts),
     section(
       "Servers",
       table(["Name", "Tools", "Calls", "p50", "p99", "Last error"], rows),
-      line("To add one: ", command("server", "add", "NAME", "--url", "URL")),
+      line("To add a server: ", command("server", "add", "NAME", "--url", "URL")),
     ),
   ];
 }
@@ -105,18 +107,20 @@ async function oneServer({ query: { name }, me }) {
         difference(tool.accepted, tool.offered),
         may(me, "administrator") &&
           action({
-            label: "Accept this definition",
+            label: "Accept definition",
             words: () => ["server", "accept", name, `--hash=${hash}`, flag],
             run: () =>
-              api(path("servers", name, "accept"), { body }).then(() => refresh("It is accepted.")),
+              api(path("servers", name, "accept"), { body }).then(() =>
+                refresh("Definition accepted."),
+              ),
           }),
       );
     });
   const about = facts({
     Address: server.url ?? server.program?.command.join(" "),
-    "For clients": server.endpoint,
-    "When a tool changes": on_change,
-    "Called in the last hour by": foreign(
+    "Client endpoint": server.endpoint,
+    "When a tool changes": ON_CHANGE[on_change] ?? on_change,
+    "Callers in the last hour": foreign(
       counts.rows.map(({ grant, count }) => `${grant || "others"} (${number(count)})`).join(", "),
     ),
   });
@@ -127,9 +131,11 @@ async function oneServer({ query: { name }, me }) {
     time(tool.changed),
   ]);
   return [
-    heading(`${server.name} has ${counted(tools.length, "tool")}, ${number(server.held)} held`),
+    heading(
+      `${server.name} has ${counted(tools.length, "tool")}, ${number(server.held)} quarantined`,
+    ),
     waiting,
-    section("The server", about, table(["Tool", "State", "First seen", "Changed"], rows)),
+    section("Details", about, table(["Tool", "State", "First seen", "Changed"], rows)),
   ];
 }
 
@@ -152,7 +158,7 @@ function valuesOf(json) {
   return found;
 }
 
-/** Nothing of it is cut, since it is what somebody accepts.
+/** Never truncated, because the administrator accepts exactly what is shown.
  * @type {(accepted?: string | null, offered?: string | null) => Child} */
 function difference(accepted, offered) {
   const [before, after] = [valuesOf(accepted), valuesOf(offered)];
@@ -160,7 +166,7 @@ function difference(accepted, offered) {
     (at) => before.get(at) !== after.get(at),
   );
   return table(
-    ["Place", "Difference"],
+    ["Field", "Difference"],
     places.map((place) => {
       const [old, now] = [before, after].map((values) => (values.get(place) ?? "").split(/\b/));
       let [head, tail] = [0, 0];

@@ -1,4 +1,4 @@
-// The sign-in form. It appears over the page, which keeps what was typed.
+// The sign-in dialog. It opens over the current page, so unsaved input is preserved.
 
 import { action, command } from "./actions.js";
 import { api, isConsole } from "./api.js";
@@ -31,7 +31,7 @@ async function toCompany(people) {
   return null;
 }
 
-/** Ends when somebody has signed in.
+/** Resolves when a user has signed in.
  * @type {(why: string) => Promise<void>} */
 export async function ask(why) {
   /** @type {Api["SignInWays"]} */
@@ -51,12 +51,10 @@ export async function ask(why) {
     el("h2", {}, "Sign in"),
     why && el("p", { role: "alert" }, problem(why)),
     !isSecureContext &&
-      line(problem("Browsers keep a session only over https, or on the node's own machine.")),
-    has_provider &&
-      people &&
-      action({ label: "Sign in with the company account", run: () => toCompany(people) }),
+      line(problem("Signing in requires HTTPS, except from the node's own machine.")),
+    has_provider && people && action({ label: "Sign in with SSO", run: () => toCompany(people) }),
     isConsole
-      ? [byToken, line("Or let a command sign you in: ", command("console"))]
+      ? [byToken, line("Or sign in from the command line: ", command("console"))]
       : line("An administrator can send you a link for a new grant."),
   );
   document.body.append(dialog);

@@ -1,4 +1,4 @@
-// What records must say together: what is in force, each grant's counter, and a call's outcome.
+// Checks across records: active revisions, each grant's sequence number, and each call's outcome.
 
 class Calls {
   /** The log's beginning is pruned. */

@@ -1,4 +1,4 @@
-// A log's files: bytes, frames (FORMAT.md, 4), and the tiles that stand for pruned records (10).
+// Reads log files: bytes, frames (FORMAT.md, 4), and the tiles that replace pruned records (10).
 
 /** @typedef {ReturnType<typeof readFrame>} Frame */
 

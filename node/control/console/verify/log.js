@@ -1,4 +1,4 @@
-// Frames and records in their order, each held against those before it: FORMAT.md, 8.
+// Checks each frame and record against the ones before it: FORMAT.md, 8.
 
 class Log {
   tree = new Tree();

@@ -1,4 +1,4 @@
-// Keys, the trust file and signed notes: FORMAT.md, 6 and 7.
+// Parses and verifies keys, the trust file and signed checkpoints: FORMAT.md, 6 and 7.
 
 /**
  * @typedef {{name: string, id: string, bytes: Uint8Array<ArrayBuffer>, text: string}} Key
@@ -123,7 +123,7 @@ function readTrust(bytes, file) {
   const trust = { logs: [], witnesses: new Map(), groups: new Map(), quorum: "" };
   const { logs, witnesses, groups } = trust;
   const ungrouped = new Set();
-  let place = "it is over 256 KiB";
+  let place = "the trust file is larger than 256 KiB";
   /** @type {(holds: unknown) => asserts holds} */
   const need = (holds) => {
     if (holds) return;
@@ -135,7 +135,7 @@ function readTrust(bytes, file) {
   for (const [at, line] of decoded(bytes).split("\n").entries()) {
     place = `line ${at + 1} has a control character`;
     need(!/[^\t -~\x80-\uffff]/.test(line));
-    place = `line ${at + 1} is no valid log, witness, group or quorum line`;
+    place = `line ${at + 1} is not a valid log, witness, group or quorum line`;
     const [word = "#", name = "", third = "", ...members] = line.match(/[^ \t]+/g) ?? [];
     const isNamed = name === "none" || witnesses.has(name) || groups.has(name);
     if (word === "log") {
@@ -160,7 +160,7 @@ function readTrust(bytes, file) {
     }
     need(Math.max(logs.length, witnesses.size, groups.size) <= 64);
   }
-  place = "it lacks a log line or the quorum line";
+  place = "the trust file needs a log line and a quorum line";
   need(logs.length && trust.quorum);
   return trust;
 }

@@ -1,4 +1,4 @@
-// The form of a record: FORMAT.md, 2. Each row becomes a pattern for the record's one spelling.
+// Record syntax: FORMAT.md, 2. Each row is compiled to a pattern for the canonical encoding.
 
 /** As in FORMAT.md; a test compares the two. */
 const ROWS_TEXT = `
@@ -132,7 +132,7 @@ function partsOf(tokens) {
   return parts;
 }
 
-/** A value without the members that a newer program has added.
+/** A value without the fields that a newer version has added.
  * @type {(tokens: string[], row: Field[], passed: {members: number}) => string} */
 function withoutNewer(tokens, row, passed) {
   if (!row.length || tokens.length <= 2) return tokens.join("");
@@ -150,7 +150,7 @@ function withoutNewer(tokens, row, passed) {
   return `{${kept}}`;
 }
 
-/** The fields that FORMAT.md names; nothing if only a newer program can read the record.
+/** The fields that FORMAT.md names; nothing if only a newer version can read the record.
  * @type {(bytes: Uint8Array, passed: {members: number, records: number}) => Fields | undefined} */
 function readRecord(bytes, passed) {
   let text = decoded(bytes);

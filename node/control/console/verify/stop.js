@@ -1,4 +1,4 @@
-// How a verification ends at the first check that fails. The names are those of FORMAT.md, 8.
+// The error that ends a verification at the first failed check. FORMAT.md, 8, names the checks.
 
 class Stop extends Error {
   /** @param {string} check @param {string} [verdict] @param {string} [file] */

@@ -1,4 +1,4 @@
-// What the page and the verifier's worker say to each other.
+// Messages between the page and the verifier's worker.
 
 /** `source` is the file itself, or its address at the node. */
 type LogFile = { path: string; size: number; source: Blob | string };

@@ -1,4 +1,4 @@
-// A verifier of the book for browsers. It shares no code with the node's, and runs in a worker.
+// The audit log verifier for browsers. It shares no code with the node's, and runs in a worker.
 // The files of this folder are joined into one script, so that it also works from a disk.
 
 /** Files of one folder by the numbers in their names, ascending.
@@ -203,12 +203,12 @@ class Verification {
       counted.epoch !== log.last?.epoch || (counted.pruned < first && first <= agreed.pruned);
     must(agreed.size === counted.size || !isOld, "outdated_trust", "incomplete", place.file);
     const counts = {
-      "Calls without an outcome": calls.open.size,
-      "Records above the newest checkpoint that counts": place.record - counted.size,
-      "Bytes of a frame that is half written": this.tornBytes,
-      "Records about the clock": log.clocks,
-      "Earlier books that this one continues": Number(calls.continues),
-      "Records that were pruned": first,
+      "Allowed calls without an outcome": calls.open.size,
+      "Records after the newest checkpoint, not yet signed": place.record - counted.size,
+      "Bytes of a partly written frame": this.tornBytes,
+      "Times that the log's clock was paused or set": log.clocks,
+      "Earlier audit logs that this one continues": Number(calls.continues),
+      "Pruned records": first,
     };
     const exceptions = Object.entries(counts).filter(([, count]) => count);
     const { root, size, signers } = counted;
@@ -232,7 +232,7 @@ async function verify({ files, trust, known }) {
     return await new Verification(new Map(files.map((file) => [file.path, file])), keys).run(known);
   } catch (error) {
     if (error instanceof Stop) return { verdict: error.verdict, finding: error.finding };
-    // A browser without Ed25519, for one. That says nothing against the book.
+    // A browser without Ed25519, for one. That says nothing about the audit log.
     return { verdict: "unreadable", finding: { check: "browser", detail: String(error) } };
   }
 }
