@@ -114,7 +114,7 @@ impl<'t> HttpEntry<'t> {
                 let value = header
                     .node
                     .scalar()
-                    .ok_or_else(|| header.unlike("a text"))?;
+                    .ok_or_else(|| header.unlike("a string"))?;
                 headers.push((&*header.name, value));
             }
         }

@@ -58,8 +58,8 @@ pub struct Folders<'a> {
 /// This text names no client that is known.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error(
-    "`{name}` is no client that is known; give one of claude-code, claude-desktop, cline, codex, \
-     cursor, gemini, junie, vscode, windsurf, zed"
+    "unknown client `{name}`; use one of claude-code, claude-desktop, cline, codex, cursor, \
+     gemini, junie, vscode, windsurf, zed"
 )]
 pub struct UnknownClient {
     /// What was given.

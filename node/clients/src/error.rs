@@ -19,56 +19,56 @@ pub struct ReadError {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum FileFault {
     /// Two members without a comma between them.
-    #[error("a comma is missing before this")]
+    #[error("a comma is missing")]
     Comma,
     /// A comma after the last member.
-    #[error("a comma stands after the last member, which {client} does not take; remove it")]
+    #[error("{client} does not accept a trailing comma; remove it")]
     CommaAtEnd {
         /// Who reads no such file.
         client: Client,
     },
     /// More than [`crate::limits::DEPTH_MAX`].
-    #[error("objects and lists stand more than {most} deep in each other")]
+    #[error("objects and arrays are nested more than {most} levels deep")]
     Deep {
         /// How many may.
         most: usize,
     },
     /// Nobody can say which of the two counts.
-    #[error("`{}` stands twice in one object; remove one", .name.escape_debug())]
+    #[error("duplicate key `{}`; remove one of the two", .name.escape_debug())]
     Duplicate {
         /// The member's name.
         name: String,
     },
     /// Cut off, or a bracket too few.
-    #[error("the file ends before it is complete")]
+    #[error("unexpected end of file")]
     End,
     /// More than [`crate::limits::JSON_BYTES_MAX`] or [`crate::limits::TOML_BYTES_MAX`].
-    #[error("the file has more than {most} bytes")]
+    #[error("the file is larger than {most} bytes")]
     Large {
         /// How many it may have.
         most: usize,
     },
     /// What two people changed was never put together.
-    #[error("a merge was not finished here; resolve the conflict first")]
+    #[error("unresolved merge conflict; resolve it first")]
     Merge,
     /// A quote or an escape is wrong.
-    #[error("a text is not closed, or has a character or escape that JSON does not know")]
+    #[error("a string is unterminated, or contains an invalid character or escape")]
     Text,
     /// The TOML reader's own words.
-    #[error("this is no valid TOML: {said}")]
+    #[error("invalid TOML: {said}")]
     Toml {
         /// What it says.
         said: String,
     },
     /// Something that is no JSON.
-    #[error("`{}` cannot stand here", .found.escape_debug())]
+    #[error("unexpected `{}`", .found.escape_debug())]
     Unexpected {
         /// The character.
         found: char,
     },
     /// Valid, but not what the client's documentation describes.
     #[error(
-        "`{}` is not {wanted}, so this entry has a form that is not known",
+        "unsupported format: `{}` must be {wanted}",
         .name.escape_debug()
     )]
     UnknownForm {
@@ -78,7 +78,7 @@ pub enum FileFault {
         wanted: &'static str,
     },
     /// The changed file would not say the same of other entries.
-    #[error("an entry is written in a way that cannot be changed safely; change it by hand")]
+    #[error("an entry is written in a way that cannot be edited safely; edit it by hand")]
     Unsure,
 }
 

@@ -38,13 +38,13 @@ pub struct ClientFile {
 #[derive(Debug, Error)]
 pub enum FileError {
     /// Its client, or a person, has written to it in the meantime.
-    #[error("`{path}` has changed since, and is left as it is")]
+    #[error("`{path}` was modified in the meantime, so it is left unchanged")]
     Changed {
         /// Which.
         path: PathBuf,
     },
     /// The system refuses.
-    #[error("cannot {action} `{path}`; check that it exists and that this user may do so")]
+    #[error("cannot {action} `{path}`; check that it exists and that this user has permission")]
     Io {
         /// `read`, `write` or `remove`.
         action: &'static str,
@@ -54,13 +54,16 @@ pub enum FileError {
         source: io::Error,
     },
     /// An earlier import has left its old file, which would be lost.
-    #[error("`{path}` is still there from an earlier import; undo that import or forget it first")]
+    #[error(
+        "the backup `{path}` from an earlier import still exists; run `tollbook client import` \
+         with `--undo` or `--forget` first"
+    )]
     Kept {
         /// The old file.
         path: PathBuf,
     },
     /// A client's file is never so large.
-    #[error("`{path}` has more than {most} bytes")]
+    #[error("`{path}` is larger than {most} bytes")]
     Large {
         /// Which.
         path: PathBuf,
@@ -68,25 +71,31 @@ pub enum FileError {
         most: usize,
     },
     /// The secrets would stay in the file that it leads to, or under its other name.
-    #[error("`{path}` is a link, or has a second name; give the file itself")]
+    #[error(
+        "`{path}` is a symbolic link or has several hard links; give the path of a file that is \
+         not linked"
+    )]
     Link {
         /// Which.
         path: PathBuf,
     },
     /// A folder, or something that no editor writes.
-    #[error("`{path}` is no file")]
+    #[error("`{path}` is not a regular file")]
     NoFile {
         /// Which.
         path: PathBuf,
     },
     /// Nothing to restore.
-    #[error("there is no old file of `{path}`; no import has changed it, or it was forgotten")]
+    #[error(
+        "there is no backup of `{path}`; no import has changed it, or the backup was deleted with \
+         `--forget`"
+    )]
     NothingKept {
         /// The client's file.
         path: PathBuf,
     },
     /// As a Windows editor may save it.
-    #[error("`{path}` is not in UTF-8; save it as UTF-8")]
+    #[error("`{path}` is not UTF-8; save it as UTF-8")]
     NotText {
         /// Which.
         path: PathBuf,

@@ -96,13 +96,13 @@ fn place(client: Client, system: System) -> String {
     });
     let files = files.collect::<Vec<_>>().join(" or ");
     if client == Client::Codex {
-        return format!("Put this at the end of {files}.");
+        return format!("Add this to the end of {files}.");
     }
     format!(
-        "Put this into {files}; if there is a `{}` already, add only the server to it{}.",
+        "Add this to {files}. If the file already has `{}`, add only the server to it{}.",
         client.servers(),
         if client == Client::VsCode {
-            ", and the question to `inputs`"
+            ", and the prompt to `inputs`"
         } else {
             ""
         }
@@ -113,13 +113,13 @@ fn token(client: Client, link: &GateLink, system: System) -> String {
     let (title, variable) = (client.title(), &link.variable);
     match client.reference() {
         TokenReference::Connect => format!(
-            "Put the grant's token into `{}`, which nobody else may read; {title} starts \
-             `tollbook connect`, which reads it there.",
+            "Save the grant's token in `{}`, readable only by you. {title} starts `tollbook \
+             connect`, which reads the token from that file.",
             link.token_file
         ),
         TokenReference::Prompt => {
             format!(
-                "{title} asks for the grant's token when it first starts the server, and keeps it."
+                "{title} asks for the grant's token when it first starts the server, and stores it."
             )
         }
         TokenReference::Variable(..) | TokenReference::VariableByName => {
@@ -127,16 +127,16 @@ fn token(client: Client, link: &GateLink, system: System) -> String {
             let how = match system {
                 System::Windows => format!("run `setx {variable} TOKEN`"),
                 _ if is_of_shell => {
-                    format!("put `export {variable}=TOKEN` into your shell's profile")
+                    format!("add `export {variable}=TOKEN` to your shell profile")
                 }
                 // What starts from the desktop does not see the shell's variables.
                 System::Mac => format!("run `launchctl setenv {variable} TOKEN` after each login"),
                 System::Linux => format!(
-                    "put `{variable}=TOKEN` into `~/.config/environment.d/tollbook.conf` and log \
-                     in again"
+                    "add `{variable}=TOKEN` to `~/.config/environment.d/tollbook.conf` and log in \
+                     again"
                 ),
             };
-            format!("Set `{variable}` to the grant's token: {how}, then start {title} anew.")
+            format!("Set `{variable}` to the grant's token: {how}, then restart {title}.")
         }
     }
 }

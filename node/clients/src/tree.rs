@@ -110,7 +110,7 @@ impl<'a> TreeMember<'a> {
         match &self.node.value {
             TreeValue::List(elements) => Ok(elements),
             TreeValue::Null | TreeValue::Object(_) | TreeValue::Plain(_) | TreeValue::Text(_) => {
-                Err(self.unlike("a list"))
+                Err(self.unlike("an array"))
             }
         }
     }
@@ -120,7 +120,7 @@ impl<'a> TreeMember<'a> {
         match &self.node.value {
             TreeValue::Text(text) => Ok(text),
             TreeValue::List(_) | TreeValue::Null | TreeValue::Object(_) | TreeValue::Plain(_) => {
-                Err(self.unlike("a text"))
+                Err(self.unlike("a string"))
             }
         }
     }

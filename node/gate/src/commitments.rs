@@ -151,7 +151,7 @@ async fn make_day_key(
 ) -> Result<Option<DayKey>, Refusal> {
     let mut key = [0; 32];
     getrandom::fill(&mut key).map_err(|error| {
-        tracing::error!(%error, "the system gave no random bytes for a grant's key");
+        tracing::error!(%error, "cannot generate a grant's day key: no random bytes are available");
         Refusal::NoQuorum
     })?;
     let key = DayKey(key);
@@ -166,12 +166,12 @@ async fn make_day_key(
         Ok(other) => {
             tracing::error!(
                 ?other,
-                "a grant got no key for its day; its calls are refused"
+                "cannot create a grant's day key; its calls are rejected"
             );
             Err(Refusal::NoQuorum)
         }
         Err(error) => {
-            tracing::warn!(%error, "a grant's key for the day was not committed");
+            tracing::warn!(%error, "a grant's day key was not committed");
             Err(Refusal::NoQuorum)
         }
     }

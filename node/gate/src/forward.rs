@@ -255,7 +255,7 @@ async fn tell(
             let status = head.reply.status;
             if !status.is_success() {
                 let server = exchange.server();
-                tracing::warn!(%status, server, "a server refused a notification or response");
+                tracing::warn!(%status, server, "a server rejected a notification or response");
             }
             Ok(Reply::empty(StatusCode::ACCEPTED))
         }

@@ -222,7 +222,7 @@ impl Gate {
         let places = &self.places.calls;
         let drained = tokio::time::timeout(self.deadlines().drain, places.acquire_many(all));
         if drained.await.is_err() {
-            tracing::warn!("calls were still on their way; they are recorded as unknown");
+            tracing::warn!("calls were still in flight; their outcome is recorded as unknown");
             self.health.cut.cancel();
             // Each has its outcome on record by then, or is closed by the stop's own record.
             drop(tokio::time::timeout(CUT_WITHIN, places.acquire_many(all)).await);

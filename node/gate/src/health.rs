@@ -187,9 +187,9 @@ impl Health {
     pub fn set_disk_low(&self, low: bool) {
         if self.disk_low.swap(low, Ordering::Relaxed) != low {
             if low {
-                tracing::warn!("the disk is nearly full: calls are refused until there is room");
+                tracing::warn!("the disk is nearly full; calls are rejected until space is freed");
             } else {
-                tracing::info!("the disk has room again: calls are taken");
+                tracing::info!("the disk has free space again; accepting calls");
             }
         }
     }

@@ -193,10 +193,10 @@ async fn shake_hands(
     if stream.peek(&mut first).await? == 0 || first == [HANDSHAKE] {
         return tls.accept(stream).await.map(Some);
     }
-    let why = "it speaks plain HTTP to a port with TLS; its address must begin with `https://`";
+    let why = "it sent plain HTTP to a TLS port; its URL must begin with `https://`";
     gate.door.unread("tls_missing", why);
     let mut stream = WatchedStream::new(stream, Arc::default());
-    let text = "This port speaks TLS; the address must begin with `https://`.";
+    let text = "This port requires TLS. The URL must begin with `https://`.";
     stream.refuse("400 Bad Request", text).await?;
     Ok(None)
 }
@@ -255,7 +255,7 @@ pub(crate) async fn speak<S>(
         gate.door.unread(kind, why);
     }
     if let Err(error) = ended {
-        tracing::debug!(%error, "a client's connection broke");
+        tracing::debug!(%error, "a client connection failed");
     }
 }
 
@@ -314,7 +314,7 @@ async fn answer(
 /// Whether new clients should come here. The reasons are for the operator, on the other port.
 fn ready(gate: &Gate, method: &Method) -> Reply {
     let mut reply = if ![Method::GET, Method::HEAD].contains(method) {
-        Reply::text(StatusCode::METHOD_NOT_ALLOWED, "Ask by GET.")
+        Reply::text(StatusCode::METHOD_NOT_ALLOWED, "Use GET.")
             .with(ALLOW, HeaderValue::from_static("GET, HEAD"))
     } else if gate.health.unready().is_empty() {
         Reply::text(StatusCode::OK, "ready")

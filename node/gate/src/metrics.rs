@@ -73,27 +73,27 @@ impl ToolMetrics {
         let all = Self::default();
         registry.register(
             "tools_held",
-            "Tools that wait to be accepted",
+            "Quarantined tools that are pending review",
             all.held.clone(),
         );
         registry.register(
             "approvals_waiting",
-            "Calls and changes that wait for a person",
+            "Calls and changes pending approval",
             all.waiting.clone(),
         );
         registry.register(
             "break_glass_timestamp_seconds",
-            "When the need for a second person was last changed by force",
+            "Time of the last break-glass change to two-person approval",
             all.broken_glass.clone(),
         );
         registry.register(
             "results_redacted",
-            "Answers that a rule has cut",
+            "Responses redacted by a rule",
             all.redacted.clone(),
         );
         registry.register(
             "results_withheld",
-            "Answers that a rule has withheld",
+            "Responses blocked by a rule",
             all.withheld.clone(),
         );
         all
@@ -108,27 +108,23 @@ impl Metrics {
         builds.get_or_create(&build).set(1);
         registry.register("build_info", "Version and commit; always 1", builds);
         let refusals = Family::default();
-        registry.register("refusals", "Requests refused, by reason", refusals.clone());
+        registry.register("refusals", "Rejected requests, by reason", refusals.clone());
         let outcomes = Family::default();
-        registry.register(
-            "outcomes",
-            "Forwarded calls, by how they ended",
-            outcomes.clone(),
-        );
+        registry.register("outcomes", "Forwarded calls, by outcome", outcomes.clone());
         let admit_seconds = Histogram::new(BUCKETS);
         registry.register(
             "admit_seconds",
-            "From the request's head until its intent is on a quorum",
+            "Time from receiving the request headers until the intent is on disk on a quorum",
             admit_seconds.clone(),
         );
         let call_seconds = Histogram::new(BUCKETS);
         registry.register(
             "call_seconds",
-            "From sending to the reply's end",
+            "Time from forwarding a call until the end of the response",
             call_seconds.clone(),
         );
         let calls = Gauge::default();
-        registry.register("calls", "Calls on their way", calls.clone());
+        registry.register("calls", "In-flight calls", calls.clone());
         let connections_refused = Counter::default();
         registry.register(
             "connections_refused",
@@ -140,7 +136,7 @@ impl Metrics {
         let records_signed: Gauge<u64, AtomicU64> = Gauge::default();
         registry.register(
             "records_signed",
-            "Records under the newest signed checkpoint",
+            "Records covered by the latest signed checkpoint",
             records_signed.clone(),
         );
         Self {

@@ -135,7 +135,7 @@ impl<'p> Rehearser<'p> {
                 return DraftVerdict::Denied(draft.explain_limit(limit, LimitCause::Spent).rule);
             }
             _ if !permit.deferred().is_empty() => Some("it depends on `seen` or `ask`"),
-            Room::Unknown => Some("a limit depends on calls that cannot be said"),
+            Room::Unknown => Some("a limit depends on other inconclusive calls"),
             Room::Enough => None,
         };
         self.recount.charge(call, permit.charges(), doubt.is_none());
@@ -150,7 +150,7 @@ impl<'p> Rehearser<'p> {
     ) -> Result<Verdict, &'static str> {
         let (draft, is_cut) = (self.draft, |text: &str| text.ends_with('…'));
         if is_cut(tool) {
-            return Err("the book has only a part of the tool's name");
+            return Err("the tool name is truncated in the audit log");
         }
         let has_keys =
             call.argument_keys_more == 0 && !call.argument_keys.iter().any(|key| is_cut(key));
@@ -158,7 +158,7 @@ impl<'p> Rehearser<'p> {
             .or_else(|| draft.stand_in(tool, has_keys.then_some(&call.argument_keys), &call.clear));
         let json = text
             .and_then(|text| parse(text, &ProfileLimits::CALL).ok())
-            .ok_or("the value was not kept")?;
+            .ok_or("the arguments were not retained")?;
         let schema = match &call.tool_definition {
             Some(hash) if draft.needs_schema(tool) && draft.shows(tool) => {
                 self.schema(&call.server, tool, hash)?
@@ -186,7 +186,7 @@ impl<'p> Rehearser<'p> {
             });
             let definition = text
                 .and_then(ToolDefinition::read)
-                .ok_or("the tool's definition has changed since")?;
+                .ok_or("the tool definition has changed since the call")?;
             let schema = definition
                 .input_schema()
                 .and_then(|schema| Schema::compile(schema.raw(), &mut 0).ok());

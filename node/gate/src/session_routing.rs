@@ -245,12 +245,15 @@ async fn ask(
         .await;
     // Its process ends with the node, and so do its sessions: the client begins anew.
     let channel = channel.map_err(|error| {
-        tracing::info!(%error, "a session's node does not answer");
+        tracing::info!(%error, "the node that owns a session is not responding");
         Refusal::SessionUnknown
     })?;
     // From here on the request may have arrived.
     let lost = |error: hyper::Error| {
-        tracing::warn!(%error, owner, "a session's node did not answer a request for it");
+        tracing::warn!(
+            %error, owner,
+            "the node that owns a session did not respond to a forwarded request"
+        );
         Refusal::Unsettled
     };
     let opened = http1::handshake(TokioIo::new(connection(channel))).await;

@@ -56,7 +56,7 @@ pub struct Token {
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum TokenError {
     /// A token, but of another plane.
-    #[error("this is {}, and {} is needed here", .found.article(), .wanted.article())]
+    #[error("this is {}, but {} is required", .found.article(), .wanted.article())]
     Class {
         /// What the text is.
         found: TokenClass,
@@ -64,10 +64,13 @@ pub enum TokenError {
         wanted: TokenClass,
     },
     /// Mistyped or cut: the last six characters do not belong to the rest.
-    #[error("the token's check characters are wrong; copy the whole token again")]
+    #[error("the token's checksum is wrong; copy the whole token again")]
     Checksum,
     /// Not a token at all.
-    #[error("this is not a token; a token looks like `tbg_` and 51 letters and digits")]
+    #[error(
+        "this is not a token; expected a prefix such as `tba_` (admin token) or `tbg_` (grant \
+         token), followed by 51 characters"
+    )]
     Shape,
 }
 
@@ -93,7 +96,7 @@ impl TokenClass {
             Self::Join => "a join token",
             Self::Recovery => "a recovery key",
             Self::Refresh => "a refresh token",
-            Self::Seal => "a sealing key",
+            Self::Seal => "a key-encryption key",
         }
     }
 

@@ -114,8 +114,8 @@ pub async fn survey(gate: &Arc<Gate>, server: ServerId) -> Result<bool, &'static
     compared.map_err(|why| why.label())?;
     if !surveyor.left_out.is_empty() {
         fail(format!(
-            "lists tools that no client gets, because they have no name, share one, or are not \
-             strict JSON: {:?}",
+            "lists tools that are hidden from clients because they have no name, share a name, or \
+             are not strict JSON: {:?}",
             surveyor.left_out
         ));
     }
@@ -161,7 +161,7 @@ pub(crate) async fn keep_surveying(gate: Arc<Gate>) {
 async fn survey_or_warn(gate: &Arc<Gate>, server: ServerId) {
     if let Err(reason) = survey(gate, server).await {
         let server = uuid::Uuid::from_bytes(server.0);
-        tracing::warn!(%server, reason, "a server gave the gate no list of its tools");
+        tracing::warn!(%server, reason, "cannot list a server's tools");
     }
 }
 
@@ -211,12 +211,12 @@ impl Surveyor<'_> {
 
     async fn cause(&self, refusal: &Refusal) -> String {
         if let (Refusal::ListUnreadable, Some((code, message))) = (refusal, &self.error) {
-            return format!("it answered with the error {code}: {message}");
+            return format!("it responded with error {code}: {message}");
         }
         let is_stdio = self.grant.upstream.url().is_none();
         if is_stdio && let Some(fault) = self.gate.servers.program_fault(self.grant.holder()).await
         {
-            return format!("{fault}; check its command and its variables");
+            return format!("{fault}; check its command and environment variables");
         }
         failure::explained(refusal)
     }

@@ -81,7 +81,7 @@ pub enum HeaderFault {
         header: &'static str,
     },
     /// The body is compressed or otherwise encoded.
-    #[error("`Content-Encoding` is not accepted; send the body as it is")]
+    #[error("`Content-Encoding` is not supported; send the body uncompressed")]
     ContentEncoding,
     /// The body is not declared to be JSON in UTF-8.
     #[error("`Content-Type` must be `application/json`, in UTF-8")]
@@ -108,7 +108,7 @@ pub enum HeaderFault {
         field: &'static str,
     },
     /// A header came twice.
-    #[error("the header `{header}` must stand only once")]
+    #[error("the header `{header}` must appear only once")]
     Repeated {
         /// Its name, as it was written.
         header: String,
@@ -119,7 +119,7 @@ pub enum HeaderFault {
     #[error("responses are not accepted in this protocol version")]
     Response,
     /// A header holds characters it must not, or base64 that is none.
-    #[error("the header `{header}` cannot be read")]
+    #[error("the header `{header}` is malformed")]
     Unreadable {
         /// Its name.
         header: &'static str,
@@ -131,7 +131,7 @@ pub enum HeaderFault {
         requested: String,
     },
     /// A version header of the legacy era that names no version.
-    #[error("the header `MCP-Protocol-Version` names no known version")]
+    #[error("the header `MCP-Protocol-Version` does not name a known version")]
     VersionUnknown,
 }
 

@@ -86,13 +86,13 @@ pub enum ListError {
     #[error("an event without data")]
     NoData,
     /// The message is not the answer to this request.
-    #[error("not the answer to this `tools/list`")]
+    #[error("not the response to this `tools/list`")]
     NotTheAnswer,
     /// The result is no object, or has no array `tools`, or a key that could be mistaken.
-    #[error("a result without a readable array `tools`")]
+    #[error("a result without a valid `tools` array")]
     NotAList,
     /// Not one JSON document of the strict profile.
-    #[error("a `tools/list` result that cannot be read in exactly one way: {0}")]
+    #[error("an ambiguous or malformed `tools/list` result: {0}")]
     Unreadable(Malformed),
 }
 

@@ -97,22 +97,22 @@ pub enum MalformedKind {
     #[error("`arguments` must be an object, not {}", .0.name())]
     ArgumentsKind(Kind),
     /// An array where one message must stand.
-    #[error("a batch; send each message by itself")]
+    #[error("a batch is not accepted here; send each message separately")]
     Batch,
     /// The body exceeds the limit on bytes.
-    #[error("the body has more than {limit} bytes")]
+    #[error("the body is larger than {limit} bytes")]
     BodyTooLarge {
         /// The limit.
         limit: usize,
     },
     /// Two parsers read the text differently.
-    #[error("JSON that parsers read differently")]
+    #[error("the JSON is ambiguous: parsers read it differently")]
     Disagreement,
     /// The id is no string and no whole number.
     #[error("`id` must be a string or a whole number without fraction or exponent")]
     IdKind,
     /// The id exceeds its limit.
-    #[error("`id` has more than {limit} bytes")]
+    #[error("`id` is longer than {limit} bytes")]
     IdTooLong {
         /// The limit.
         limit: usize,
@@ -127,28 +127,30 @@ pub enum MalformedKind {
     #[error("`_meta` must be an object, not {}", .0.name())]
     MetaKind(Kind),
     /// `method` is no string, or empty.
-    #[error("`method` must be a string that is not empty")]
+    #[error("`method` must be a non-empty string")]
     MethodKind,
     /// The method's name exceeds its limit.
-    #[error("`method` has more than {limit} bytes")]
+    #[error("`method` is longer than {limit} bytes")]
     MethodTooLong {
         /// The limit.
         limit: usize,
     },
     /// A key that some readers take for a key of the protocol.
-    #[error("a key that some servers would read as `{0}`; spell it exactly or leave it out")]
+    #[error("a key could be mistaken for `{0}` by some servers; spell it exactly or remove it")]
     MistakableKey(&'static str),
     /// A request and a response at once, or neither.
-    #[error("a message has either `method`, or `id` with one of `result` and `error`")]
+    #[error(
+        "a message must have either `method`, or `id` with exactly one of `result` and `error`"
+    )]
     MixedMessage,
     /// A name exceeds its limit.
-    #[error("`name` has more than {limit} bytes")]
+    #[error("`name` is longer than {limit} bytes")]
     NameTooLong {
         /// The limit.
         limit: usize,
     },
     /// A notification that asks for an answer.
-    #[error("a notification with an `id`")]
+    #[error("a notification must not have an `id`")]
     NotificationWithId,
     /// The body is not UTF-8.
     #[error("the body is not UTF-8")]
@@ -160,7 +162,7 @@ pub enum MalformedKind {
     #[error("{0}")]
     Profile(ProfileErrorKind),
     /// A request that asks for no answer.
-    #[error("a request without an `id`")]
+    #[error("a request must have an `id`")]
     RequestWithoutId,
     /// A response's `error` is no object.
     #[error("`error` must be an object")]
@@ -169,7 +171,7 @@ pub enum MalformedKind {
     #[error("{0}")]
     Syntax(ParseErrorKind),
     /// A tool call whose `name` is absent, empty or no string.
-    #[error("`params.name` of `tools/call` must be a string that is not empty")]
+    #[error("`params.name` of `tools/call` must be a non-empty string")]
     ToolName,
 }
 

@@ -146,7 +146,7 @@ pub fn unavailable(id: Option<&Id>, why: &str, retry_after_s: u32) -> JsonReply 
 
 /// The grant's budget of refusals is spent; the request was not evaluated.
 pub fn too_many_refusals(id: Option<&Id>, retry_after_s: u32) -> JsonReply {
-    let text = "too many refused requests; not evaluated";
+    let text = "too many rejected requests; not evaluated";
     let reply = error(429, id, TOO_MANY_REFUSALS, text, None);
     JsonReply {
         retry_after_s: Some(retry_after_s),

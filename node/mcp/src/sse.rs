@@ -36,7 +36,7 @@ pub enum SseError {
     #[error("a byte order mark inside the stream")]
     ByteOrderMark,
     /// An event that does not end within the limit.
-    #[error("an event of more than {limit} bytes")]
+    #[error("an event larger than {limit} bytes")]
     EventTooLarge {
         /// The limit.
         limit: usize,

@@ -167,7 +167,7 @@ fn every_other_answer_has_the_status_and_code_of_its_case() {
             reply::too_many_refusals(Some(&id), 1),
             429,
             -31004,
-            "too many refused requests; not evaluated",
+            "too many rejected requests; not evaluated",
         ),
         (
             reply::outcome_unknown(&id),

@@ -189,7 +189,7 @@ impl Stamps {
         let expected = after(state.last);
         let stamp = if wall.0.abs_diff(expected) <= JUMP_US {
             if state.jump.is_some_and(|jump| !jump.followed) {
-                tracing::warn!("the machine's clock has returned to the expected time");
+                tracing::warn!("the system clock has returned to the expected time");
                 state.jump = None;
             }
             wall
@@ -201,9 +201,9 @@ impl Stamps {
                 tracing::error!(
                     by_seconds =
                         i128::from(wall.0).saturating_sub(i128::from(expected)) / 1_000_000,
-                    "the machine's clock jumped; calls wait until the new time has stood for a \
-                     while, or for good if it is more than 90 days off: then start the node again \
-                     with --accept-clock"
+                    "the system clock jumped; calls are not served until it has been stable for a \
+                     while; if it is more than 90 days off, correct it or restart the node with \
+                     --accept-clock"
                 );
                 state.jump = Some(Jump {
                     to: wall,

@@ -50,7 +50,7 @@ const RETURNED: [HeaderName; 3] = [ALLOW, CACHE_CONTROL, RETRY_AFTER];
 
 /// A header that may stand once stands twice.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("header `{name}` stands more than once; send it once")]
+#[error("header `{name}` appears more than once; send it once")]
 pub struct Repeated {
     /// The header.
     pub name: HeaderName,

@@ -49,13 +49,13 @@ pub use crate::stdio::ProgramFailure;
 #[derive(Debug, thiserror::Error)]
 pub enum NotSent {
     /// The pool is closed: this node is stopping.
-    #[error("this node is stopping and opens no connection")]
+    #[error("this node is stopping and does not open new connections")]
     Closed,
     /// No connection was made.
-    #[error("no connection to the server")]
+    #[error("cannot connect to the server")]
     Connect(#[source] ConnectFailure),
     /// The admit deadline passed before the first byte.
-    #[error("the admit deadline passed before the request was sent")]
+    #[error("`timeouts.admit` expired before the request was sent")]
     DeadlinePassed,
     /// The server closed each connection, new ones too, before the request was written.
     #[error("the server closed {connections} connections before the request was sent")]
@@ -64,13 +64,13 @@ pub enum NotSent {
         connections: u32,
     },
     /// The session's program or stream has ended, or never was.
-    #[error("the session's server has ended")]
+    #[error("the session's server is no longer running")]
     NoSession,
     /// The server opens no stream of events, as one of 2024-11-05 does.
-    #[error("the server opens no stream of events that names its endpoint")]
+    #[error("the server did not open an event stream that names its endpoint")]
     NoStream,
     /// The gate signs in at the server, and has no token for it.
-    #[error("there is no token for the server")]
+    #[error("no access token is available for the server")]
     NoToken(#[source] broker::NoToken),
     /// All connections to this server stayed busy until the admit deadline.
     #[error("all {connections} connections to the server are busy")]
@@ -79,10 +79,10 @@ pub enum NotSent {
         connections: usize,
     },
     /// The server is a program, and it takes no message.
-    #[error("the server's program takes no message")]
+    #[error("the stdio server cannot accept messages")]
     Program(#[source] ProgramFailure),
     /// The gate says what a server of this kind would say, which has no words for HTTP itself.
-    #[error("the gate answered in the server's place: {text}")]
+    #[error("the gateway responded on behalf of the server: {text}")]
     Refused {
         /// HTTP status.
         status: u16,
@@ -93,7 +93,7 @@ pub enum NotSent {
     #[error("a credential for the server is missing")]
     Secret(#[source] SecretError),
     /// Connections to too many different servers are open.
-    #[error("connections to {origins} servers are open, which is the limit")]
+    #[error("the limit of connections to {origins} different servers is reached")]
     TooManyOrigins {
         /// The limit.
         origins: usize,
@@ -101,8 +101,8 @@ pub enum NotSent {
 }
 
 /// How a private CA is named, wherever a [`Pool`] connects.
-const NAME_CA: &str = "name its CA (`server set --server-ca-file`, `[upstream] ca_file` or \
-                       `[people] ca_file` on a node; `--ca-file` for `connect`)";
+const NAME_CA: &str = "specify its CA (`server set --server-ca-file`, `[upstream] ca_file` or \
+                       `[sso] ca_file` on a node; `--ca-file` for `connect`)";
 
 /// Reads the proxy's `NAME:PASSWORD`.
 pub trait ProxyCredentials: std::fmt::Debug + Send + Sync {
@@ -114,31 +114,35 @@ pub trait ProxyCredentials: std::fmt::Debug + Send + Sync {
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectFailure {
     /// The name leads to an address that no server is allowed to have.
-    #[error("the server's name leads to {address}, which no server may have, or not this one")]
+    #[error(
+        "the server's host name resolves to {address}, which is not an allowed address for this \
+         server"
+    )]
     AddressForbidden {
         /// The address.
         address: IpAddr,
     },
     /// The name has no address.
-    #[error("the server's name has no address")]
+    #[error("the server's host name does not resolve to any address")]
     NoAddress,
     /// A listener of this very node.
-    #[error("the server's address is this node's own")]
+    #[error("the server's address is this node's own address")]
     Ourselves,
     /// The proxy does not connect.
-    #[error("the proxy does not connect to the server: status {status}")]
+    #[error("the proxy did not connect to the server: status {status}")]
     Proxy {
         /// What it says; 0: nothing that can be read.
         status: u16,
     },
     /// The proxy answers 407, or its credentials cannot be read.
     #[error(
-        "the proxy's credentials are missing or refused; `upstream.proxy_credentials` must name a \
-         file or variable with `NAME:PASSWORD`"
+        "the proxy credentials are missing or were rejected; `upstream.proxy_credentials` must \
+         name a file or variable that contains `NAME:PASSWORD`"
     )]
     ProxyCredentials(#[source] Option<Box<SecretError>>),
     /// It could not be reached several times in a row, and is left alone for a while.
-    #[error("the server was not reached {failures} times; tried again in {} s", left.as_secs())]
+    #[error(
+        "the server was unreachable (failed attempts: {failures}); retrying in {} s", left.as_secs())]
     Resting {
         /// In a row.
         failures: u32,
@@ -146,22 +150,22 @@ pub enum ConnectFailure {
         left: Duration,
     },
     /// No answer within the connect deadline, TLS included.
-    #[error("no connection within {} ms", after.as_millis())]
+    #[error("the connection timed out after {} ms", after.as_millis())]
     TimedOut {
-        /// `[deadlines] connect`.
+        /// `[timeouts] connect`.
         after: Duration,
     },
     /// The TLS handshake failed: certificate, version, or not TLS at all.
     #[error("the TLS handshake failed: {}", tls::explain_handshake(.0, NAME_CA))]
     Tls(io::Error),
     /// The proxy finds the server, and the server is held to networks.
-    #[error("a proxy is used, so nobody can say in which network the server is")]
+    #[error("cannot check which network the server is in, because a proxy is used")]
     Unplaced,
     /// No address of the server took the connection.
-    #[error("the server did not take the connection")]
+    #[error("the server did not accept the connection")]
     Unreachable(#[source] io::Error),
     /// The name could not be looked up.
-    #[error("the server's name could not be looked up")]
+    #[error("cannot resolve the server's host name")]
     Unresolved(#[source] io::Error),
 }
 
@@ -169,22 +173,22 @@ pub enum ConnectFailure {
 #[derive(Debug, thiserror::Error)]
 pub enum Broken {
     /// The connection ended before the response did.
-    #[error("the server closed the connection before its reply was whole")]
+    #[error("the server closed the connection before its response was complete")]
     Closed(#[source] hyper::Error),
     /// The reply ended before its answer.
-    #[error("the reply ended before its answer")]
+    #[error("the stream ended before the response arrived")]
     Ended,
     /// The connection failed.
     #[error("the connection to the server failed")]
     Connection(#[source] hyper::Error),
     /// What came is not HTTP/1.1, or its head is too large.
-    #[error("the server's reply is not readable as http/1.1")]
+    #[error("the server's response is not valid HTTP/1.1")]
     Malformed(#[source] hyper::Error),
     /// No reply within the deadline. The connection was dropped.
-    #[error("no reply within the deadline")]
+    #[error("timed out waiting for the response")]
     TimedOut,
     /// The reply is larger than it may be. It was not read to its end.
-    #[error("the server's reply is larger than {limit} bytes")]
+    #[error("the server's response is larger than {limit} bytes")]
     TooLarge {
         /// The limit in bytes.
         limit: usize,
@@ -192,10 +196,10 @@ pub enum Broken {
         bytes: u64,
     },
     /// The body is not encoded as its `Content-Encoding` says.
-    #[error("the server's reply cannot be decompressed")]
+    #[error("cannot decompress the server's response")]
     Undecodable(#[source] io::Error),
     /// The server switched to another protocol, which was not asked for.
-    #[error("the server switched protocols unasked")]
+    #[error("the server switched protocols unexpectedly")]
     Upgraded,
 }
 

@@ -65,19 +65,19 @@ pub enum RouteError {
     #[error("a CA certificate needs an `https` URL; change the URL, or add `--without ca`")]
     CaWithoutTls,
     /// A header.
-    #[error("a header of the server's definition cannot be used")]
+    #[error("a header configured for the server is invalid")]
     Header(#[source] HeaderError),
     /// A network.
-    #[error("`{found}` is no network; give one like `10.0.0.0/8`")]
+    #[error("`{found}` is not a network; use CIDR notation, such as `10.0.0.0/8`")]
     Network {
         /// As it was given.
         found: String,
     },
     /// The program.
-    #[error("the server's program cannot be used")]
+    #[error("the stdio server's configuration is invalid")]
     Program(#[source] ProgramError),
     /// The address.
-    #[error("the server's address cannot be used")]
+    #[error("the server's URL is invalid")]
     Target(#[source] TargetError),
 }
 

@@ -96,37 +96,41 @@ pub struct FixedHeader {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// `exchange:` with nothing, or what no audience is named.
-    #[error("`exchange:` wants an audience of 1 to 128 characters without blanks, as `api://shop`")]
+    #[error(
+        "`exchange:` needs an audience of 1 to 128 characters without spaces, such as `api://shop`"
+    )]
     Audience,
     /// `cred:` with a path or nothing.
-    #[error("`cred:{name}` is no credential's name; give the name alone, without a path")]
+    #[error("`cred:{name}` is not a valid credential name; give the name without a path")]
     Credential {
         /// What was given.
         name: String,
     },
     /// A brace without its other, or with no reference in it.
-    #[error("braces hold a reference each, as `{{stored:NAME}}`")]
+    #[error("each pair of braces must contain one reference, such as `{{stored:NAME}}`")]
     Braces,
     /// `stored:` or `own:` with nothing, or what no credential is named.
-    #[error("`{name}` names no credential; use 1 to 64 letters, digits, `.`, `-`, `_`")]
+    #[error("`{name}` is not a valid credential name; use 1 to 64 letters, digits, `.`, `-`, `_`")]
     Stored {
         /// What was given.
         name: String,
     },
     /// `env:` with nothing, `=` or NUL.
-    #[error("`env:{name}` is no environment variable's name")]
+    #[error("`env:{name}` is not a valid environment variable name")]
     Environment {
         /// What was given.
         name: String,
     },
     /// A header of the client's that never goes on to a server.
-    #[error("header `{name}` is between clients and Tollbook, and does not pass")]
+    #[error(
+        "header `{name}` is reserved for use between clients and Tollbook, and is never forwarded"
+    )]
     Kept {
         /// The header.
         name: HeaderName,
     },
     /// Not a header's name.
-    #[error("`{name}` is no header's name")]
+    #[error("`{name}` is not a valid header name")]
     Name {
         /// What was given.
         name: String,
@@ -144,12 +148,12 @@ pub enum HeaderError {
         path: PathBuf,
     },
     /// No colon in `Name: reference`.
-    #[error("a header is given as `Name: stored:NAME`, `Name: file:PATH` or `Name: env:VAR`")]
+    #[error("write a header as `Name: stored:NAME`, `Name: file:PATH` or `Name: env:VAR`")]
     Shape,
     /// Most likely the secret itself. It is not repeated here.
     #[error(
-        "a value is given as `stored:NAME`, `own:NAME`, `file:PATH`, `env:VAR` or `cred:NAME`, not \
-         as itself; what is no secret as `text:VALUE`"
+        "give a reference instead of the value: `stored:NAME`, `own:NAME`, `file:PATH`, `env:VAR` \
+         or `cred:NAME`; for a value that is not secret, use `text:VALUE`"
     )]
     Unreferenced,
 }
@@ -164,13 +168,13 @@ pub enum SecretError {
         reference: Reference,
     },
     /// The keeper has no such credential.
-    #[error("{reference} is missing; give it with `tollbook credential set`")]
+    #[error("{reference} is missing; store it with `tollbook credential set`")]
     Missing {
         /// What was asked for.
         reference: Reference,
     },
     /// Kept, and this node cannot open it.
-    #[error("{reference} cannot be opened on this node; see `tollbook seal status`")]
+    #[error("{reference} cannot be decrypted on this node; see `tollbook seal status`")]
     Sealed {
         /// What was asked for.
         reference: Reference,
@@ -190,28 +194,28 @@ pub enum SecretError {
         reference: Reference,
     },
     /// A file of the node's own: a key, a token, the log.
-    #[error("{reference} is a file of the node's own directory; keep credentials elsewhere")]
+    #[error("{reference} is inside the node's data directory; store credentials elsewhere")]
     Private {
         /// The file.
         reference: Reference,
     },
     /// Several lines, where only one can stand.
     #[error(
-        "{reference} has a line break inside; a header, a URL and a client secret take one line, \
-         and only a stdio server's `--env` takes several"
+        "{reference} contains a line break; headers, URLs and client secrets must be a single \
+         line, and only a stdio server's `--env` accepts several"
     )]
     SeveralLines {
         /// Where it stands.
         reference: Reference,
     },
     /// More than a header's value.
-    #[error("{reference} has more than {SECRET_BYTES_MAX} bytes")]
+    #[error("{reference} is larger than {SECRET_BYTES_MAX} bytes")]
     TooLong {
         /// Where it stands.
         reference: Reference,
     },
     /// Control characters or invisible ones inside.
-    #[error("{reference} has a control character or an invisible character inside; remove it")]
+    #[error("{reference} contains a control character or an invisible character; remove it")]
     Unprintable {
         /// Where it stands.
         reference: Reference,

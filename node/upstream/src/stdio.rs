@@ -86,7 +86,7 @@ pub struct ProcessOwner {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProgramError {
     /// A reference to a credential.
-    #[error("variable `{name}` cannot be used")]
+    #[error("environment variable `{name}` cannot be used")]
     Credential {
         /// Which variable.
         name: String,
@@ -100,13 +100,13 @@ pub enum ProgramError {
         path: PathBuf,
     },
     /// Nothing to run.
-    #[error("no program is named; give it after `--`")]
+    #[error("no command was given; put it after `--`")]
     Nothing,
     /// A NUL somewhere.
-    #[error("a word of the command holds a NUL")]
+    #[error("the command contains a NUL byte")]
     Nul,
     /// Not a variable's name.
-    #[error("`{name}` is no environment variable's name")]
+    #[error("`{name}` is not a valid environment variable name")]
     Variable {
         /// What was given.
         name: String,
@@ -117,11 +117,11 @@ pub enum ProgramError {
 #[derive(Debug, thiserror::Error)]
 pub enum ProgramFailure {
     /// A credential that it needs.
-    #[error("a credential of the program is missing")]
+    #[error("a credential for the stdio server is missing")]
     Credential(#[source] SecretError),
     /// It ended again and again before it answered anything.
     #[error(
-        "the program ended {times} times before it answered; tried again in {} s",
+        "the stdio server exited before responding (failed starts: {times}); retrying in {} s",
         left.as_secs()
     )]
     Fails {
@@ -131,16 +131,16 @@ pub enum ProgramFailure {
         left: Duration,
     },
     /// As many run as may.
-    #[error("{processes} programs are busy, which is the limit")]
+    #[error("all stdio server processes are busy (the limit is {processes})")]
     Full {
-        /// `[programs] processes`.
+        /// `[stdio] processes`.
         processes: usize,
     },
     /// The configuration allows none.
-    #[error("this node runs no programs; see `[programs] mode`")]
+    #[error("stdio servers are disabled on this node; see `[stdio] mode`")]
     Off,
     /// The system does not start it.
-    #[error("the program does not start")]
+    #[error("cannot start the stdio server")]
     Start(#[source] std::io::Error),
 }
 

@@ -64,34 +64,36 @@ impl Origin {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TargetError {
     /// A space, control character or backslash: URL readers disagree on what they mean.
-    #[error("the url holds {character:?}; write it percent-encoded")]
+    #[error("the URL contains {character:?}; percent-encode it")]
     Character {
         /// The first such character.
         character: char,
     },
     /// A `#…` part.
-    #[error("the url has a fragment; leave out the part from `#`")]
+    #[error("the URL has a fragment; remove `#` and everything after it")]
     Fragment,
     /// Port 0.
-    #[error("port 0 is no port; name the one that the server listens on")]
+    #[error("port 0 is not valid; use the port that the server listens on")]
     Port,
     /// A brace in path or query that holds no credential's name.
-    #[error("braces in the url hold the name of a kept credential, as `{{stored:NAME}}`")]
+    #[error(
+        "braces in the URL must contain the name of a stored credential, such as `{{stored:NAME}}`"
+    )]
     Reference,
     /// Not `http://` or `https://`.
-    #[error("the url must start with `https://` or `http://`")]
+    #[error("the URL must start with `https://` or `http://`")]
     Scheme,
     /// Too long.
-    #[error("the url has {bytes} bytes, and {URL_BYTES_MAX} is the limit")]
+    #[error("the URL is {bytes} bytes long; the limit is {URL_BYTES_MAX}")]
     TooLong {
         /// Its length.
         bytes: usize,
     },
     /// Not a URL.
-    #[error("the url cannot be read; check host and port")]
+    #[error("the URL is invalid; check the host and port")]
     Unreadable(#[source] url::ParseError),
     /// A user name or password.
-    #[error("the url holds a user name or password; give credentials by `--header`")]
+    #[error("the URL contains a user name or password; pass credentials with `--header`")]
     UserInfo,
 }
 

@@ -56,17 +56,20 @@ pub struct SealContext {
 pub enum VaultError {
     /// Another key sealed it, or it belongs elsewhere, or it was changed.
     #[error(
-        "the key does not open it: it is damaged, or sealed for another place or by another key"
+        "cannot decrypt the value: it is damaged, or was encrypted with another key or for \
+         another purpose"
     )]
     Closed,
     /// Of a newer program.
-    #[error("it is sealed in a way that this program does not know; use a newer version")]
+    #[error(
+        "the value is encrypted in a format that this version does not support; use a newer version"
+    )]
     Newer,
     /// The system's random source has nothing to give.
-    #[error("the system gives no random bytes")]
+    #[error("the system cannot provide random bytes")]
     Random,
     /// More than any value may have.
-    #[error("a sealed value has at most {TOKENS_BYTES} bytes")]
+    #[error("a value to encrypt must not be larger than {TOKENS_BYTES} bytes")]
     TooLong,
 }
 

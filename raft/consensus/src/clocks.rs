@@ -41,7 +41,7 @@ pub(crate) async fn watch<E: Engine>(
         };
         tracing::error!(
             to,
-            "this node's clock is far ahead of the others', so it does not lead"
+            "this node's clock is far ahead of the other nodes' clocks, so it gives up leadership"
         );
         if raft.trigger().transfer_leader(to).await.is_err() {
             return;

@@ -131,7 +131,7 @@ impl Cluster {
         };
         crate::workers::spawn("raft", raft)?;
         let ended = || StartError::Consensus {
-            source: "the consensus thread ended".into(),
+            source: "the consensus thread exited".into(),
         };
         start.await.map_err(|_| ended())?
     }

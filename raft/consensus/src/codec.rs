@@ -29,7 +29,7 @@ pub(crate) enum StoredBytesError {
     #[error("stored bytes are malformed")]
     Malformed,
     /// Written by a newer version.
-    #[error("stored bytes have version {version}, this program knows {known}")]
+    #[error("stored bytes have format version {version}, but this binary supports {known}")]
     Version {
         /// The first byte.
         version: u8,
@@ -37,7 +37,7 @@ pub(crate) enum StoredBytesError {
         known: u8,
     },
     /// The entry is of another place in the log.
-    #[error("entry {found} stands in the place of {wanted}")]
+    #[error("found entry {found} where entry {wanted} was expected")]
     WrongPlace {
         /// Where it was read.
         wanted: u64,

@@ -73,16 +73,16 @@ pub type NotebookError = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub enum PromiseError {
     /// The notebook cannot be read or written. Whether it holds the promise is not known.
-    #[error("a promise could not be written down")]
+    #[error("cannot persist a cosigning promise")]
     Failed(#[source] NotebookError),
     /// Another root at this size has been promised.
-    #[error("another root of this size has been promised")]
+    #[error("a different root has already been promised for this size")]
     OtherRoot {
         /// That one.
         promised: Root,
     },
     /// A larger size has been promised.
-    #[error("the larger size {promised} has been promised")]
+    #[error("the larger size {promised} has already been promised")]
     Smaller {
         /// That one.
         promised: u64,
@@ -93,7 +93,7 @@ pub enum PromiseError {
 #[derive(Debug, thiserror::Error)]
 pub enum CosignError {
     /// A node that cannot write down what it signs must not sign.
-    #[error("what this node signs cannot be written down")]
+    #[error("cannot persist this node's signing state")]
     Notebook(#[source] NotebookError),
 }
 
@@ -241,7 +241,7 @@ impl Cosigner {
         Box::pin(async move {
             let answer = match asked {
                 Err(error) => {
-                    tracing::warn!(from, %error, "a cosigning message cannot be read");
+                    tracing::warn!(from, %error, "cannot decode a cosigning message");
                     CosignAnswer::Refused
                 }
                 Ok((Err(mpsc::error::TrySendError::Full(_)), _)) => CosignAnswer::Behind,

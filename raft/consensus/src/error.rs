@@ -9,13 +9,13 @@ pub enum CommitError {
     #[error("the cluster has no leader")]
     NoLeader,
     /// Too many commands wait. It was not proposed.
-    #[error("too many commands wait for their batch")]
+    #[error("too many commands are waiting to be committed")]
     QueueFull,
     /// The node stops. It was not proposed.
     #[error("the node is stopping")]
     Stopping,
     /// It is longer than an entry may be. It was not proposed.
-    #[error("the command has {bytes} bytes, more than {limit}")]
+    #[error("the command is {bytes} bytes long; the limit is {limit}")]
     TooLarge {
         /// How long it is.
         bytes: usize,
@@ -23,7 +23,7 @@ pub enum CommitError {
         limit: usize,
     },
     /// It was proposed, and nobody knows whether it is committed. Treat it as if it were.
-    #[error("the outcome of the commit is not known: it may have been done")]
+    #[error("the outcome of the commit is unknown: it may have been applied")]
     Unknown,
 }
 
@@ -32,8 +32,8 @@ pub enum CommitError {
 pub enum StartError {
     /// The book holds frames that no entry of the log makes.
     #[error(
-        "the book holds {book} frames, the log makes {log}: the log has lost entries; \
-         restore a backup with `tollbook backup restore`"
+        "the audit log has {book} frames, but the Raft log accounts for {log}: the Raft log has \
+         lost entries; restore a backup with `tollbook backup restore`"
     )]
     BookAhead {
         /// Frames in the segments.
@@ -43,8 +43,8 @@ pub enum StartError {
     },
     /// The book lacks frames that the durable state counts.
     #[error(
-        "the book holds {book} frames, the state counts {state}: segments are lost or damaged; \
-         restore a backup with `tollbook backup restore`"
+        "the audit log has {book} frames, but the state expects {state}: segments are lost or \
+         damaged; restore a backup with `tollbook backup restore`"
     )]
     BookBehind {
         /// Frames in the segments.
@@ -54,15 +54,15 @@ pub enum StartError {
     },
     /// The book's frame at the state's end is another one.
     #[error(
-        "frame {frame_no} of the book is not the one that the state was made with; \
-         restore a backup with `tollbook backup restore`"
+        "frame {frame_no} of the audit log does not match the state; restore a backup with \
+         `tollbook backup restore`"
     )]
     BookDiffers {
         /// Its number.
         frame_no: u64,
     },
     /// The consensus library refuses.
-    #[error("consensus does not start")]
+    #[error("cannot start consensus")]
     Consensus {
         /// Why.
         source: Box<dyn std::error::Error + Send + Sync>,
@@ -71,21 +71,21 @@ pub enum StartError {
     #[error(transparent)]
     Failure(#[from] FatalFailure),
     /// The state's rows cannot be read.
-    #[error("the stored state cannot be read")]
+    #[error("cannot read the stored state")]
     Load {
         /// Why.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The directory is another node's.
-    #[error("this directory belongs to a node of another number than {node}; correct `node.id`")]
+    #[error("this data directory does not belong to node {node}; correct `node.id`")]
     NotMember {
         /// Who was to start.
         node: u32,
     },
     /// The log ends before what this node has signed.
     #[error(
-        "this node signed {signed} records, its log holds {records}: the log has lost entries; \
-         restore a backup with `tollbook backup restore`"
+        "this node signed {signed} records, but its audit log has {records}: the Raft log has \
+         lost entries; restore a backup with `tollbook backup restore`"
     )]
     SignedAhead {
         /// Size of the newest checkpoint that it signed.
@@ -95,8 +95,8 @@ pub enum StartError {
     },
     /// The log holds other records than this node has signed.
     #[error(
-        "this node signed other {size} records than its log holds; keep both and restore a \
-         backup with `tollbook backup restore`"
+        "the {size} records that this node signed differ from those in its audit log; keep both \
+         as evidence, and restore a backup with `tollbook backup restore`"
     )]
     SignedDiffers {
         /// Size of both.

@@ -15,46 +15,47 @@ use crate::types::NodeId;
 #[derive(Debug, thiserror::Error)]
 pub enum FatalFailure {
     /// A bug of ours struck while an entry was applied: the state in memory is not to be trusted.
-    #[error("entry {index} cannot be applied")]
+    #[error("cannot apply Raft entry {index}")]
     Apply {
         /// Its index.
         index: u64,
     },
     /// The consensus core ended unasked.
-    #[error("the consensus core ended")]
+    #[error("the consensus core stopped unexpectedly")]
     Core,
     /// The storage failed, or contradicts what is written to it.
     #[error("storage failed")]
     Engine(#[from] EngineError),
     /// An entry was made by a newer version of the program: others have applied what this one
     /// would skip.
-    #[error("entry {index} needs a newer version of the program")]
+    #[error("Raft entry {index} needs a newer version of Tollbook")]
     Newer {
         /// Its index.
         index: u64,
     },
     /// A peer has seen a later start of this directory.
     #[error(
-        "node {by} has seen a later start of this directory: its disk was rolled back, or is a copy"
+        "node {by} has seen a later start of this data directory: the disk was rolled back, or is \
+         a copy"
     )]
     RolledBack {
         /// The peer.
         by: NodeId,
     },
     /// What the cluster has committed is not what this node has in its book, or has signed.
-    #[error("this node's past is not the cluster's: {reason}")]
+    #[error("this node's history has diverged from the cluster's: {reason}")]
     Rewound {
         /// What differs.
         reason: String,
     },
     /// Stored bytes are not what was written.
-    #[error("stored bytes cannot be read: {reason}")]
+    #[error("cannot read stored data: {reason}")]
     Stored {
         /// What is wrong with them.
         reason: &'static str,
     },
     /// A bug of ours ended a thread.
-    #[error("thread `{name}` ended")]
+    #[error("thread `{name}` exited unexpectedly")]
     Thread {
         /// Its name.
         name: &'static str,
@@ -64,10 +65,10 @@ pub enum FatalFailure {
 impl From<StoredBytesError> for FatalFailure {
     fn from(error: StoredBytesError) -> Self {
         let reason = match error {
-            StoredBytesError::Damaged => "their checksum is wrong",
-            StoredBytesError::Malformed => "they are not in the form that this program writes",
-            StoredBytesError::Version { .. } => "a newer version wrote them",
-            StoredBytesError::WrongPlace { .. } => "an entry stands in another's place",
+            StoredBytesError::Damaged => "the checksum is wrong",
+            StoredBytesError::Malformed => "the format is invalid",
+            StoredBytesError::Version { .. } => "it was written by a newer version",
+            StoredBytesError::WrongPlace { .. } => "an entry is stored at the wrong index",
         };
         Self::Stored { reason }
     }
@@ -112,7 +113,7 @@ impl Fatal {
         let failure = failure.into();
         tracing::error!(
             error = &failure as &dyn std::error::Error,
-            "this node has failed and writes nothing any more"
+            "this node has failed and has stopped writing"
         );
         let mut state = self.state.lock();
         match &mut *state {
@@ -135,7 +136,7 @@ impl Fatal {
         match &*state {
             FatalState::Starting(None) | FatalState::Serving => Ok(()),
             FatalState::Starting(Some(_)) | FatalState::Failed => {
-                Err(io::Error::other("storage failed before"))
+                Err(io::Error::other("storage failed earlier"))
             }
         }
     }

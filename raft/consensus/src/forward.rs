@@ -141,7 +141,10 @@ impl<E: Engine> LeaderRoute<E> {
             Ok(PeerAnswer::Forwarded(forwarded)) => forwarded,
             Ok(_) => ForwardResult::Unknown,
             Err(error) => {
-                tracing::debug!(%error, "a batch did not reach the leader, or its answer was lost");
+                tracing::debug!(
+                    %error,
+                    "a batch did not reach the leader, or the response was lost"
+                );
                 ForwardResult::Unknown
             }
         }

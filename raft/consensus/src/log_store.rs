@@ -124,7 +124,7 @@ impl<E: Engine> LogReader<E> {
             Ok(entries)
         } else {
             Err(self.failed(FatalFailure::Stored {
-                reason: "entries are missing in the middle of the log",
+                reason: "entries are missing in the middle of the Raft log",
             }))
         }
     }

@@ -184,7 +184,7 @@ impl Members {
         self.peer(node).ok_or_else(|| LinkError::Unreachable {
             node,
             address: String::new(),
-            reason: "it is no member".to_owned(),
+            reason: "it is not a member".to_owned(),
         })
     }
 
@@ -213,7 +213,7 @@ impl Members {
             };
             let answer = answer.ok_or_else(|| LinkError::Broken {
                 node,
-                reason: "it has ended the stream".to_owned(),
+                reason: "it closed the stream".to_owned(),
             })?;
             let PeerAnswer::Connected = self.peers.read(node, &answer)? else {
                 return Err(unexpected(node));

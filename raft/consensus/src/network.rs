@@ -138,7 +138,7 @@ impl PeerNetwork {
             tracing::info!(
                 node = self.node,
                 %error,
-                "a snapshot could not be sent to its end; another connection goes on with it"
+                "a snapshot transfer was interrupted; it will resume on a new connection"
             );
             // A peer of an older program does not know of going on: every second time all of it
             // is begun.
@@ -399,7 +399,7 @@ where
 }
 
 fn ended(node: NodeId) -> LinkError {
-    broken(node, "it ended the stream")
+    broken(node, "it closed the stream")
 }
 
 fn broken(node: NodeId, reason: &str) -> LinkError {
@@ -411,7 +411,7 @@ fn broken(node: NodeId, reason: &str) -> LinkError {
 
 /// Of a peer that breaks the protocol.
 pub(crate) fn unexpected(node: NodeId) -> LinkError {
-    broken(node, "it answered something else than it was asked")
+    broken(node, "its response does not match the request")
 }
 
 /// As openraft tells failures apart: one that cannot be reached is left alone for a while.

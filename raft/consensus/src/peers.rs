@@ -192,7 +192,7 @@ impl Peers {
     pub(crate) fn read(&self, node: NodeId, answer: &Bytes) -> Result<PeerAnswer, LinkError> {
         let broken = |reason: String| LinkError::Broken { node, reason };
         let (header, answer) = PeerAnswer::decode(answer)
-            .map_err(|error| broken(format!("its answer cannot be read: {error}")))?;
+            .map_err(|error| broken(format!("cannot decode its response: {error}")))?;
         self.check(node, &header)
             .map_err(|refused| broken(refused.to_string()))?;
         if let PeerAnswer::Refused(refused) = answer {
@@ -202,7 +202,7 @@ impl Peers {
                 // What it would vote for, it may have forgotten. It must not try again.
                 drop(fatal.fail(FatalFailure::RolledBack { by: node }));
             }
-            return Err(broken(format!("it refuses: {refused}")));
+            return Err(broken(format!("it rejected the request: {refused}")));
         }
         Ok(answer)
     }

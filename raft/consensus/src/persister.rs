@@ -44,8 +44,8 @@ impl<E: Engine> Keeper<E> {
             if let Err(error) = self.flush() {
                 tracing::error!(
                     %error,
-                    "the state was not written to disk as the node stopped; the next start replays \
-                     more of the log"
+                    "the state was not flushed at shutdown; the next start replays more of the \
+                     Raft log"
                 );
             }
         }

@@ -88,7 +88,7 @@ impl<E: Engine> Served<E> {
             PeerRequest::decode(message).map_err(wire::unreadable)?;
         let checked = self.peers.check(from, &header);
         checked.inspect_err(|refused| {
-            tracing::warn!(from, %refused, "a peer's message was refused");
+            tracing::warn!(from, %refused, "rejected a peer's message");
         })?;
         if request.is_for_members() && !self.is_member(from) {
             return Err(PeerRefusal::Stranger);

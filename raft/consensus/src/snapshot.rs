@@ -128,7 +128,7 @@ async fn read_out<E: Engine>(
 ) -> Result<(), FatalFailure> {
     let view = engine.view()?;
     let applied = view.applied().ok_or(FatalFailure::Stored {
-        reason: "the state does not say up to which entry it goes",
+        reason: "the state does not record its last applied entry",
     })?;
     let mark = codec::decode_mark(&applied.mark)?;
     if begun.send(mark.clone()).is_err() {
@@ -168,7 +168,7 @@ pub(crate) enum StageError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// The bytes are no state. Nothing is changed.
-    #[error("the snapshot's bytes are no state")]
+    #[error("the snapshot does not contain a valid state")]
     Unfit,
 }
 

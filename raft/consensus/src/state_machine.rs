@@ -354,7 +354,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         } = self.staged(image).await?;
         if meta.last_log_id != Some(mark.applied) {
             return Err(io::Error::other(
-                "the snapshot is of another place than it says",
+                "the snapshot's content does not match its log position",
             ));
         }
         // Who hands over the snapshot has fetched it: nothing is changed for one that cannot go on.
@@ -363,7 +363,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         });
         if !here.map_err(|error| self.failed(error))? {
             return Err(io::Error::other(
-                "the open segment's beginning did not come before the snapshot",
+                "the start of the open segment was not received before the snapshot",
             ));
         }
         self.reach(state.version(), mark.applied.index)?;
@@ -419,7 +419,7 @@ pub(crate) fn load(mark: Option<&AppliedMark>, rows: Vec<StoredRow>) -> Result<S
         Ok(state)
     } else {
         Err(StartError::Failure(FatalFailure::Stored {
-            reason: "the rows of the state are not of the entry that it names",
+            reason: "the state's rows do not match its last applied entry",
         }))
     }
 }

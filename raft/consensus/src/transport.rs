@@ -101,7 +101,7 @@ pub enum LinkError {
         reason: String,
     },
     /// The connection broke while the message was on its way. It may have arrived.
-    #[error("the connection to node {node} broke: {reason}")]
+    #[error("the connection to node {node} failed: {reason}")]
     Broken {
         /// Which.
         node: NodeId,
@@ -109,7 +109,7 @@ pub enum LinkError {
         reason: String,
     },
     /// No answer in time. The message may have arrived.
-    #[error("node {node} did not answer in time")]
+    #[error("node {node} did not respond in time")]
     Late {
         /// Which.
         node: NodeId,
@@ -151,6 +151,6 @@ fn unconfigured(to: Addressee) -> LinkError {
     LinkError::Unreachable {
         node: to.node,
         address: to.peer.peer_address,
-        reason: "no way to peers is configured".to_owned(),
+        reason: "no peer transport is configured".to_owned(),
     }
 }

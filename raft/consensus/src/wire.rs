@@ -135,19 +135,19 @@ pub(crate) enum PeerAnswer {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// Another change is not done yet. Nothing was done.
-    #[error("another change of the members is not done yet; try again")]
+    #[error("another membership change is in progress; try again")]
     Busy,
     /// The change would do harm, or names nobody.
-    #[error("the members cannot be changed so: {reason}")]
+    #[error("cannot change the cluster membership: {reason}")]
     Impossible {
         /// Why.
         reason: String,
     },
     /// No leader was found, or it does not answer. Nothing is known of the change.
-    #[error("the cluster has no leader that answers; try again")]
+    #[error("the cluster has no reachable leader; try again")]
     NoLeader,
     /// The node that was asked does not lead. Nothing was done.
-    #[error("the node that was asked does not lead")]
+    #[error("the node that received the request is not the leader")]
     NotLeader {
         /// Who does, if it is known.
         leader: Option<NodeId>,
@@ -172,10 +172,10 @@ pub(crate) enum ForwardResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PeerRefusal {
     /// Not a message, or none that a peer of this version sends.
-    #[error("the message cannot be read")]
+    #[error("cannot decode the message")]
     Malformed,
     /// It speaks another version.
-    #[error("the peer speaks version {version} of the wire, this program {WIRE}")]
+    #[error("the peer uses protocol version {version}, but this binary uses {WIRE}")]
     Version {
         /// Which.
         version: u8,
@@ -184,19 +184,19 @@ pub(crate) enum PeerRefusal {
     #[error("the peer belongs to another cluster")]
     OtherCluster,
     /// The header names another node than the transport has proved.
-    #[error("the message names another sender than its certificate")]
+    #[error("the message's sender does not match its certificate")]
     OtherNode,
     /// It was a member once.
     #[error("the peer was removed from the cluster")]
     Removed,
     /// A later start of this node was seen: its disk was rolled back, or copied.
-    #[error("the peer's directory was set back or copied: a later start of it was seen")]
+    #[error("the peer's data directory was rolled back or copied: a later start of it was seen")]
     RolledBack,
     /// The node is stopping, or failed.
     #[error("the peer is stopping")]
     Stopping,
     /// It is no member as far as this node knows, and asks for what only members get.
-    #[error("the peer is no member")]
+    #[error("the peer is not a member")]
     Stranger,
 }
 

@@ -281,7 +281,7 @@ fn a_node_goes_no_further_than_its_program_knows() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         let failures = nodes.failures.lock().unwrap().clone();
-        let newer = |told: &String| told.ends_with("needs a newer version of the program");
+        let newer = |told: &String| told.ends_with("needs a newer version of Tollbook");
         assert!(failures.iter().all(newer), "{failures:?}");
         // Nothing of it was written, so the newer program goes on from here.
         for disk in nodes.disks.values() {

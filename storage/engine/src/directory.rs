@@ -48,7 +48,7 @@ impl Directory {
             followed: None,
         };
         fs::create_dir_all(&directory.path)
-            .map_err(|source| directory.error("make directory", source))?;
+            .map_err(|source| directory.error("create directory", source))?;
         for part in [IncomingPart::Head, IncomingPart::Segment] {
             let unfinished = directory.path.join(part_name(part));
             remove(&unfinished).map_err(|source| directory.error("tidy", source))?;
@@ -59,7 +59,8 @@ impl Directory {
         for above in directory.path.ancestors().skip(1).take(2) {
             // The empty path is what stands above a relative one.
             if !above.as_os_str().is_empty() {
-                sync(above).map_err(|source| directory.error("sync directories above", source))?;
+                sync(above)
+                    .map_err(|source| directory.error("sync the parent directories of", source))?;
             }
         }
         Ok(directory)
@@ -145,7 +146,7 @@ impl Files for Directory {
             };
             let length = entry
                 .metadata()
-                .map_err(|source| self.file_error("look at", segment, source))?
+                .map_err(|source| self.file_error("inspect", segment, source))?
                 .len();
             segments.insert(segment, length);
         }
@@ -206,14 +207,14 @@ impl Files for Directory {
         match fs::metadata(self.staged_file()) {
             Ok(metadata) => Ok(Some(metadata.len())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(source) => Err(self.error("look into", source)),
+            Err(source) => Err(self.error("inspect the staged segment in", source)),
         }
     }
 
     fn read_staged(&self, offset: u64, length: usize) -> Result<Vec<u8>, EngineError> {
         let file = File::open(self.staged_file());
         file.and_then(|file| read_at(&file, offset, length))
-            .map_err(|source| self.error("read the head in", source))
+            .map_err(|source| self.error("read the staged segment in", source))
     }
 
     fn adopt(&mut self, segment: u64) -> Result<(), EngineError> {
@@ -251,8 +252,7 @@ impl Files for Directory {
         if let Err(error) = written {
             tracing::warn!(
                 %error,
-                "the order of the segments cannot be written down; the next start looks into all \
-                 of them"
+                "cannot save the order of the segments; the next start will scan all of them"
             );
         }
     }

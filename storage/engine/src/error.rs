@@ -23,8 +23,8 @@ pub enum EngineError {
     /// A frame that was made again, or that came with its whole segment, differs from the one that
     /// the segment holds.
     #[error(
-        "frame {frame_no} made again differs from the one in segment {segment}: \
-         the log and the book disagree; keep both and see `tollbook backup restore`"
+        "replayed frame {frame_no} differs from the one in segment {segment}: the Raft log and \
+         the audit log disagree; keep both, and see `tollbook backup restore`"
     )]
     FrameDiffers {
         /// First record index of the segment.
@@ -35,7 +35,8 @@ pub enum EngineError {
 
     /// A frame does not follow the last one of the book.
     #[error(
-        "frame {found} of segment {segment} does not follow frame {last:?}, the last of the book"
+        "frame {found} of segment {segment} does not follow frame {last:?}, the last one in the \
+         audit log"
     )]
     FrameGap {
         /// First record index of the segment that the frame is for.
@@ -67,8 +68,8 @@ pub enum EngineError {
     /// The write-ahead log is damaged where a sync had covered it, or otherwise than by a power
     /// cut.
     #[error(
-        "the log `{}` is damaged at byte {offset}, behind which acknowledged entries may stand; \
-         keep the directory, and see `tollbook backup restore`",
+        "the Raft log `{}` is damaged at byte {offset}, and acknowledged entries may follow; keep \
+         the directory, and see `tollbook backup restore`",
         path.display()
     )]
     LogDamaged {
@@ -80,8 +81,8 @@ pub enum EngineError {
 
     /// A file of the log is another directory's, or has another's name.
     #[error(
-        "the log file `{}` does not belong here; put back the one that does, or see `tollbook \
-         backup restore`",
+        "the Raft log file `{}` does not belong here; put the original file back, or see \
+         `tollbook backup restore`",
         path.display()
     )]
     LogForeign {
@@ -99,7 +100,7 @@ pub enum EngineError {
     },
 
     /// A row of the database is not what was written there.
-    #[error("row of family `{family}` cannot be read: {length} bytes where others belong")]
+    #[error("cannot read a row of column family `{family}`: unexpected length of {length} bytes")]
     Malformed {
         /// `log`, `meta` or `state`.
         family: &'static str,
@@ -133,7 +134,7 @@ pub enum EngineError {
     },
 
     /// The database failed.
-    #[error("database cannot {op}")]
+    #[error("the database failed to {op}")]
     Store {
         /// What was tried.
         op: &'static str,
@@ -142,6 +143,6 @@ pub enum EngineError {
     },
 
     /// Another state was written beside the old one since.
-    #[error("another state waits to take the place of the old one")]
+    #[error("another snapshot is already waiting to replace the state")]
     Superseded,
 }

@@ -69,7 +69,7 @@ struct Walked {
 
 /// Bytes that are not the segment that was asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("segment {segment} does not fit this node's book at byte {offset}: {misfit}")]
+#[error("segment {segment} does not match this node's audit log at byte {offset}: {misfit}")]
 pub struct Unfit {
     /// Index of its first record.
     pub segment: u64,
@@ -101,13 +101,13 @@ pub enum FrameMisfit {
 impl fmt::Display for FrameMisfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Chain => f.write_str("the chain of hashes is another"),
+            Self::Chain => f.write_str("the hash chain differs"),
             Self::Frame(error) => error.fmt(f),
-            Self::Order => f.write_str("frames or records do not follow each other"),
-            Self::OtherLog => f.write_str("it is of another log"),
-            Self::Short => f.write_str("it ends too early"),
-            Self::Superseded => f.write_str("another one has taken its place"),
-            Self::TooLong => f.write_str("it goes on into the next segment"),
+            Self::Order => f.write_str("frames or records are out of sequence"),
+            Self::OtherLog => f.write_str("it belongs to another audit log"),
+            Self::Short => f.write_str("it is truncated"),
+            Self::Superseded => f.write_str("a newer transfer has replaced it"),
+            Self::TooLong => f.write_str("it extends into the next segment"),
         }
     }
 }

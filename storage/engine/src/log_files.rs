@@ -158,7 +158,7 @@ impl LogFiles {
         meta: BTreeMap<MetaKey, Vec<u8>>,
     ) -> Result<Self, EngineError> {
         Self::remove(&folder)?;
-        fs::create_dir(&folder).map_err(|source| failed("make directory", &folder, source))?;
+        fs::create_dir(&folder).map_err(|source| failed("create directory", &folder, source))?;
         let mut held = LogFilesState::new(folder, log);
         held.content.meta = meta;
         held.next_file()?;
@@ -200,7 +200,7 @@ impl LogFiles {
         }
         if held.files.is_empty() {
             let missing = io::Error::from(io::ErrorKind::NotFound);
-            return Err(failed("find the log in", &held.folder, missing));
+            return Err(failed("find the Raft log in", &held.folder, missing));
         }
         for path in spares {
             fs::remove_file(&path).map_err(|source| failed("remove", &path, source))?;
@@ -298,7 +298,7 @@ impl Drop for LogFiles {
             self.sync()
         });
         if let Err(error) = noted {
-            tracing::error!(%error, "the log was not synced as it was closed");
+            tracing::error!(%error, "cannot sync the Raft log while closing it");
         }
     }
 }
@@ -543,7 +543,8 @@ impl LogFilesState {
         tracing::warn!(
             path = %path.display(),
             at,
-            "a crash had torn the log's end; it was wiped, and nobody had been told of what it held"
+            "erased an incomplete write that a crash left at the end of the Raft log; it had not \
+             been acknowledged"
         );
         let zeros = vec![0; bytes.len() - at];
         // A crash before leaves it torn, to be wiped by the next start.

@@ -123,7 +123,7 @@ impl Rocks {
         Self::check_not_newer(paths)?;
         let path = &paths.database;
         fs::create_dir_all(path)
-            .map_err(|source| io_error("make directory", path.clone(), source))?;
+            .map_err(|source| io_error("create directory", path.clone(), source))?;
         let (in_use, marked) = lock(path)?;
         if marked {
             wal::mend(path)?;
@@ -306,7 +306,7 @@ impl Drop for Rocks {
         if let Err(error) = self.book().sync() {
             tracing::error!(
                 %error,
-                "the book's newest segment was not synced as the database was closed"
+                "cannot sync the newest audit log segment while closing the database"
             );
         }
     }

@@ -438,7 +438,7 @@ impl<F: Files> Segments<F> {
         let bytes = self.read(segment, 0, HEADER_BYTES)?;
         let Some(header) = FrameHeader::parse(&bytes).ok().flatten() else {
             // No frame opens it: it is not held, and what is below belongs to the next hole.
-            tracing::error!(segment, "a segment of the book is damaged at its beginning");
+            tracing::error!(segment, "an audit log segment is damaged at its start");
             self.closed.remove(&segment);
             return Ok(());
         };
@@ -570,7 +570,8 @@ impl<F: Files> Segments<F> {
             segment,
             end,
             torn,
-            "a crash had torn the book's end; it was cut off, and is written again from the log"
+            "truncated an incomplete write that a crash left at the end of the audit log; it is \
+             rewritten from the Raft log"
         );
         self.files.cut(segment, end)?;
         newest.torn = 0;

@@ -134,8 +134,8 @@ pub(crate) fn mend(database: &Path) -> Result<(), EngineError> {
             tracing::warn!(
                 path = %path.display(),
                 at,
-                "a crash had torn the log's end; it was cut off, and nobody had been told of what \
-                 it held"
+                "truncated an incomplete write that a crash left at the end of the Raft log; it \
+                 had not been acknowledged"
             );
             let cut = file.set_len(at).and_then(|()| file.sync_all());
             // A crash before leaves it torn, to be cut by the next start.

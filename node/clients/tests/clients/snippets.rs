@@ -46,18 +46,18 @@ fn a_snippet_says_where_it_goes_and_how_the_token_gets_there() {
     );
     assert_eq!(
         codex.place,
-        "Put this at the end of `.codex/config.toml` or `~/.codex/config.toml`."
+        "Add this to the end of `.codex/config.toml` or `~/.codex/config.toml`."
     );
     assert_eq!(
         codex.token,
-        "Set `TOLLBOOK_MY_SHOP` to the grant's token: put `export TOLLBOOK_MY_SHOP=TOKEN` into \
-         your shell's profile, then start Codex anew."
+        "Set `TOLLBOOK_MY_SHOP` to the grant's token: add `export TOLLBOOK_MY_SHOP=TOKEN` to your \
+         shell profile, then restart Codex."
     );
     let cursor = snippet(Client::Cursor, "shop", &link(), System::Windows);
     assert_eq!(
         cursor.place,
-        "Put this into `.cursor\\mcp.json` or `%USERPROFILE%\\.cursor\\mcp.json`; if there is a \
-         `mcpServers` already, add only the server to it."
+        "Add this to `.cursor\\mcp.json` or `%USERPROFILE%\\.cursor\\mcp.json`. If the file \
+         already has `mcpServers`, add only the server to it."
     );
     assert!(cursor.token.contains("`setx TOLLBOOK_MY_SHOP TOKEN`"));
 }

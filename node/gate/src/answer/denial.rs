@@ -47,7 +47,9 @@ pub(crate) fn told(denial: &Denial) -> String {
 /// What to change or wait for, and the id by which an administrator finds the call.
 pub(crate) fn advice(denial: &Denial) -> String {
     let advice = match (denial.reason, &denial.hint, denial.by) {
-        (Some("ask"), ..) => "Tell the user which request waits, and do not change the arguments.",
+        (Some("ask"), ..) => {
+            "Tell the user which request is pending approval, and do not change the arguments."
+        }
         (Some("refused"), ..) => "Do not repeat this call. Tell the user, or find another way.",
         (Some("too_large"), ..) => "Send shorter arguments.",
         (Some("batch"), ..) => "Send the call by itself.",

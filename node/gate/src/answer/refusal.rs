@@ -13,7 +13,7 @@ use crate::answer::position::Position;
 use crate::answer::reply::Reply;
 use crate::answer::upstream_error::{Ran, Trouble};
 
-const NOT_RUN: &str = "not run: another call of the batch is denied";
+const NOT_RUN: &str = "not run: another call in the batch was denied";
 /// Seconds after which a refusal that time may heal is worth another try.
 const RETRY_AFTER_S: u32 = 1;
 /// Statuses that the legacy era is not shown. Some official clients end their whole session over
@@ -23,14 +23,14 @@ const TOLD_IN_THE_MESSAGE: [u16; 5] = [400, 413, 429, 502, 503];
 /// What a request is told that is refused before it is read: one sentence for who set up what
 /// stands between, since nothing else says that it was the gate.
 const HOST_UNKNOWN: &str =
-    "This gate does not go by that host name; its operator can add it to `http.allowed_hosts`.";
-const METHOD_NOT_ALLOWED: &str = "An MCP client sends its messages here by POST.";
-const ORIGIN_FORBIDDEN: &str = "Pages of this origin may not call this gate; its operator can add \
-    the origin to `http.allowed_origins`.";
-const PATH_UNKNOWN: &str = "There is no MCP server for you at this path; `tollbook grant show` has \
-    the endpoint.";
-const VERSION_UNSUPPORTED: &str = "This gate speaks HTTP/1.1, and a proxy before it must do so, \
-    too (nginx: `proxy_http_version 1.1;`).";
+    "This host name is not allowed. The gateway's operator can add it to `http.allowed_hosts`.";
+const METHOD_NOT_ALLOWED: &str = "This endpoint expects MCP messages to be sent with POST.";
+const ORIGIN_FORBIDDEN: &str =
+    "This origin is not allowed. The gateway's operator can add it to `http.allowed_origins`.";
+const PATH_UNKNOWN: &str =
+    "No MCP server is available to you at this path. `tollbook grant show` prints the endpoint.";
+const VERSION_UNSUPPORTED: &str = "The gateway requires HTTP/1.1, including from a reverse proxy \
+                                   in front of it (nginx: `proxy_http_version 1.1;`).";
 
 /// Why a call was not carried out, or its result is not shown. One row each in `row`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -225,11 +225,13 @@ impl Refusal {
         let plain = Reply::empty;
         let invalid = |status, text: &str| reply::error(status, id, -32_600, text, None).into();
         match self {
-            Self::BodyLate => invalid(408, "the request's body did not arrive in time"),
+            Self::BodyLate => invalid(408, "timed out waiting for the request body"),
             Self::BodyTooLarge { limit } => invalid(413, &too_large(*limit)),
-            Self::Busy => later("too many calls are on their way"),
+            Self::Busy => later("too many calls are in flight"),
             Self::Cancelled => plain(StatusCode::OK).with(CONTENT_TYPE, EVENTS),
-            Self::ClockJumped => later("this node's clock jumped; it waits for its time to settle"),
+            Self::ClockJumped => {
+                later("this node's clock jumped, and the node is waiting for it to stabilize")
+            }
             Self::Denied {
                 message,
                 advice,
@@ -238,11 +240,11 @@ impl Refusal {
                 Some(id) => denied(asker.era, id, [message, advice], position.as_deref()),
                 None => plain(StatusCode::FORBIDDEN),
             },
-            Self::DiskFull => later("the disk of the audit log is full"),
+            Self::DiskFull => later("the disk that stores the audit log is full"),
             Self::Draining => later("this node is stopping"),
             Self::HeaderFault(fault) => reply::header_fault(id, fault).into(),
             Self::HeaderRepeated { name } => {
-                invalid(400, &format!("the header `{name}` must stand only once"))
+                invalid(400, &format!("the header `{name}` must appear only once"))
             }
             Self::Hidden { tool } => match id {
                 Some(id) => reply::unknown_tool(id, tool).into(),
@@ -250,10 +252,16 @@ impl Refusal {
             },
             Self::HostUnknown => Reply::text(StatusCode::FORBIDDEN, HOST_UNKNOWN),
             Self::LengthTwofold => {
-                let reply: Reply = invalid(400, "the body's length is said in two ways");
+                let reply: Reply = invalid(
+                    400,
+                    "the request specifies its body length in more than one way",
+                );
                 reply.with(CONNECTION, HeaderValue::from_static("close"))
             }
-            Self::ListUnreadable => upstream(id, "its list of tools cannot be read, so not shown"),
+            Self::ListUnreadable => upstream(
+                id,
+                "its tool list cannot be parsed, so it was not passed on",
+            ),
             Self::Malformed(malformed) => reply::malformed(&tollbook_mcp::RefusedBody {
                 malformed: *malformed,
                 id: asker.id.clone(),
@@ -270,23 +278,25 @@ impl Refusal {
                 Reply::text(StatusCode::METHOD_NOT_ALLOWED, METHOD_NOT_ALLOWED)
                     .with(ALLOW, HeaderValue::from_static(allow))
             }
-            Self::NoCredential => later("the gate lacks a credential for the server"),
-            Self::NoQuorum => later("the call could not be recorded"),
+            Self::NoCredential => later("the gateway is missing a credential for the server"),
+            Self::NoQuorum => later("the call could not be recorded in the audit log"),
             Self::NoToken(why) => later(&why.0),
             Self::NotHanded => {
-                let text = "no such task, or state of a request, was given to this client";
+                let text = "this client was not issued that task or request state";
                 reply::error(200, id, -32_602, text, None).into()
             }
             Self::NotRun => reply::error(200, id, reply::METHOD_DENIED, NOT_RUN, None).into(),
             Self::OriginForbidden => Reply::text(StatusCode::FORBIDDEN, ORIGIN_FORBIDDEN),
             Self::OverBudget => reply::too_many_refusals(id, RETRY_AFTER_S).into(),
-            Self::PastAdmit => later("the call could not be admitted in time"),
+            Self::PastAdmit => later("timed out before the call could be admitted"),
             Self::PathUnknown | Self::ServerUnknown => {
                 Reply::text(StatusCode::NOT_FOUND, PATH_UNKNOWN)
             }
-            Self::ResponseUnasked => invalid(400, "no request of the server with this id is open"),
+            Self::ResponseUnasked => invalid(400, "the server has no pending request with this ID"),
             Self::SessionUnknown => invalid(404, "no such session; initialize a new one"),
-            Self::Stale => later("grant, policy or server changed while the call was decided"),
+            Self::Stale => {
+                later("the grant, policy or server changed while the call was being evaluated")
+            }
             Self::Unauthenticated(_) => plain(StatusCode::UNAUTHORIZED)
                 .with(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")),
             Self::Unanswered(trouble) => unanswered(asker, trouble),
@@ -307,7 +317,10 @@ impl Refusal {
             Self::UpstreamDown => upstream(id, "it cannot be reached; nothing was sent to it"),
             Self::UpstreamRefused { status } => upstream(
                 id,
-                &format!("it refused the gate (status {status}); tell its operator"),
+                &format!(
+                    "it rejected the gateway's request (status {status}); contact the gateway's \
+                     operator"
+                ),
             ),
             Self::VersionUnsupported => {
                 Reply::text(StatusCode::HTTP_VERSION_NOT_SUPPORTED, VERSION_UNSUPPORTED)
@@ -385,7 +398,7 @@ impl Refusal {
 
 fn too_large(limit: usize) -> String {
     format!(
-        "the request's body is too large: the limit is {limit} bytes. Send less, or ask the \
+        "the request body is too large: the limit is {limit} bytes. Send less, or ask the \
          gateway's operator to raise `limits.body_bytes`"
     )
 }

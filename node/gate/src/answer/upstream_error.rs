@@ -210,19 +210,19 @@ impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the server ")?;
         match self {
-            Self::Cut => f.write_str("closed the connection before its answer was whole"),
+            Self::Cut => f.write_str("closed the connection before its response was complete"),
             Self::Encoded { encoding } => write!(
                 f,
-                "answered, but compressed (`{encoding}`), which was not asked for"
+                "responded with an encoding that the gateway did not request (`{encoding}`)"
             ),
-            Self::Ended => f.write_str("ended without an answer"),
+            Self::Ended => f.write_str("ended without sending a response"),
             Self::Failed {
                 status: status @ TOO_MANY,
                 retry_after_s,
             } => {
-                write!(f, "takes no more requests for now (status {status})")?;
+                write!(f, "is rate limiting requests (status {status})")?;
                 match retry_after_s {
-                    Some(seconds) => write!(f, "; it will in {seconds} s"),
+                    Some(seconds) => write!(f, "; retry in {seconds} s"),
                     None => Ok(()),
                 }
             }
@@ -231,47 +231,48 @@ impl fmt::Display for Trouble {
                 ..
             } => write!(
                 f,
-                "knows no MCP at its URL (status {status}); is the URL right?"
+                "has no MCP endpoint at its URL (status {status}); check the URL"
             ),
             Self::Failed { status, .. } => write!(
                 f,
-                "or a proxy before it answered with status {status} and no message"
+                "or a proxy in front of it responded with status {status} and no MCP message"
             ),
             Self::Late {
                 after,
-                setting: setting @ CALL_MAX,
+                setting: CALL_MAX,
             } => {
-                let after = write_duration(*after);
-                write!(f, "timed out: no answer within {after} (`{setting}`)")
-            }
-            Self::Late { after, setting } => {
                 let after = write_duration(*after);
                 write!(
                     f,
-                    "timed out: no answer and no report of progress within {after} (`{setting}`)"
+                    "timed out: no response within {after} (`timeouts.call_max`)"
+                )
+            }
+            Self::Late { after, .. } => {
+                let after = write_duration(*after);
+                write!(
+                    f,
+                    "timed out: no response or progress notification within {after} \
+                     (`timeouts.call`)"
                 )
             }
             Self::Moved { status, to, name } => match to {
                 Some(to) => write!(
                     f,
-                    "is at `{to}` now, as it says (status {status}); correct its URL: `tollbook \
-                     server set {name} --url {to}`"
+                    "redirects to `{to}` (status {status}); update its URL: `tollbook server set \
+                     {name} --url {to}`"
                 ),
-                None => write!(f, "redirects without a readable address (status {status})"),
+                None => write!(f, "redirects without a valid location (status {status})"),
             },
             Self::SessionId { limit } => {
-                write!(f, "began a session whose id has more than {limit} bytes")
+                write!(f, "started a session with an ID longer than {limit} bytes")
             }
             Self::TooLarge { limit, setting, .. } => {
                 let limit = write_size(u64::try_from(*limit).unwrap_or(u64::MAX));
                 let unit = limit.find(|c: char| !c.is_ascii_digit());
                 let (number, unit) = limit.split_at(unit.unwrap_or(limit.len()));
-                write!(
-                    f,
-                    "answered, but with more than {number} {unit} (`{setting}`)"
-                )
+                write!(f, "responded with more than {number} {unit} (`{setting}`)")
             }
-            Self::Unreadable { what } => write!(f, "answered, but with {what}"),
+            Self::Unreadable { what } => write!(f, "responded with {what}"),
         }
     }
 }

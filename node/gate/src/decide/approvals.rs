@@ -91,9 +91,9 @@ impl Approvals {
             .zip(&parts)
             .map(|(at, text)| self.sealer.seal_part(call.id(), at, text));
         let parts = parts.collect::<Result<_, _>>().map_err(|error| {
-        tracing::warn!(%error, "a call cannot be kept for approval; see `tollbook seal status`");
-        Refusal::NoQuorum
-    })?;
+            tracing::warn!(%error, "cannot store a call for approval; see `tollbook seal status`");
+            Refusal::NoQuorum
+        })?;
         let mut named = [&grant.id.0[..], &call_digest(params)].concat();
         for (name, value) in headers {
             named.extend([name.as_bytes(), b":", value, b"\n"].concat());

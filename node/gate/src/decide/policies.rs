@@ -237,7 +237,9 @@ impl Policies {
             Ok(Ok(policy)) if policy.digest() == digest.0 => Arc::new(policy),
             Ok(Ok(_) | Err(_)) | Err(_) => {
                 self.health.set_policy_broken(true);
-                tracing::error!("a policy in force does not compile on this node; its calls wait");
+                tracing::error!(
+                    "an active policy does not compile on this node; its calls are rejected"
+                );
                 return Err(Refusal::Stale);
             }
         };

@@ -23,7 +23,7 @@ use crate::inspect::read_reply;
 use crate::record::ledger::Handed;
 
 /// What an answer is that has not the id of the request.
-pub(super) const OF_ANOTHER: &str = "an answer to another request";
+pub(super) const OF_ANOTHER: &str = "a response to a different request";
 
 /// What the end of a call means for the book and for the client.
 pub(super) struct JudgedReply {
@@ -114,10 +114,10 @@ pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &[u8]) -> 
         }
         ServerMessage::Response(_) => OF_ANOTHER,
         ServerMessage::Notification { .. } | ServerMessage::Request { .. } => {
-            "a message that is no answer"
+            "a message that is not a response"
         }
-        ServerMessage::Rubbish(_) if body.is_empty() => "no message",
-        ServerMessage::Rubbish(_) if body.trim_ascii_start().starts_with(b"<") => "a page (HTML)",
+        ServerMessage::Rubbish(_) if body.is_empty() => "an empty body",
+        ServerMessage::Rubbish(_) if body.trim_ascii_start().starts_with(b"<") => "an HTML page",
         ServerMessage::Rubbish(rubbish) => what(rubbish),
     };
     exchange.note(Trouble::unreadable(what)).into()
@@ -264,10 +264,10 @@ pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
 /// Why a message cannot be passed on.
 pub(super) fn what(rubbish: Rubbish) -> &'static str {
     match rubbish {
-        Rubbish::Crowded => "a message of too many members",
-        Rubbish::DuplicateKey => "a message that has a key twice",
+        Rubbish::Crowded => "a message with too many fields",
+        Rubbish::DuplicateKey => "a message with a duplicate key",
         Rubbish::MistakableKey(_) => "a message with a key that can be mistaken for another",
-        Rubbish::NotAMessage => "JSON that is no message",
-        Rubbish::NotAnObject => "something else than a JSON message",
+        Rubbish::NotAMessage => "JSON that is not a JSON-RPC message",
+        Rubbish::NotAnObject => "something other than a JSON-RPC message",
     }
 }

@@ -299,7 +299,7 @@ impl<'a> Exchange<'a> {
 
     async fn round_trip(&self, outgoing: Outgoing, send_by: Moment) -> Result<Came, JudgedReply> {
         let route = route(self.gate, self.grant).map_err(|error| {
-            tracing::error!(%error, server = self.server(), "a server cannot be called");
+            tracing::error!(%error, server = self.server(), "cannot call a server");
             JudgedReply::unsent(Status::NotSent, "definition", Refusal::UpstreamDown)
         })?;
         let is_get = outgoing.method == Method::GET;
@@ -373,7 +373,7 @@ impl<'a> Exchange<'a> {
                 tracing::warn!(
                     status,
                     server = self.server(),
-                    "a server refused the gate's credential"
+                    "a server rejected the gateway's credential"
                 );
                 Some(JudgedReply {
                     // A 403 may come from the tool itself, half way.
@@ -390,7 +390,7 @@ impl<'a> Exchange<'a> {
     pub(super) fn note(&self, trouble: Trouble) -> Trouble {
         tracing::warn!(
             server = self.server(),
-            "the server's answer cannot be passed on: {trouble}"
+            "cannot forward the server's response: {trouble}"
         );
         trouble
     }
@@ -406,15 +406,18 @@ impl<'a> Exchange<'a> {
 
     /// Why there is no whole reply.
     pub(super) fn trouble_of(&self, broken: &Broken) -> Trouble {
-        tracing::debug!(reason = %with_causes(broken), server = self.server(), "a reply broke off");
+        tracing::debug!(
+            reason = %with_causes(broken), server = self.server(),
+            "a response was interrupted"
+        );
         match broken {
             Broken::Closed(_) | Broken::Connection(_) => Trouble::Cut,
             Broken::Ended => Trouble::Ended,
-            Broken::Malformed(_) => Trouble::unreadable("something else than HTTP/1.1"),
+            Broken::Malformed(_) => Trouble::unreadable("something other than HTTP/1.1"),
             Broken::TimedOut => Trouble::late(self.gate.deadlines().call),
             Broken::TooLarge { limit, bytes } => Trouble::too_large(*limit, *bytes),
-            Broken::Undecodable(_) => Trouble::unreadable("compressed data that is damaged"),
-            Broken::Upgraded => Trouble::unreadable("another protocol"),
+            Broken::Undecodable(_) => Trouble::unreadable("corrupt compressed data"),
+            Broken::Upgraded => Trouble::unreadable("a switch to another protocol"),
         }
     }
 
@@ -461,7 +464,7 @@ impl<'a> Exchange<'a> {
                 let answered = sent.response(send_by).await;
                 tracing::debug!(
                     ok = answered.is_ok(),
-                    "the gate answered a server's request in place of the client"
+                    "the gateway responded to a server's request on behalf of the client"
                 );
                 if let Ok(answered) = answered {
                     answered.into_body().read_on(&gate.tasks);
@@ -497,11 +500,14 @@ impl<'a> Exchange<'a> {
             NotSent::Connect(_) => {
                 JudgedReply::unsent(Status::UpstreamDown, "no_connection", Refusal::UpstreamDown)
             }
-            NotSent::HandedBack { .. } => lacks("no_connection", "it closes each connection"),
-            NotSent::NoStream => lacks("no_stream", "it opens no stream of events"),
+            NotSent::HandedBack { .. } => lacks("no_connection", "it closes every connection"),
+            NotSent::NoStream => lacks("no_stream", "it does not open an event stream"),
             NotSent::NoToken(why) => not_sent("no_token", Refusal::NoToken(why.clone())),
             NotSent::Program(_) => not_sent("program", Refusal::UpstreamDown),
-            NotSent::Secret(_) => lacks("no_credential", "the gate lacks a credential for it"),
+            NotSent::Secret(_) => lacks(
+                "no_credential",
+                "the gateway is missing a credential for it",
+            ),
         }
     }
 }

@@ -191,7 +191,10 @@ fn filter(
         }
     });
     let filtered = filtered.map_err(|error| {
-        tracing::warn!(%error, server = exchange.server(), "a list of tools is not shown");
+        tracing::warn!(
+            %error, server = exchange.server(),
+            "a tool list was not passed on to the client"
+        );
         Refusal::ListUnreadable
     })?;
     match &filtered {
@@ -200,7 +203,7 @@ fn filter(
             tracing::warn!(
                 ?tools,
                 server,
-                "tools that cannot be read in one way are not shown"
+                "tools with ambiguous definitions are hidden"
             );
         }
         ListReply::Error { .. } | ListReply::Tools(_) => {}

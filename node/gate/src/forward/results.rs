@@ -46,8 +46,9 @@ impl Forwarded {
             None => std::mem::take(&mut reply.body),
             Some(Some(event)) => event.data.clone().unwrap_or_default().into(),
             Some(None) => {
-                return self.reply =
-                    Err(Refusal::Unanswered(Trouble::unreadable("a broken event")));
+                return self.reply = Err(Refusal::Unanswered(Trouble::unreadable(
+                    "a malformed event",
+                )));
             }
         };
         let (key, position) = (admitted.reply_key(), admitted.position());

@@ -76,7 +76,7 @@ pub(crate) async fn get_credentials(gate: &Gate, grant: &Grant) -> Result<Durati
     }
     if let Err(error) = gate.servers.check_kept(&route, &grant.id) {
         let server = uuid::Uuid::from_bytes(grant.server.0);
-        tracing::warn!(%error, %server, "a server cannot be called");
+        tracing::warn!(%error, %server, "cannot call a server");
         return Err(Refusal::NoCredential);
     }
     Ok(waited)

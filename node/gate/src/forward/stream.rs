@@ -214,7 +214,7 @@ async fn gather_to_end(exchange: &Exchange<'_>, body: &mut ReplyBody) -> Result<
                     if answered.class == ResponseClass::InputRequired
                         || exchange.denied(&answered.asks).is_some() =>
                 {
-                    let what = Trouble::unreadable("a question where none may stand");
+                    let what = Trouble::unreadable("a request where none is allowed");
                     return Err(Ending::Trouble(what));
                 }
                 EventAction::End(last, _) => {
@@ -305,7 +305,7 @@ fn judge(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventActio
         tracing::warn!(
             server,
             limit,
-            "{what} over `limits.event_bytes` is left out"
+            "dropped {what} larger than `limits.event_bytes`"
         );
         EventAction::Drop
     };

@@ -35,7 +35,7 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
     if exchange.denied(&answer.asks).is_some() {
         tracing::info!(
             server = exchange.server(),
-            "a task asks for what the policy denies"
+            "a task requests input that the policy denies"
         );
         return None;
     }

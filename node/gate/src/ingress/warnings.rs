@@ -41,7 +41,7 @@ impl Door {
     /// Tells of a connection on which no request could be read.
     pub(crate) fn unread(&self, kind: &'static str, why: &str) {
         if self.notices.is_due(kind, self.clock.moment()) {
-            tracing::warn!("a client was refused: {why}");
+            tracing::warn!("rejected a client: {why}");
         }
     }
 
@@ -49,7 +49,7 @@ impl Door {
     pub(crate) fn refused(&self, refusal: &Refusal, head: &Parts) {
         if self.notices.is_due(refusal.label(), self.clock.moment()) {
             let why = why(refusal, head, &self.names(), &self.base_url);
-            tracing::warn!("a request was refused: {why}");
+            tracing::warn!("rejected a request: {why}");
         }
     }
 }
@@ -64,30 +64,31 @@ fn why(refusal: &Refusal, head: &Parts, names: &OwnNames, base_url: &str) -> Str
         let target = head.uri.host().filter(|host| !names.knows_host(host));
         let host = shown(without_port(target.unwrap_or_else(|| header(&HOST))));
         format!(
-            "it asks for the host `{host}`; if clients reach this node by that name, set \
+            "the host `{host}` is not allowed; if clients reach this node by that name, set \
              `http.allowed_hosts = [\"{host}\"]`"
         )
     } else if *refusal == Refusal::OriginForbidden && header(&ORIGIN) == "null" {
-        "a web page without an origin asks, as a file or a sandbox; serve it from an address"
+        "it comes from a web page without an origin, such as a local file or a sandboxed frame; \
+         serve the page from a web server"
             .to_owned()
     } else if *refusal == Refusal::OriginForbidden {
         let origin = shown(header(&ORIGIN));
         format!(
-            "a web page of `{origin}` asks; if its users may call this gate, set \
+            "the origin `{origin}` is not allowed; if its pages may call this gateway, set \
              `http.allowed_origins = [\"{origin}\"]`"
         )
     } else if *refusal == Refusal::VersionUnsupported {
-        "it comes by HTTP/1.0; the proxy before this node must speak HTTP/1.1 (nginx: \
+        "it uses HTTP/1.0; the proxy in front of this node must use HTTP/1.1 (nginx: \
          `proxy_http_version 1.1;`)"
             .to_owned()
     } else if *refusal == Refusal::PathUnknown {
-        format!("nothing is at `{path}`; endpoints look like `{base_url}/mcp/ID/`")
+        format!("there is no endpoint at `{path}`; endpoints look like `{base_url}/mcp/ID/`")
     } else if matches!(refusal, Refusal::MethodNotAllowed { .. }) {
         let method = shown(head.method.as_str());
-        format!("`{method} {path}` is nothing that an MCP client asks")
+        format!("`{method} {path}` is not an MCP request")
     } else {
         let reason = refusal.label();
-        format!("its head is ambiguous ({reason}); look at what stands before this node")
+        format!("its headers are ambiguous ({reason}); check the proxy in front of this node")
     }
 }
 

@@ -65,22 +65,22 @@ impl ConnectionFacts {
         match (self.opening.get(), self.refused.load(Ordering::Relaxed)) {
             (Some(SpokenProtocol::Tls), _) => Some((
                 "tls_unknown",
-                "it speaks TLS to a port without; its address must begin with `http://`, or set \
+                "it sent TLS to a plain HTTP port; use a URL that begins with `http://`, or set \
                  `tls.certificate` and `tls.key`",
             )),
             (Some(SpokenProtocol::Http2), _) => Some((
                 "http_2",
-                "it speaks HTTP/2 without TLS; a proxy before this node must speak HTTP/1.1",
+                "it uses HTTP/2 without TLS; a proxy in front of this node must use HTTP/1.1",
             )),
             (_, 0) => None,
             (_, 414 | 431) => Some((
                 "head_too_large",
-                "its headers are too large or too many; if they are meant so, raise \
-                 `limits.head_bytes` (65536 unless set) or `limits.headers` (100)",
+                "its headers are too large or too many; to allow them, raise `limits.head_bytes` \
+                 (default 65536) or `limits.headers` (default 100)",
             )),
             (_, _) => Some((
                 "head_unreadable",
-                "what it sent is no request of HTTP/1.1; look at what stands before this node",
+                "it did not send a valid HTTP/1.1 request; check the proxy in front of this node",
             )),
         }
     }
@@ -128,10 +128,10 @@ impl<S> WatchedStream<S> {
         }
         let status = line.get(..3)?.parse().ok()?;
         let text = match status {
-            400 => "This is no request of HTTP/1.1 that can be read in one way.",
-            414 => "The request's address is too long.",
+            400 => "The request is malformed or ambiguous HTTP/1.1.",
+            414 => "The request URL is too long.",
             431 => {
-                "The request's headers are too large or too many; this gate's operator can raise \
+                "The request headers are too large or too many. The gateway's operator can raise \
                  `limits.head_bytes` and `limits.headers`."
             }
             _ => return None,

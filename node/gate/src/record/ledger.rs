@@ -271,13 +271,14 @@ impl Ledger {
                 Refusal::Unauthenticated(unauthenticated(reason))
             }
             Ok(CommandResult::Full(bound)) => {
-                tracing::warn!("a call was refused: there are {bound}, which is the limit");
+                tracing::warn!("rejected a call: there are {bound}, which is the limit");
                 Refusal::NoQuorum
             }
             Ok(other) => {
                 tracing::error!(
                     ?other,
-                    "the state answered an intent with another command's result; this is a bug"
+                    "the state machine returned another command's result for an intent; this is a \
+                     bug"
                 );
                 Refusal::NoQuorum
             }
@@ -457,7 +458,7 @@ impl Ledger {
         if let Some(refused) = self.refusals.take() {
             let result = self.replica.commit(&Command::Refused(refused)).await;
             if let Err(error) = result {
-                tracing::warn!(%error, "counted refusals were not committed");
+                tracing::warn!(%error, "the counts of rejected requests were not committed");
             }
         }
     }

@@ -57,7 +57,9 @@ pub(super) async fn respond(
 pub(super) fn only(admitted: Vec<Admitted>) -> Result<Admitted, Refusal> {
     let admitted = admitted.into_iter().next();
     admitted.ok_or_else(|| {
-        tracing::error!("a call was admitted, but the ledger gave no proof of it; nothing is sent");
+        tracing::error!(
+            "a call was admitted without proof that its intent is recorded; it is not sent"
+        );
         Refusal::PastAdmit
     })
 }

@@ -22,7 +22,7 @@ pub(super) fn rpc_error(body: &[u8]) -> Option<(i64, String)> {
 pub(super) fn explained(refusal: &Refusal) -> String {
     if let Refusal::UpstreamRefused { status } = refusal {
         return format!(
-            "it refused the gateway with status {status}; give it a credential with `tollbook \
+            "it rejected the gateway with status {status}; give it a credential with `tollbook \
              server set --header`, or sign in with `tollbook server connect-oauth`"
         );
     }

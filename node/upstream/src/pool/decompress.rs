@@ -55,7 +55,11 @@ impl BodyFilter for Decompressor {
             ($decoder:ident) => {{
                 if !input.is_empty() {
                     match $decoder.write(input)? {
-                        0 => return Err(io::Error::other("data follows its end")),
+                        0 => {
+                            return Err(io::Error::other(
+                                "unexpected data after the end of the compressed stream",
+                            ));
+                        }
                         taken => input.advance(taken),
                     }
                 }

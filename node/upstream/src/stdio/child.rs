@@ -220,10 +220,10 @@ impl Child {
             let (ended, ()) = tokio::join!(keep, hear);
             if let Some(status) = ended {
                 let words = words.into_iter().collect::<Vec<_>>().join(" | ");
-                tracing::warn!(status, words, "a server's program ended by itself");
+                tracing::warn!(status, words, "a stdio server exited unexpectedly");
                 let words = Some(&*words).filter(|words| !words.is_empty());
                 let words = words.unwrap_or("nothing");
-                faults.note(holder, format!("its process ended; stderr: {words}"));
+                faults.note(holder, format!("its process exited; stderr: {words}"));
             }
         });
         Ok(child)
@@ -274,7 +274,7 @@ impl Child {
         match taken {
             LineRoute::Answered(answer) => self.mention(&answer),
             LineRoute::Nothing => {
-                tracing::debug!("a server wrote a message that belongs to no request");
+                tracing::debug!("a server sent a message that matches no request");
             }
             LineRoute::Placed => {}
         }
@@ -293,7 +293,7 @@ impl Child {
                 }
                 // Most likely an answer, whose client would wait for it until the call's deadline.
                 Some(Err(error)) => {
-                    tracing::warn!(%error, "a server's program wrote what cannot be read");
+                    tracing::warn!(%error, "cannot parse the output of a stdio server");
                     return;
                 }
                 None => return,

@@ -150,8 +150,8 @@ impl Children {
             let folder = folder.display();
             tracing::warn!(
                 %folder,
-                "servers' programs do not see what is made in this folder after they start; give \
-                 the node's directory a folder that holds nothing else"
+                "stdio servers cannot see files that are created in this directory after they \
+                 start; move the data directory into a parent directory that contains nothing else"
             );
         }
         Self {

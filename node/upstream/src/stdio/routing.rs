@@ -285,7 +285,9 @@ impl Routing {
             .unwrap_or(u32::MAX)
             .saturating_add(1);
         let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(kib) else {
-            tracing::warn!("a client reads slower than its server writes; messages are dropped");
+            tracing::warn!(
+                "a client is reading more slowly than its server writes; dropping messages"
+            );
             return;
         };
         let Some(events) = whose else {

@@ -62,33 +62,34 @@ pub struct Confine {
 pub enum ConfineError {
     /// The kernel lacks Landlock, or has it off.
     #[error(
-        "this kernel cannot keep a program from the node's files; use one with Landlock (Linux \
-         5.13), or set `[programs] mode = \"unconfined\"`"
+        "this kernel cannot sandbox stdio servers; use a kernel with Landlock (Linux 5.13 or \
+         later), or set `[stdio] mode = \"unconfined\"`"
     )]
     Kernel(#[source] RulesetError),
     /// It would open the node's directory.
-    #[error("`{}` holds the node's directory, or is in it; name another", path.display())]
+    #[error(
+        "`{}` contains the node's data directory or is inside it; choose another path", path.display())]
     Folder {
         /// What was to be written to.
         path: PathBuf,
     },
     /// Too little is left for the book.
-    #[error("the program filled the disk that the book is on")]
+    #[error("the stdio server filled the disk that stores the audit log")]
     Disk,
     /// Nothing to make up for by other means.
-    #[error("this system does not let a program's view of the files be changed")]
+    #[error("this system does not allow hiding the data directory from a stdio server")]
     Hidden,
     /// Too much memory.
-    #[error("the program took more than {bytes} bytes of memory")]
+    #[error("the stdio server used more than {bytes} bytes of memory")]
     Memory {
         /// What it may have.
         bytes: usize,
     },
     /// Too many processes.
-    #[error("the program started more than {PROCESSES_MAX} processes")]
+    #[error("the stdio server started more than {PROCESSES_MAX} processes")]
     Processes,
     /// The system refuses.
-    #[error("the program does not run")]
+    #[error("cannot run the stdio server")]
     System(#[from] std::io::Error),
 }
 

@@ -140,7 +140,7 @@ impl Posts {
                 status.is_success().then_some(())
             };
             if taken.await.is_none() {
-                tracing::warn!("a server did not take a message; its session ends");
+                tracing::warn!("a server did not accept a message; ending its session");
                 end.cancel();
             }
         });

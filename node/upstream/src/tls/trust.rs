@@ -30,14 +30,10 @@ pub fn trust() -> ServerTrust {
     let mut store = RootCertStore::empty();
     let found = rustls_native_certs::load_native_certs();
     for error in &found.errors {
-        tracing::warn!(%error, "a certificate root could not be read");
+        tracing::warn!(%error, "cannot read a root certificate");
     }
     let (roots, unreadable) = store.add_parsable_certificates(found.certs);
-    tracing::debug!(
-        roots,
-        unreadable,
-        "the system's root certificates were read"
-    );
+    tracing::debug!(roots, unreadable, "loaded the system's root certificates");
     ServerTrust::of(store)
 }
 

@@ -148,7 +148,7 @@ pub fn answer<E: Engine>(engine: &E, message: &[u8]) -> Bytes {
                 segment,
                 offset,
                 %error,
-                "a peer asked for a segment of the book that cannot be read"
+                "cannot read an audit log segment that a peer requested"
             );
             SegmentsAnswer::Refused
         }),

@@ -104,7 +104,7 @@ pub enum FetchError {
     #[error(transparent)]
     Engine(EngineError),
     /// Nobody who was asked has it.
-    #[error("no member has segment {segment} of the book as the snapshot goes on from it")]
+    #[error("no member has a copy of audit log segment {segment} that matches the snapshot")]
     Nobody {
         /// Index of its first record.
         segment: u64,
@@ -243,7 +243,8 @@ impl<E: Engine> Backfill<E> {
                             node,
                             %unfit,
                             with_ours,
-                            "what a member sent of the newest segment does not fit this node's book"
+                            "a member's copy of the newest segment does not match this node's \
+                             audit log"
                         );
                     }
                 }
@@ -353,8 +354,8 @@ impl<E: Engine> Backfill<E> {
                     tracing::error!(
                         node,
                         %unfit,
-                        "a member sent a segment that is not the cluster's: its book is damaged, \
-                         or it lies"
+                        "a member sent a segment that the cluster did not commit; its audit log \
+                         is damaged or was tampered with"
                     );
                 }
             }
@@ -460,7 +461,7 @@ impl<E: Engine> Backfill<E> {
         if read.is_none() {
             tracing::warn!(
                 node,
-                "a member's answer to a question about segments cannot be read"
+                "cannot decode a member's response to a segment request"
             );
         }
         read

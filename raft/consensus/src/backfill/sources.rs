@@ -84,7 +84,7 @@ impl BackfillPeers {
                     tracing::debug!(
                         node,
                         %error,
-                        "a member did not answer a question about segments of the book"
+                        "a member did not respond to a request for audit log segments"
                     );
                     None
                 }

@@ -57,25 +57,25 @@ pub enum CertError {
         wanted: String,
     },
     /// A node must trust one authority or two.
-    #[error("{count} trusted authorities; give one, or two while one follows the other")]
+    #[error("{count} cluster CAs are trusted; expected one, or two during a CA rotation")]
     Authorities {
         /// How many there were.
         count: usize,
     },
     /// The certificate is for another key.
-    #[error("the certificate belongs to another key than the one beside it")]
+    #[error("the certificate does not match the private key")]
     ForeignKey,
     /// The certificate carries no name of a node, or more than one name.
-    #[error("the certificate does not name one node of a cluster")]
+    #[error("the certificate does not name exactly one cluster node")]
     Name,
     /// Node ids go from 1 to 4294967295.
-    #[error("node {node} is not a number that a node can have")]
+    #[error("{node} is not a valid node ID")]
     NodeId {
         /// Which.
         node: NodeId,
     },
     /// The text holds no key or no certificate of the kind that is wanted.
-    #[error("the text holds no {wanted} in PEM form")]
+    #[error("the text contains no {wanted} in PEM format")]
     Pem {
         /// What was looked for.
         wanted: &'static str,
@@ -84,13 +84,13 @@ pub enum CertError {
     #[error("the signature does not prove possession of the key")]
     Proof,
     /// The library refused.
-    #[error("the key or certificate cannot be made")]
+    #[error("cannot create the key or certificate")]
     Sign(#[from] rcgen::Error),
     /// The time lies outside what certificates can hold.
-    #[error("a certificate cannot begin or end at that time")]
+    #[error("the certificate's validity period is out of range")]
     Time,
     /// A text or an id is longer than it may be.
-    #[error("{bytes} bytes of {what}; at most {limit}")]
+    #[error("{bytes} bytes of {what}; the limit is {limit}")]
     TooLong {
         /// What is too long.
         what: &'static str,
@@ -100,6 +100,6 @@ pub enum CertError {
         limit: usize,
     },
     /// The certificate is none that a trusted authority has signed for this use.
-    #[error("the certificate is not one to trust")]
+    #[error("the certificate is not trusted")]
     Untrusted(#[from] webpki::Error),
 }

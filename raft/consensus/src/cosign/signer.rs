@@ -175,7 +175,7 @@ impl Signer {
                 tracing::warn!(
                     from,
                     %error,
-                    "a peer sent a checkpoint that this log's key has not signed"
+                    "a peer sent a checkpoint that is not signed by this audit log's key"
                 );
                 tell(reply, CosignAnswer::Refused);
                 return Ok(());
@@ -228,8 +228,8 @@ impl Signer {
                     size = checkpoint.size,
                     own = tollbook_audit::hex(&root),
                     other = tollbook_audit::hex(&checkpoint.root),
-                    "the leader's checkpoint has another root than this node's book; a majority of \
-                     the voters will tell which is the cluster's"
+                    "the leader's checkpoint has a different root than this node's audit log; a \
+                     majority of the voters will decide which is correct"
                 );
                 Ok(CosignAnswer::Differs { root })
             }
@@ -276,7 +276,7 @@ impl Signer {
                     tracing::warn!(
                         from,
                         size,
-                        "a peer sent a checkpoint that no majority of the voters has cosigned"
+                        "a peer sent a checkpoint that is not cosigned by a majority of the voters"
                     );
                     return Ok(CosignAnswer::Refused);
                 }
@@ -312,8 +312,7 @@ impl Signer {
             Err(error) => {
                 tracing::error!(
                     %error,
-                    "checkpoints cannot be cosigned: the voters' keys cannot stand together in a \
-                     trust file"
+                    "cannot cosign checkpoints: the voters' keys do not form a valid trust file"
                 );
                 return Ok(());
             }
@@ -334,7 +333,7 @@ impl Signer {
                 } else if let Err(error) = round.signed(voter, self.own_line(&newest)) {
                     tracing::error!(
                         %error,
-                        "this node cosigns with another key than the cluster knows of it"
+                        "this node's cosigning key differs from the one registered with the cluster"
                     );
                 }
             } else {
@@ -371,7 +370,7 @@ impl Signer {
                     node,
                     size,
                     root = root_hex,
-                    "a voter's book has another root than this node's at the same size"
+                    "a voter's audit log has a different root than this node's at the same size"
                 );
                 round.differs(node, root);
             }
@@ -402,8 +401,8 @@ impl Signer {
             RoundStatus::Open => {
                 tracing::warn!(
                     size,
-                    "no majority of the voters cosigned a checkpoint; a later one will cover its \
-                     records"
+                    "a checkpoint was not cosigned by a majority of the voters; a later one will \
+                     cover its records"
                 );
                 self.end_round();
                 Box::pin(self.begin_round()).await
@@ -491,7 +490,7 @@ impl Signer {
             own = tollbook_audit::hex(&divergence.own),
             other = tollbook_audit::hex(&divergence.other),
             node = divergence.node,
-            "two checkpoints of one size have different roots: this node signs no more"
+            "two checkpoints of the same size have different roots; this node stops signing"
         );
         let written = self.options.notebook.diverged(divergence.clone()).await;
         (self.options.on_diverged)(&divergence);
@@ -512,12 +511,15 @@ impl Signer {
                         tracing::warn!(
                             node,
                             %error,
-                            "a peer's answer to a question for its cosignature cannot be read"
+                            "cannot decode a peer's response to a cosignature request"
                         );
                     })
                     .ok(),
                 Ok(Err(error)) => {
-                    tracing::debug!(node, %error, "a peer did not answer about its cosignature");
+                    tracing::debug!(
+                        node, %error,
+                        "a peer did not respond to a cosignature request"
+                    );
                     None
                 }
                 Err(_) => None,

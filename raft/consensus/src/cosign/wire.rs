@@ -27,7 +27,7 @@ const STOPPED: u8 = 23;
 pub(crate) enum WireError {
     #[error("not a cosigning message")]
     Malformed,
-    #[error("a cosigning message of version {version}, this program knows {VERSION}")]
+    #[error("a cosigning message has version {version}, but this binary supports {VERSION}")]
     Version { version: u8 },
 }
 

@@ -88,20 +88,22 @@ impl Code {
 
     const fn text(self) -> &'static str {
         match self {
-            Self::Done => "it has ended the connection",
+            Self::Done => "it closed the connection",
             Self::Closing => "it is stopping",
-            Self::NoCertificate => "it wants a certificate and was shown none",
-            Self::ForeignCertificate => "it says that our certificate names no node of its cluster",
-            Self::LapsedCertificate => {
-                "it says that our certificate has expired or that its authority is not trusted"
+            Self::NoCertificate => "it requires a certificate, and none was presented",
+            Self::ForeignCertificate => {
+                "it reports that this node's certificate is not for a node of its cluster"
             }
-            Self::WrongProtocol => "it says that we speak the wrong protocol",
+            Self::LapsedCertificate => {
+                "it reports that this node's certificate has expired or is from an untrusted CA"
+            }
+            Self::WrongProtocol => "it reports that this node uses the wrong protocol",
             Self::Busy => "it has reached a limit",
-            Self::Replaced => "it has a younger connection of ours",
-            Self::Silent => "it did not hear from us",
-            Self::TooLong => "the message is longer than it takes",
-            Self::Malformed => "it cannot read what we sent",
-            Self::Gone => "it has ended the stream",
+            Self::Replaced => "it has a newer connection from this node",
+            Self::Silent => "it timed out waiting for this node",
+            Self::TooLong => "the message exceeds its size limit",
+            Self::Malformed => "it cannot decode this node's message",
+            Self::Gone => "it closed the stream",
         }
     }
 }
@@ -165,29 +167,32 @@ impl From<WriteError> for Lost {
 /// alone are shown: its words could be anybody's.
 pub(super) fn reason(error: &ConnectionError) -> String {
     match error {
-        ConnectionError::VersionMismatch => "it speaks another version of QUIC".to_owned(),
+        ConnectionError::VersionMismatch => "it uses a different QUIC version".to_owned(),
         ConnectionError::TransportError(error) => {
             let ours: String = error.reason.chars().take(REASON_CHARS_LIMIT).collect();
             match alert(error.code.into()) {
-                Some(_) => format!("its certificate or handshake is refused here: {ours}"),
-                None => format!("it breaks the protocol: {ours}"),
+                Some(_) => format!("this node rejected its certificate or handshake: {ours}"),
+                None => format!("it violated the protocol: {ours}"),
             }
         }
         ConnectionError::ConnectionClosed(close) => match alert(close.error_code.into()) {
             Some(alert) => refused(alert),
-            None => format!("its QUIC ended the connection: {}", close.error_code),
+            None => format!(
+                "its QUIC transport closed the connection: {}",
+                close.error_code
+            ),
         },
         ConnectionError::ApplicationClosed(close) => Code::read(close.error_code)
             .map_or_else(|| unknown(close.error_code), |code| code.text().to_owned()),
-        ConnectionError::Reset => "it has restarted since".to_owned(),
-        ConnectionError::TimedOut => "nothing is heard from it".to_owned(),
-        ConnectionError::LocallyClosed => "this node has ended the connection".to_owned(),
-        ConnectionError::CidsExhausted => "no connection ids are left".to_owned(),
+        ConnectionError::Reset => "it has restarted".to_owned(),
+        ConnectionError::TimedOut => "it is not responding".to_owned(),
+        ConnectionError::LocallyClosed => "this node closed the connection".to_owned(),
+        ConnectionError::CidsExhausted => "no connection IDs are left".to_owned(),
     }
 }
 
 fn unknown(code: VarInt) -> String {
-    format!("it gives reason number {code}, which is not known here")
+    format!("it sent the unknown error code {code}")
 }
 
 /// The TLS alert in a QUIC error code, if it is one of the handshake's.
@@ -198,14 +203,14 @@ fn alert(code: u64) -> Option<u8> {
 /// Alerts by their numbers in RFC 8446.
 fn refused(alert: u8) -> String {
     let why = match alert {
-        42 => "it is not one to trust",
+        42 => "it is not trusted",
         45 => "it has expired",
-        48 => "its authority is not trusted there",
-        116 => "none was shown",
-        120 => return "it does not speak this protocol".to_owned(),
-        _ => return format!("it refuses the handshake: TLS alert {alert}"),
+        48 => "the peer does not trust its CA",
+        116 => "none was presented",
+        120 => return "it does not support this protocol".to_owned(),
+        _ => return format!("it rejected the handshake: TLS alert {alert}"),
     };
-    format!("it refuses our certificate: {why}")
+    format!("it rejected this node's certificate: {why}")
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ const LENGTH_BYTES: usize = 4;
 
 /// The length is above the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a message of {bytes} bytes; at most {limit}")]
+#[error("the message is {bytes} bytes long; the limit is {limit}")]
 pub struct FrameTooLong {
     /// What it says.
     pub bytes: usize,

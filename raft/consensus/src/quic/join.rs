@@ -38,13 +38,13 @@ const ANY_NODE: &str = "join.tollbook.internal";
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// The name has no address, or not in time.
-    #[error("the address `{address}` is not found; give `host:port` of a node of the cluster")]
+    #[error("cannot resolve `{address}`; give the `host:port` of a cluster node")]
     Address {
         /// What was given.
         address: String,
     },
     /// The connection broke after the request was on its way: it may have been carried out.
-    #[error("the connection to `{address}` broke: {reason}")]
+    #[error("the connection to `{address}` failed: {reason}")]
     Broken {
         /// Where.
         address: String,
@@ -52,19 +52,19 @@ pub enum JoinError {
         reason: String,
     },
     /// No answer in time. The request may have been carried out.
-    #[error("no answer from `{address}` in time")]
+    #[error("timed out waiting for a response from `{address}`")]
     Late {
         /// Where.
         address: String,
     },
     /// This end cannot be set up.
-    #[error("a socket for joining cannot be made: {reason}")]
+    #[error("cannot create a socket to join the cluster: {reason}")]
     Local {
         /// What the system or the library says.
         reason: String,
     },
     /// The request is longer than a node takes.
-    #[error("a request of {bytes} bytes; at most {limit}")]
+    #[error("the request is {bytes} bytes long; the limit is {limit}")]
     TooLong {
         /// How long it is.
         bytes: usize,
@@ -73,7 +73,7 @@ pub enum JoinError {
     },
     /// Nobody was sent anything: nobody answers, who answers is not of the cluster with this
     /// fingerprint, or takes no joins.
-    #[error("no node of the cluster answers at `{address}`: {reason}")]
+    #[error("no cluster node responds at `{address}`: {reason}")]
     Unreachable {
         /// Where.
         address: String,
@@ -166,7 +166,7 @@ async fn connect(
     match timeout(HANDSHAKE_TIME, connecting).await {
         Ok(Ok(connection)) => Ok(connection),
         Ok(Err(error)) => Err(super::codes::reason(&error)),
-        Err(_) => Err("nothing is heard from it".to_owned()),
+        Err(_) => Err("it is not responding".to_owned()),
     }
 }
 
@@ -256,10 +256,10 @@ pub(super) async fn answer(shared: &Arc<QuicShared>, connection: &Connection) {
         return close(connection, Code::WrongProtocol);
     };
     let Ok(permit) = Arc::clone(&shared.joins).try_acquire_owned() else {
-        shared.refused(address.ip(), "too many nodes ask to join");
+        shared.refused(address.ip(), "too many nodes are trying to join");
         return close(connection, Code::Busy);
     };
-    info!(%address, "a node asks to join");
+    info!(%address, "received a join request");
     let answered = async {
         let accepted = connection.accept_bi().await;
         let (send, receive) = accepted.map_err(Lost::from)?;
@@ -273,9 +273,11 @@ pub(super) async fn answer(shared: &Arc<QuicShared>, connection: &Connection) {
             drop(permit);
             answer
         });
-        let answer = answer.await.map_err(|_| Lost::new("the answer failed"))?;
+        let answer = answer
+            .await
+            .map_err(|_| Lost::new("cannot produce a response"))?;
         let answer = Some(answer).filter(|answer| answer.len() <= JOIN_ANSWER_BYTES_LIMIT);
-        let answer = answer.ok_or_else(|| Lost::new("the answer is too long"))?;
+        let answer = answer.ok_or_else(|| Lost::new("the response is too long"))?;
         say(&mut writer, &[], answer).await?;
         // The joining node closes when it has the answer.
         connection.closed().await;
@@ -288,7 +290,7 @@ pub(super) async fn answer(shared: &Arc<QuicShared>, connection: &Connection) {
             close(connection, Code::Malformed);
         }
         Err(_) => {
-            debug!(%address, "a node that asked to join was not answered in time");
+            debug!(%address, "timed out responding to a join request");
             close(connection, Code::Silent);
         }
     }

@@ -150,7 +150,7 @@ pub(super) async fn connection(
     deadline: Instant,
 ) -> Result<Live, LinkError> {
     if shared.running.get().is_none() || shared.stop.is_cancelled() {
-        return Err(unreachable(to, "this node's transport does not run"));
+        return Err(unreachable(to, "this node's transport is not running"));
     }
     let tls = shared.current();
     let mut wait = match shared.links.look(to, &tls) {
@@ -166,7 +166,7 @@ pub(super) async fn connection(
         Ok(Ok(dialled)) => (*dialled).clone(),
         // Its task ended with the transport.
         Ok(Err(_)) => None,
-        Err(_) => return Err(unreachable(to, "no connection came to be in time")),
+        Err(_) => return Err(unreachable(to, "the connection attempt timed out")),
     };
     let dialled = dialled.unwrap_or_else(|| Err("this node's transport has stopped".into()));
     dialled.map_err(|reason| unreachable(to, &reason))
@@ -179,7 +179,7 @@ async fn dial(
     done: watch::Sender<Option<Dialled>>,
 ) {
     let dialled = tokio::select! {
-        () = shared.stop.cancelled() => Err("this node's transport stops".into()),
+        () = shared.stop.cancelled() => Err("this node's transport is stopping".into()),
         dialled = attempt(&shared, &tls, &to) => dialled,
     };
     match &dialled {
@@ -194,7 +194,7 @@ async fn dial(
         Err(reason) => {
             add(&shared.counts.dials_failed);
             let address = &to.peer.peer_address;
-            debug!(node = to.node, address, %reason, "a peer was not reached");
+            debug!(node = to.node, address, %reason, "cannot reach a peer");
         }
     }
     shared.links.settle(to.node, &done, &dialled);
@@ -206,16 +206,16 @@ async fn attempt(shared: &Arc<QuicShared>, tls: &Arc<PeerTls>, to: &Addressee) -
     let address = to.peer.peer_address.as_str();
     let addresses: Vec<_> = match timeout(DIAL_TIME, lookup_host(address)).await {
         Ok(Ok(addresses)) => addresses.take(DIAL_ADDRESSES_LIMIT).collect(),
-        Ok(Err(error)) => return Err(format!("its address is not found: {error}").into()),
-        Err(_) => return Err("its address is not found in time".into()),
+        Ok(Err(error)) => return Err(format!("cannot resolve its address: {error}").into()),
+        Err(_) => return Err("timed out resolving its address".into()),
     };
     let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
-    let mut last = Err("its address is not found".into());
+    let mut last = Err("cannot resolve its address".into());
     for address in addresses {
         last = match timeout(DIAL_TIME / count, handshake(shared, tls, to, address)).await {
             Ok(Ok(live)) => return Ok(live),
             Ok(Err(reason)) => Err(reason),
-            Err(_) => Err("nothing is heard from it".into()),
+            Err(_) => Err("it is not responding".into()),
         };
     }
     last
@@ -229,7 +229,7 @@ async fn handshake(
 ) -> Dialled {
     let said = |error: &quinn::ConnectionError| Arc::<str>::from(reason(error));
     let name = name_of(&tls.identity.cluster(), to.node);
-    let running = shared.running.get().ok_or("the transport does not run")?;
+    let running = shared.running.get().ok_or("the transport is not running")?;
     let connection = running
         .endpoint
         .connect_with(tls.dial.clone(), address, &name)
@@ -241,7 +241,7 @@ async fn handshake(
         Err(code) => {
             close(&connection, code);
             return Err(
-                "its certificate names another node, or another key than the member's".into(),
+                "its certificate is for another node, or does not have the member's key".into(),
             );
         }
     };
@@ -257,7 +257,7 @@ async fn handshake(
         Ok(true) => {}
         Ok(false) => {
             close(&connection, Code::Malformed);
-            return Err("it does not greet as a peer does".into());
+            return Err("it did not send a valid peer greeting".into());
         }
         Err(error) => return Err(said(&error)),
     }

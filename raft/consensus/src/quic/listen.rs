@@ -69,7 +69,7 @@ async fn greet(
     let connection = match timeout(HANDSHAKE_TIME, connecting).await {
         Ok(Ok(connection)) => connection,
         Ok(Err(error)) => return shared.refused(address.ip(), &reason(&error)),
-        Err(_) => return shared.refused(address.ip(), "the handshake takes too long"),
+        Err(_) => return shared.refused(address.ip(), "the handshake timed out"),
     };
     let who = shared.current().dialer(&connection);
     drop(slot);
@@ -77,7 +77,10 @@ async fn greet(
         Ok(Who::Peer(node, certificate)) => {
             if !key_of(&certificate).is_ok_and(|key| service.knows(node, &key)) {
                 close(&connection, Code::ForeignCertificate);
-                return shared.refused(address.ip(), "its key is not that of the member it names");
+                return shared.refused(
+                    address.ip(),
+                    "its key does not match the member that it claims to be",
+                );
             }
             if let Err(error) = say_greeting(&connection).await {
                 return shared.refused(address.ip(), &error.reason);
@@ -177,7 +180,7 @@ async fn stream(
         StreamKind::Call => call(&shared, node, writer, reader, urgency, &service).await,
         StreamKind::Channel => match take(&shared, writer, reader, urgency).await {
             Ok(channel) => service.open(node, channel).await,
-            Err(lost) => debug!(node, reason = lost.reason, "a channel ended at once"),
+            Err(lost) => debug!(node, reason = lost.reason, "a channel closed immediately"),
         },
     }
     drop(permit);
@@ -214,7 +217,7 @@ async fn call(
         debug!(
             node,
             reason = lost.reason,
-            "an answer could not be sent to a peer"
+            "cannot send a response to a peer"
         );
     }
 }

@@ -89,7 +89,7 @@ impl fmt::Debug for QuicSettings {
 #[derive(Debug, thiserror::Error)]
 pub enum QuicError {
     /// The identity is of another node or cluster.
-    #[error("the identity is of node {given}, or of another cluster; this is node {node}")]
+    #[error("the certificate is for node {given} or for another cluster; this is node {node}")]
     AnotherNode {
         /// This node.
         node: NodeId,
@@ -109,7 +109,7 @@ pub enum QuicError {
     #[error("the node's certificates cannot be used")]
     Certificate(#[from] CertError),
     /// TLS cannot be set up from the certificates.
-    #[error("TLS cannot be set up: {reason}")]
+    #[error("cannot set up TLS: {reason}")]
     Tls {
         /// What the library says.
         reason: String,
@@ -216,7 +216,7 @@ impl Quic {
         let tls = PeerTls::new(Arc::new(identity), &self.shared.clock, joins)?;
         info!(
             expires = tls.identity.expires().0,
-            "the node's certificate is replaced"
+            "replaced the node's certificate"
         );
         self.shared.replace(tls);
         Ok(())
@@ -262,7 +262,7 @@ impl PeerTransport for Quic {
     fn serve(&self, service: Arc<dyn Service>) {
         let socket = self.socket.lock().take();
         let Some((socket, config)) = socket else {
-            error!("the transport to peers was started twice");
+            error!("the peer transport was started twice");
             return;
         };
         let runtime = Arc::new(TokioRuntime);
@@ -272,7 +272,7 @@ impl PeerTransport for Quic {
             Err(error) => {
                 error!(
                     %error,
-                    "the socket for peers cannot be used: this node will reach no other"
+                    "cannot use the peer socket; this node cannot reach other nodes"
                 );
                 return;
             }
@@ -282,7 +282,7 @@ impl PeerTransport for Quic {
             handle: Handle::current(),
         };
         if self.shared.running.set(running).is_err() {
-            error!("the transport to peers was started twice");
+            error!("the peer transport was started twice");
             return;
         }
         let shared = Arc::clone(&self.shared);
@@ -337,7 +337,7 @@ async fn call(
 ) -> Result<Bytes, LinkError> {
     let (bytes, limit) = (message.len(), streams::limit(urgency));
     if bytes > limit {
-        let reason = format!("the message has {bytes} bytes; at most {limit}");
+        let reason = format!("the message is {bytes} bytes long; the limit is {limit}");
         return Err(unreachable(to, &reason));
     }
     let deadline = Instant::now() + within;

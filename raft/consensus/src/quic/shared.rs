@@ -141,14 +141,14 @@ impl QuicShared {
         add(&self.counts.streams_refused);
         warn!(
             ?code,
-            "a peer's stream was ended because of what it sent, or because of a limit"
+            "closed a peer's stream because of an invalid message or a limit"
         );
     }
 
     pub(super) fn refused(&self, address: IpAddr, why: &str) {
         add(&self.counts.refused);
         // A stranger can cause as many of these as it likes.
-        debug!(%address, why, "a connection was refused");
+        debug!(%address, why, "rejected a connection");
     }
 
     pub(super) fn stats(&self) -> QuicStats {
@@ -187,14 +187,13 @@ pub(super) async fn guard(
             warn!(
                 node,
                 ?role,
-                "a connection was ended: its certificate has expired, or its authority is no \
-                 longer trusted"
+                "closed a connection: its certificate has expired, or its CA is no longer trusted"
             );
             return close(&connection, Code::LapsedCertificate);
         }
         tokio::select! {
             reason = connection.closed() => {
-                info!(node, ?role, %reason, "a connection has ended");
+                info!(node, ?role, %reason, "a connection closed");
                 return;
             }
             () = unused(&mut users) => return close(&connection, Code::Done),

@@ -96,7 +96,7 @@ impl From<ReadFailure> for Lost {
         match failure {
             ReadFailure::Lost(lost) => lost,
             ReadFailure::Refused(Code::TooLong) => Self::new("its message is longer than allowed"),
-            ReadFailure::Refused(_) => Self::new("what it sends cannot be read"),
+            ReadFailure::Refused(_) => Self::new("cannot decode its message"),
         }
     }
 }
@@ -325,7 +325,7 @@ pub(super) async fn open(
     writer.write(&mut [Bytes::copy_from_slice(&ahead)]).await?;
     let mut reader = StreamReader::new(receive, &shared.budget);
     if reader.bytes().await? != [TAKEN] {
-        return Err(Lost::new("what it sends cannot be read"));
+        return Err(Lost::new("cannot decode its message"));
     }
     Ok(pump(shared, writer, reader, urgency, Some(&live.used)))
 }
@@ -396,7 +396,7 @@ async fn write_all(
                     bytes,
                     limit,
                     ?urgency,
-                    "a message is too long to be sent; its stream was ended"
+                    "a message is too long to send; closed its stream"
                 );
                 writer.reset(Code::TooLong);
                 return;

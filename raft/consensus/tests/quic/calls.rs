@@ -79,7 +79,10 @@ async fn a_message_above_the_limit_of_its_urgency_is_not_sent() {
         let reason = unreachable(refused.unwrap_err());
         assert_eq!(
             reason,
-            format!("the message has {} bytes; at most {limit}", limit + 1)
+            format!(
+                "the message is {} bytes long; the limit is {limit}",
+                limit + 1
+            )
         );
     }
     assert_eq!(two.calls(), 0);
@@ -201,7 +204,7 @@ async fn a_dead_peer_costs_one_attempt_for_all_who_ask() {
     let calls = (0..100).map(|_| one.call(&to, "a"));
     for answer in join_all(calls).await {
         let reason = unreachable(answer.unwrap_err());
-        assert_eq!(reason, "nothing is heard from it");
+        assert_eq!(reason, "it is not responding");
     }
     // And for who asks soon after.
     unreachable(one.call(&to, "a").await.unwrap_err());
@@ -219,7 +222,7 @@ async fn who_has_less_time_than_a_dial_takes_is_told_that_nothing_was_sent() {
         .quic
         .call(to.clone(), Bytes::new(), Urgency::Urgent, within);
     let reason = unreachable(found.await.unwrap_err());
-    assert_eq!(reason, "no connection came to be in time");
+    assert_eq!(reason, "the connection attempt timed out");
     let opened = one.quic.open(to, Urgency::Usual, within).await;
     unreachable(opened.unwrap_err());
 }
@@ -248,7 +251,7 @@ async fn an_address_may_be_a_name() {
     let mut to = two.target();
     to.peer.peer_address = "no-such-host.invalid:1".to_owned();
     let reason = unreachable(one.call(&to, "a").await.unwrap_err());
-    assert!(reason.starts_with("its address is not found"), "{reason}");
+    assert!(reason.starts_with("cannot resolve its address"), "{reason}");
 }
 
 #[tokio::test]
@@ -280,7 +283,7 @@ async fn an_end_in_order_is_told_to_peers() {
     assert_eq!(answer, Err(LinkError::Broken { node: 2, reason }));
     let found = two.call(&one.target(), "a").await;
     let reason = unreachable(found.unwrap_err());
-    assert_eq!(reason, "this node's transport does not run");
+    assert_eq!(reason, "this node's transport is not running");
     unreachable(one.call(&to, "a").await.unwrap_err());
 }
 

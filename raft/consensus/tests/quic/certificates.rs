@@ -24,13 +24,13 @@ async fn another_clusters_nodes_do_not_reach_each_other() {
     let one = Node::new(identity(&ours, 1));
     let two = Node::new(identity(&theirs, 2));
     let reason = unreachable(one.call(&two.target(), "a").await.unwrap_err());
-    let wanted = "its certificate or handshake is refused here: invalid peer certificate: \
+    let wanted = "this node rejected its certificate or handshake: invalid peer certificate: \
                   UnknownIssuer";
     assert_eq!(reason, wanted);
     // One that would believe them is not believed.
     let three = Node::new(identity_of(&ours, 3, &[&ours, &theirs]));
     let reason = unreachable(three.call(&two.target(), "a").await.unwrap_err());
-    let wanted = "it refuses our certificate: its authority is not trusted there";
+    let wanted = "it rejected this node's certificate: the peer does not trust its CA";
     assert_eq!(reason, wanted);
     assert_eq!((two.calls(), two.quic.stats().accepted), (0, 0));
     assert_eq!(two.quic.stats().refused, 2);
@@ -44,7 +44,7 @@ async fn another_node_at_the_address_is_not_taken_for_the_one_that_is_meant() {
     let to = target(3, two.quic.local_address());
     let reason = unreachable(one.call(&to, "a").await.unwrap_err());
     assert!(
-        reason.starts_with("its certificate or handshake is refused here"),
+        reason.starts_with("this node rejected its certificate or handshake"),
         "{reason}"
     );
     assert!(reason.contains("not valid for name"), "{reason}");
@@ -61,7 +61,10 @@ async fn an_expired_certificate_is_refused_on_either_side_by_its_name() {
     // the dialer, or the dialer's to the listener.
     let (here, there) = (node(1, &early), node(2, &late));
     let reason = unreachable(here.call(&there.target(), "a").await.unwrap_err());
-    assert_eq!(reason, "it refuses our certificate: it has expired");
+    assert_eq!(
+        reason,
+        "it rejected this node's certificate: it has expired"
+    );
     let reason = unreachable(there.call(&here.target(), "a").await.unwrap_err());
     assert!(reason.contains("certificate expired"), "{reason}");
     assert_eq!((here.calls(), there.calls()), (0, 0));
@@ -165,7 +168,7 @@ async fn authorities_follow_one_another_without_a_restart() {
     // The old one is done for.
     let three = Node::new(identity_of(&old, 3, &both));
     let reason = unreachable(three.call(&two.target(), "a").await.unwrap_err());
-    let wanted = "it refuses our certificate: its authority is not trusted there";
+    let wanted = "it rejected this node's certificate: the peer does not trust its CA";
     assert_eq!(reason, wanted);
     let reason = unreachable(two.call(&three.target(), "a").await.unwrap_err());
     assert!(reason.contains("UnknownIssuer"), "{reason}");
@@ -207,7 +210,7 @@ async fn a_connection_ends_when_its_certificate_is_no_longer_trusted() {
         None
     );
     let reason = unreachable(one.call(&two.target(), "a").await.unwrap_err());
-    let wanted = "it refuses our certificate: its authority is not trusted there";
+    let wanted = "it rejected this node's certificate: the peer does not trust its CA";
     assert_eq!(reason, wanted);
 }
 
@@ -230,7 +233,10 @@ async fn a_connection_ends_when_its_certificate_expires() {
         None
     );
     let reason = unreachable(one.call(&two.target(), "a").await.unwrap_err());
-    assert_eq!(reason, "it refuses our certificate: it has expired");
+    assert_eq!(
+        reason,
+        "it rejected this node's certificate: it has expired"
+    );
 }
 
 #[tokio::test]
@@ -262,14 +268,20 @@ async fn a_members_name_on_another_key_is_refused_at_both_ends() {
 
     let refused = forged.call(&one.target(), "let me").await.unwrap_err();
     let reason = unreachable(refused);
-    assert!(reason.contains("names no node of its cluster"), "{reason}");
+    assert!(
+        reason.contains("is not for a node of its cluster"),
+        "{reason}"
+    );
     assert_eq!(one.calls(), 0);
     assert_eq!(two.call(&one.target(), "hello").await.unwrap(), "2:hello");
 
     let mut there = forged.target();
     there.peer.certificate = known_by;
     let reason = unreachable(one.call(&there, "secret").await.unwrap_err());
-    assert!(reason.contains("another key"), "{reason}");
+    assert!(
+        reason.contains("does not have the member's key"),
+        "{reason}"
+    );
     assert_eq!(forged.calls(), 0);
     let mut there = two.target();
     there.peer.certificate = known_by;

@@ -117,7 +117,7 @@ async fn a_node_that_takes_no_joins_says_so() {
             .await
             .unwrap_err(),
     );
-    assert_eq!(reason, "it does not speak this protocol");
+    assert_eq!(reason, "it does not support this protocol");
 }
 
 #[tokio::test]

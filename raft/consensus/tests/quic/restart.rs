@@ -66,7 +66,7 @@ async fn a_peer_that_restarts_is_reached_long_before_its_connection_times_out() 
     let reset = began.elapsed();
     match first {
         Err(LinkError::Broken { reason, .. } | LinkError::Unreachable { reason, .. }) => {
-            assert_eq!(reason, "it has restarted since");
+            assert_eq!(reason, "it has restarted");
         }
         other => panic!("{other:?}"),
     }

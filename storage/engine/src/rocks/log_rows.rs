@@ -72,7 +72,7 @@ impl Rocks {
         }
         let mut batch = WriteBatch::default();
         batch.delete_range_cf(&self.family(LOG), log_key(0), log_key(u64::MAX));
-        self.write_log("tidy the log", batch).map(drop)
+        self.write_log("clean up the Raft log", batch).map(drop)
     }
 
     /// Writes the format's number, durably: it decides where the log is. The first one that allows
@@ -124,7 +124,7 @@ impl Rocks {
             let Some(row) = self.db.iterator_cf(&log, mode).next() else {
                 return Ok(None);
             };
-            let (key, _) = row.map_err(|source| store("read the log", source))?;
+            let (key, _) = row.map_err(|source| store("read the Raft log", source))?;
             log_index(&key).map(Some)
         };
         Ok(end(IteratorMode::Start)?.zip(end(IteratorMode::End)?))
@@ -151,7 +151,7 @@ impl Rocks {
         if end == first {
             return Ok(());
         }
-        let bytes = self.write_log("append to the log", batch)?;
+        let bytes = self.write_log("append to the Raft log", batch)?;
         // A crash here loses entries that nobody was told of.
         let begin = ends.range.map_or(first, |(begin, _)| begin);
         ends.range = Some((begin, end - 1));
@@ -177,7 +177,7 @@ impl Rocks {
             if bytes >= bytes_limit && !found.is_empty() {
                 break;
             }
-            let (key, entry) = row.map_err(|source| store("read the log", source))?;
+            let (key, entry) = row.map_err(|source| store("read the Raft log", source))?;
             bytes += entry.len();
             found.push((log_index(&key)?, Bytes::from(entry)));
         }
@@ -190,7 +190,7 @@ impl Rocks {
         };
         let mut batch = WriteBatch::default();
         batch.delete_range_cf(&self.family(LOG), log_key(from), log_key(last + 1));
-        self.write_log("truncate the log", batch)?;
+        self.write_log("truncate the Raft log", batch)?;
         ends.range = (from > first).then(|| (first, from - 1));
         Ok(())
     }
@@ -206,7 +206,7 @@ impl Rocks {
         batch.put_cf(&self.family(META), meta_key(MetaKey::Purged), purged);
         let end = upto.saturating_add(1);
         batch.delete_range_cf(&family, log_key(0), log_key(end));
-        self.write_log("purge the log", batch)?;
+        self.write_log("purge the Raft log", batch)?;
         ends.range = ends
             .range
             .and_then(|(first, last)| (last > upto).then(|| (first.max(end), last)));
@@ -217,7 +217,7 @@ impl Rocks {
         // one has its end in it: a file may end with the first entry that stays.
         self.db
             .delete_file_in_range_cf(&family, log_key(0), log_key(upto))
-            .map_err(|source| store("purge the log", source))
+            .map_err(|source| store("purge the Raft log", source))
     }
 
     pub(super) fn put_meta_row(&self, key: MetaKey, value: &[u8]) -> Result<(), EngineError> {
@@ -236,7 +236,7 @@ impl Rocks {
         let written = self.writes.lock().last();
         self.db
             .flush_wal(true)
-            .map_err(|source| store("sync the log", source))?;
+            .map_err(|source| store("sync the Raft log", source))?;
         self.writes.lock().synced(written);
         Ok(())
     }

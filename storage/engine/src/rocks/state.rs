@@ -98,7 +98,7 @@ impl Rocks {
         mark: &[u8],
         write: WriteRows<'_>,
     ) -> Result<u64, EngineError> {
-        let failed = |source| store("write a state beside the old one", source);
+        let failed = |source| store("stage a new state", source);
         let mut staged = self.staged.lock();
         self.remove_staged()?;
         let options = options::family();

@@ -102,7 +102,8 @@ impl Exchange<'_> {
             tracing::warn!(
                 server = self.server(),
                 scope,
-                "a server wants more rights; run `tollbook server connect-oauth` with `--scope`"
+                "a server requires more rights (OAuth scopes); run `tollbook server \
+                 connect-oauth` with `--scope`"
             );
         }
     }

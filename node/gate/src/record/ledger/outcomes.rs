@@ -209,6 +209,6 @@ pub(super) async fn give_back(replica: &Replica, call: CallId, inspector: Option
     let result = replica.commit(&command).await;
     if let Err(error) = result {
         // It stays open and is closed as `unknown` after its deadline; the quota is kept.
-        tracing::warn!(%error, "an unsent call was not recorded as such");
+        tracing::warn!(%error, "the outcome of an unsent call was not recorded");
     }
 }
