@@ -1,6 +1,6 @@
-"""A second verifier of tollbook's audit log, written from FORMAT.md for whoever trusts no other of
-ours: `python3 check.py LOG TRUST [KNOWN]`. LOG is a node's log/, TRUST the trust file, KNOWN a note
-that you kept. Needs `blake3` and `cryptography`; rows.py and FORMAT.md stand beside it."""
+"""A second verifier of Tollbook's audit log, written from FORMAT.md alone. Usage: `python3 check.py
+LOG TRUST [KNOWN]`. LOG is a node's log/, TRUST the trust file, KNOWN a checkpoint that you saved.
+Needs the packages `blake3` and `cryptography`, and rows.py and FORMAT.md in the same folder."""
 
 import re
 import struct
@@ -25,14 +25,14 @@ Header, BLANK = namedtuple("Header", FIELDS), b"TBF1\1\0\0\0" + bytes(120)
 
 
 def ask(verdict="tampered", **checks):
-    """Section 8: the first check that fails ends it all."""
+    """Section 8: the first failed check ends the verification."""
     for name, holds in checks.items():
         if not holds:
             raise ValueError(name, verdict)
 
 
 def read_lines(path):
-    """Section 7: a trust file or a note as it was written, however it was saved since."""
+    """Section 7: the original text of a trust file or checkpoint that was saved again."""
     data, blanks = path.read_bytes(), " \t\r\n\xa0\ufeff"
     wide = re.match(rb"(\xff\xfe|[^\0]\0)|(\xfe\xff|\0[^\0])|", data).lastindex
     try:
@@ -259,7 +259,7 @@ class Log(Tree):
 
 
 def verify(folder, trust, known=None):
-    """The check that failed, and the verdict."""
+    """The check that failed, and the verification result."""
     fault = "trust", "unreadable"
     try:
         trust = read_trust(read_lines(trust))

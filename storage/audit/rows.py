@@ -1,4 +1,4 @@
-"""Whether a record is as section 2 of FORMAT.md beside this file has it, by the rows of that page."""
+"""Validates a record against the `rows` block in section 2 of FORMAT.md, next to this file."""
 
 import json
 import re
@@ -7,7 +7,7 @@ from pathlib import Path
 PLAIN = r'[^"\\\0-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]*'
 HEX = "(?:00[01][0-9a-f]|007f|00[89][0-9a-f]|061c|200[ef]|202[89a-e]|206[6-9]|feff)"
 TEXT = rf'"{PLAIN}(?:\\(?:["\\]|u{HEX}){PLAIN})*"'
-# How a record is spelt. Only a newer program writes signs, fractions and null.
+# How a record is spelt. Only a newer version writes signs, fractions and null.
 SPELT = {
     "1": re.compile(rf"(?:{TEXT}|true|false|[][{{}},:0-9])+"),
     "2": re.compile(rf"(?:{TEXT}|true|false|null|[][{{}},:0-9.eE+-])+"),
@@ -21,7 +21,7 @@ ROWS = {name: re.findall(r"(\w+):?([\w+]*)\*?(\d*)(\??)(2?)", row) for name, row
 
 
 def read(text):
-    """A record's kind and fields. None: only a newer program can read it. An error: it is none."""
+    """A record's kind and fields. None: only a newer version can read it. An error: it is none."""
     version, kind = re.match(r'\{"v":([12]),"k":"(\w+)"|', text).groups()
     if kind not in ROWS and version != "2" and text.startswith('{"v":'):
         return None, {}
@@ -36,7 +36,7 @@ def read(text):
 
 
 def number(text):
-    """An integer as records spell it; any other number that a newer program may write is 0.5."""
+    """An integer as records spell it; any other number that a newer version may write is 0.5."""
     if not NUMBER.fullmatch(text):
         raise ValueError("no number")
     return int(text) if text.isdigit() else 0.5

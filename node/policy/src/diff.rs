@@ -89,18 +89,14 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
         (
             "audit",
             DocumentPart::Audit,
-            "what the book keeps of arguments changes",
+            "the audit settings for arguments change",
         ),
         (
             "description",
             DocumentPart::Other,
             "the description changes",
         ),
-        (
-            "$schema",
-            DocumentPart::Other,
-            "the schema that it names changes",
-        ),
+        ("$schema", DocumentPart::Other, "`$schema` changes"),
     ] {
         let digest = |value| digest_of(part, value);
         let (one, two) = (old.get(name), new.get(name));
@@ -115,7 +111,7 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
         }
     }
     if changes.all.is_empty() {
-        let text = "written otherwise: an order, or a default spelt out; nothing decides otherwise";
+        let text = "only the order or an explicit default changes; no decision is affected";
         changes.add(Direction::Neutral, None, (None, None), text.into());
     }
     changes.all
@@ -138,20 +134,14 @@ const HIDE: NameSet = NameSet {
 const METHODS_ALLOW: NameSet = NameSet {
     path: ["methods", "allow"],
     pointer: "/methods/allow",
-    added: (Direction::Loosens, "is among the methods that are allowed"),
-    dropped: (
-        Direction::Tightens,
-        "is no longer among the methods that are allowed",
-    ),
+    added: (Direction::Loosens, "is added to the allowed methods"),
+    dropped: (Direction::Tightens, "is removed from the allowed methods"),
 };
 const METHODS_DENY: NameSet = NameSet {
     path: ["methods", "deny"],
     pointer: "/methods/deny",
-    added: (Direction::Tightens, "is among the methods that are denied"),
-    dropped: (
-        Direction::Loosens,
-        "is no longer among the methods that are denied",
-    ),
+    added: (Direction::Tightens, "is added to the denied methods"),
+    dropped: (Direction::Loosens, "is removed from the denied methods"),
 };
 
 impl NameSet {
@@ -198,7 +188,7 @@ impl Changes {
             (true, false) => (Direction::Tightens, "allow becomes deny"),
             (true, true) | (false, false) => return,
         };
-        let text = format!("{text} for tools and methods that nothing names");
+        let text = format!("{text} for unlisted tools and methods");
         self.add(direction, None, (place(old), place(new)), text);
     }
 
@@ -236,7 +226,7 @@ impl Changes {
         let entry = member(other, name, None);
         let unlisted = entry.is_none() && !allows(other);
         if unlisted || entry.is_some_and(|entry| entry.get("deny").is_some()) {
-            let text = format!("{what}; every call is denied with or without");
+            let text = format!("{what}; every call is denied either way");
             self.add(Direction::Neutral, Some(name), places, text);
         } else {
             self.add(direction, Some(name), places, what.into());
@@ -330,7 +320,7 @@ impl Changes {
                 self.add(Direction::Tightens, Some(name), place, text);
             }
             (Some(_), None) => {
-                let text = "`deny` dropped: calls are judged by the rules".into();
+                let text = "`deny` dropped: calls are evaluated by the rules".into();
                 self.add(Direction::Loosens, Some(name), place, text);
             }
             (Some(one), Some(two)) if one.as_str() != two.as_str() => {
@@ -353,7 +343,7 @@ impl Changes {
         let at = pointer(name, "/limits");
         self.all.extend(compare_limits(name, &at, one, two));
         if let (Some(_), Some(_)) = deny {
-            self.moot(start, "`deny` refuses every call before and after");
+            self.moot(start, "`deny` denies every call before and after");
         }
     }
 
@@ -373,7 +363,7 @@ impl Changes {
                 self.add(Direction::Tightens, Some(name), place, text);
             }
             (Some(_), None) => {
-                let text = "`only` dropped: any argument may come".into();
+                let text = "`only` dropped: any argument is allowed".into();
                 self.add(Direction::Loosens, Some(name), place, text);
             }
             (Some(old), Some(new)) => {
@@ -383,7 +373,7 @@ impl Changes {
                     self.add(Direction::Tightens, Some(name), place.clone(), text);
                 }
                 for come in after.difference(&before) {
-                    let text = format!("argument `{}` is allowed too", shortened(come));
+                    let text = format!("argument `{}` is now allowed", shortened(come));
                     self.add(Direction::Loosens, Some(name), place.clone(), text);
                 }
             }

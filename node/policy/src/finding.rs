@@ -239,7 +239,7 @@ fn beyond_message(severity: Severity) -> String {
         Severity::Error => "errors",
         Severity::Warning => "warnings",
     };
-    format!("more than {FINDINGS} {what}; the rest is not shown")
+    format!("more than {FINDINGS} {what}; the rest are not shown")
 }
 
 /// RFC 6901 pointer of what begins at `offset`: a value, or the member whose key begins there.

@@ -131,8 +131,10 @@ pub fn layout(text: &str) -> Result<String, Vec<Finding>> {
             end_line: 1,
             end_column: 1,
             pointer: String::new(),
-            message: format!("laid out, it would be over its limit of {POLICY_BYTES} bytes"),
-            help: Some("a policy as large as this one has to be packed tightly".into()),
+            message: format!(
+                "the formatted policy would be over the limit of {POLICY_BYTES} bytes"
+            ),
+            help: Some("leave this policy in compact form, or split it".into()),
         }]);
     }
     debug_assert_eq!(

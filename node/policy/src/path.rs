@@ -44,13 +44,13 @@ pub(crate) enum Found<'d> {
 pub(crate) enum PathFault {
     #[error("an empty key")]
     EmptyKey,
-    #[error("an index that is no whole number without leading zeros")]
+    #[error("an index must be a whole number without leading zeros")]
     Index,
-    #[error("a quoted key that is no JSON string")]
+    #[error("a quoted key must be a valid JSON string")]
     Quoted,
     #[error("does not begin with `args`")]
     Root,
-    #[error("`.` or `[` must follow here")]
+    #[error("expected `.` or `[`")]
     Separator,
     #[error("more than {PATH_STEPS} steps")]
     Steps,

@@ -174,11 +174,11 @@ impl IndeterminateReason {
     pub fn text(self) -> &'static str {
         match self {
             Self::AmbiguousNumber => "a number that servers read differently",
-            Self::KeyFolds => "another key folds to the one asked for",
-            Self::NotArray => "an index asked of what is no array",
-            Self::NotObject => "a key asked of what is no object",
-            Self::TextBytes => "a text longer than a pattern searches",
-            Self::WrongType => "a type that the operator does not judge",
+            Self::KeyFolds => "another key differs from this one only in case or form",
+            Self::NotArray => "an index into a value that is not an array",
+            Self::NotObject => "a key of a value that is not an object",
+            Self::TextBytes => "a string that is too long for a pattern to search",
+            Self::WrongType => "a type that the operator does not support",
         }
     }
 }

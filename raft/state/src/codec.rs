@@ -21,19 +21,19 @@ const USUAL_COMMAND_BYTES: usize = 512;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum CodecError {
     /// No bytes at all.
-    #[error("no bytes")]
+    #[error("the encoded value is empty")]
     Empty,
     /// Not an encoding of the type asked for.
-    #[error("the bytes do not decode")]
+    #[error("the value cannot be decoded")]
     Malformed,
     /// A whole value, then more bytes.
-    #[error("{count} bytes follow the value")]
+    #[error("unexpected bytes after the value: {count}")]
     Trailing {
         /// How many.
         count: usize,
     },
     /// Written by a version that this one does not know.
-    #[error("encoding version {version} is not known; this program knows {VERSION}")]
+    #[error("unknown encoding version {version}; this version of Tollbook reads {VERSION}")]
     UnknownVersion {
         /// The first byte.
         version: u8,

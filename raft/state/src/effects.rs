@@ -149,33 +149,33 @@ impl From<Rejection> for CommandResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum NotDecided {
     /// A change is its approver's own.
-    #[error("nobody approves a change of their own; ask another approver")]
+    #[error("you cannot approve your own change; ask another approver")]
     Author,
     /// A change does not wait any more.
-    #[error("the change was decided already, or what it changes has changed; propose it again")]
+    #[error("the change was already decided, or its target has changed since; propose it again")]
     Outdated,
     /// A policy was to change without the second person that it needs.
-    #[error("this change needs a second person; use `tollbook policy apply`")]
+    #[error("this change requires two-person approval; use `tollbook policy apply`")]
     Alone,
     /// Changes could no longer be approved.
-    #[error("a second person needs two people who may approve; see `tollbook admin add`")]
+    #[error("two-person approval requires at least two approvers; see `tollbook role add`")]
     TooFew,
     /// The person is no approver.
-    #[error("only a person with the role `approver` decides; see `tollbook admin add`")]
+    #[error("only a user with the role `approver` can approve or reject; see `tollbook role add`")]
     NoRole,
     /// The person owns the grant.
-    #[error("nobody decides on their own calls or sums; ask another approver")]
+    #[error("you cannot decide on your own calls or label counters; ask another approver")]
     Owner,
     /// Somebody has refused.
-    #[error("the request was refused, which stands until its time is over")]
+    #[error("the request was rejected, and stays rejected until it expires")]
     Refused,
     /// The person has approved before.
-    #[error("you have approved this request already; each person counts once")]
+    #[error("you have already approved this request; each approver counts once")]
     Twice,
     /// See [`crate::ApprovalStatus::Void`].
     #[error(
         "the request is void: its policy, tool or grant has changed, or its arguments were \
-         erased; the next attempt is judged anew"
+         erased; the next attempt is evaluated again"
     )]
     Void,
 }
@@ -362,24 +362,24 @@ impl Bound {
     /// How many there may be, and of what.
     pub(crate) fn limit(self) -> (usize, &'static str) {
         match self {
-            Self::Counters => (limits::COUNTERS, "counters of limits"),
+            Self::Counters => (limits::COUNTERS, "quota counters"),
             Self::Credentials => (limits::CREDENTIALS, "credentials"),
-            Self::CredentialsBytes => (limits::CREDENTIALS_BYTES, "bytes of sealed credentials"),
-            Self::DayKeys => (limits::DAY_KEYS, "keys of grants' days"),
+            Self::CredentialsBytes => (limits::CREDENTIALS_BYTES, "bytes of encrypted credentials"),
+            Self::DayKeys => (limits::DAY_KEYS, "day keys"),
             Self::Grants => (limits::GRANTS, "grants"),
             Self::JoinTokens => (limits::JOIN_TOKENS, "join tokens"),
             Self::Nodes => (limits::STARTS, "nodes"),
             Self::Open => (limits::OPEN, "open calls"),
             Self::OpenPerGrant => (limits::OPEN_PER_GRANT, "open calls of one grant"),
             Self::OwnerLabels => (limits::OWNER_LABELS, "labels of one owner"),
-            Self::OwnersWithSums => (limits::GRANTS, "owners who have seen labelled results"),
-            Self::Changes => (limits::CHANGES, "changes that wait for a second person"),
+            Self::OwnersWithSums => (limits::GRANTS, "users with label counters"),
+            Self::Changes => (limits::CHANGES, "changes pending two-person approval"),
             Self::Tickets => (limits::TICKETS, "open links and sessions"),
-            Self::Staff => (limits::STAFF, "people with roles"),
+            Self::Staff => (limits::STAFF, "users with roles"),
             Self::Policies => (limits::POLICIES, "policies"),
             Self::Servers => (limits::SERVERS, "servers"),
-            Self::Groups => (limits::ALL_GROUPS_BYTES, "bytes of people's groups"),
-            Self::People => (limits::PEOPLE, "people"),
+            Self::Groups => (limits::ALL_GROUPS_BYTES, "bytes of SSO group names"),
+            Self::People => (limits::PEOPLE, "SSO users"),
             Self::SignIns => (limits::SIGN_INS, "sign-ins"),
             Self::TokenRows => (limits::TOKEN_ROWS, "sets of OAuth tokens"),
             Self::TokenRowsBytes => (limits::TOKEN_ROWS_BYTES, "bytes of OAuth tokens"),
@@ -391,7 +391,7 @@ impl Bound {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Rejection {
     /// A decision that its policy cannot have made: an allow without policy, `no_policy` with one.
-    #[error("the decision does not fit the policy it names")]
+    #[error("the decision does not match the policy that it names")]
     Decision,
     /// A call id that is in use.
     #[error("the call id is in use")]
@@ -400,19 +400,19 @@ pub enum Rejection {
     #[error("the intent has no elements")]
     Empty,
     /// A token that expires at once, or too late.
-    #[error("a token would end in the past, or later than it may")]
+    #[error("the token's expiry is in the past or too far in the future")]
     Expires,
     /// The log has begun.
-    #[error("the log has begun already")]
+    #[error("the audit log is already initialized")]
     Genesis,
     /// A text that must be one line is empty or holds a control character.
-    #[error("a text that must be one line is empty, or holds a control character")]
+    #[error("a single-line text is empty or contains a control character")]
     Line,
     /// A limit's `max` that no counter may reach.
     #[error("a limit's max is over {}", crate::limits::AMOUNT_MAX)]
     Max,
     /// The log has not begun.
-    #[error("the log has not begun yet")]
+    #[error("the audit log is not initialized yet")]
     NoGenesis,
     /// A row that the policy's tables do not have.
     #[error("row {row} is not in the policy's tables")]
@@ -424,7 +424,7 @@ pub enum Rejection {
     #[error("the batch has the number 0; the first of a node is 1")]
     Sequence,
     /// A program that knows less than what the cluster's commands are.
-    #[error("the cluster is at version {cluster}, which the program does not know")]
+    #[error("the cluster is at version {cluster}, which this binary does not support")]
     Speaks {
         /// The cluster's version.
         cluster: u16,
@@ -445,7 +445,9 @@ pub enum Rejection {
     Undecodable(#[source] CodecError),
     /// A command that not every member knows. The whole batch is passed over: a member that does
     /// not know the command cannot read any of it.
-    #[error("the command needs version {command} of the cluster, which is at version {cluster}")]
+    #[error(
+        "the command requires cluster version {command}, but the cluster is at version {cluster}"
+    )]
     Version {
         /// The command's version.
         command: u16,

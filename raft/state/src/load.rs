@@ -28,10 +28,10 @@ pub use self::kinds::RowKind;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum LoadError {
     /// The audit head does not decode.
-    #[error("the stored audit head does not decode")]
+    #[error("the stored audit log head cannot be decoded")]
     Head(#[source] HeadError),
     /// They came as one piece, which does not decode.
-    #[error("these bytes are no state")]
+    #[error("the data is not a valid cluster state")]
     Image(#[source] CodecError),
     /// A row stands under a key that is not its own.
     #[error("the row under key {key:02x?} belongs under another key")]
@@ -44,14 +44,15 @@ pub enum LoadError {
     Meta,
     /// A key that no row has.
     #[error(
-        "no row that this version of the program knows has the key {key:02x?}; use a newer version"
+        "this version of Tollbook does not know the row with the key {key:02x?}; use a newer \
+         version"
     )]
     UnknownRow {
         /// The key.
         key: Vec<u8>,
     },
     /// A row does not decode.
-    #[error("the row under key {key:02x?} does not decode")]
+    #[error("the row under key {key:02x?} cannot be decoded")]
     Value {
         /// The key.
         key: Vec<u8>,

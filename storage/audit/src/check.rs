@@ -7,8 +7,8 @@ use crate::note::NoteError;
 use crate::read::RecordError;
 use crate::trust::TrustError;
 
-const OUTDATED: &str = "newer checkpoints do not count by this trust file, and the log's members \
-                        have changed since: get its newest trust file";
+const OUTDATED: &str = "newer checkpoints do not meet this trust file's quorum, and the \
+                        cluster's members have changed since: get the newest trust file";
 
 /// Every check that can fail. Alphabetical; [`Check::name`] is part of the report's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,71 +177,95 @@ impl Check {
 impl fmt::Display for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::CallMissing => f.write_str("an intent or outcome names no call"),
-            Self::CallTwice => f.write_str("an intent for a call that is open already"),
-            Self::Census => f.write_str("a census counts other records than there are"),
-            Self::Chain => f.write_str("not chained to the frame before"),
+            Self::CallMissing => f.write_str("an intent or outcome has no call ID"),
+            Self::CallTwice => f.write_str("an intent for a call that is already open"),
+            Self::Census => f.write_str("a census record does not match the number of records"),
+            Self::Chain => f.write_str("the frame is not chained to the previous frame"),
             Self::CheckpointName { size } => {
                 write!(
                     f,
-                    "a checkpoint of {size} records under the name of another size"
+                    "the checkpoint has size {size}, but its file name gives another size"
                 )
             }
             Self::CheckpointSeal => f.write_str("a checkpoint whose last record is not a seal"),
-            Self::ConfigEpoch => f.write_str("the epoch went back, or over one"),
-            Self::FirstIndex => f.write_str("first index is not the number of records before"),
-            Self::Frame(error) => error.fmt(f),
-            Self::FrameNumber => f.write_str("frame number is not the number of frames before"),
-            Self::Genesis => f.write_str("a genesis record must be the first and only the first"),
-            Self::GrantSequence { expected, found } => {
-                write!(f, "the grant's counter should be {expected} and is {found}")
+            Self::ConfigEpoch => f.write_str("the epoch went back or skipped a number"),
+            Self::FirstIndex => {
+                f.write_str("the first index does not match the number of preceding records")
             }
-            Self::KeyFormer => f.write_str("a log key that does not follow on the one in force"),
-            Self::LogId => f.write_str("frame of another log"),
+            Self::Frame(error) => error.fmt(f),
+            Self::FrameNumber => {
+                f.write_str("the frame number does not match the number of preceding frames")
+            }
+            Self::Genesis => {
+                f.write_str("the first record, and no other, must be the genesis record")
+            }
+            Self::GrantSequence { expected, found } => {
+                write!(
+                    f,
+                    "the grant's sequence number should be {expected} but is {found}"
+                )
+            }
+            Self::KeyFormer => {
+                f.write_str("a key change that does not start from the active log key")
+            }
+            Self::LogId => f.write_str("the frame belongs to another log"),
             Self::LogIndex => f.write_str("the Raft index went back"),
-            Self::NoCheckpoint => f.write_str("no signed checkpoint, so nothing vouches for it"),
-            Self::NoQuorum => f.write_str("no checkpoint counts by this trust file; is it new?"),
+            Self::NoCheckpoint => {
+                f.write_str("there is no signed checkpoint, so no record is authenticated")
+            }
+            Self::NoQuorum => f.write_str(
+                "no checkpoint meets the trust file's quorum; check that the trust file is \
+                 current",
+            ),
             Self::NotInForce => {
-                f.write_str("decided under a grant, server or policy that was not in force")
+                f.write_str("decided under a grant, server or policy that was not active")
             }
             Self::Note(error) => error.fmt(f),
-            Self::Origin => f.write_str("of another log: the origins differ"),
-            Self::OtherLog => f.write_str("the trust file is of another log than this one"),
+            Self::Origin => f.write_str("it belongs to another log: the log IDs differ"),
+            Self::OtherLog => f.write_str("the trust file belongs to another log"),
             Self::OutdatedTrust => f.write_str(OUTDATED),
-            Self::OutcomeGrant => f.write_str("an outcome under another grant than its intent"),
-            Self::OutcomeLate => f.write_str("a late outcome of a call that has a known one"),
+            Self::OutcomeGrant => f.write_str("an outcome has a different grant than its intent"),
+            Self::OutcomeLate => {
+                f.write_str("a late outcome for a call whose outcome is already known")
+            }
             Self::OutcomeWithoutIntent => f.write_str("an outcome without an open intent"),
-            Self::Part => f.write_str("sound, and only a part of the log"),
+            Self::Part => f.write_str("no fault was found, but only part of the log was verified"),
             Self::Read => f.write_str("cannot be read"),
             Self::Record(error) => error.fmt(f),
-            Self::RecordEpoch => f.write_str("the epoch and the records that begin one disagree"),
-            Self::RecordNode => f.write_str("the record's node is not the frame's"),
-            Self::RecordTerm => f.write_str("who leads is not told in its own term, in order"),
-            Self::RecordTime => f.write_str("the record's time is not the frame's"),
+            Self::RecordEpoch => {
+                f.write_str("the frame's epoch does not match the records that begin an epoch")
+            }
+            Self::RecordNode => f.write_str("the record's node does not match the frame's"),
+            Self::RecordTerm => f.write_str("a leader record is out of order or in the wrong term"),
+            Self::RecordTime => f.write_str("the record's time does not match the frame's"),
             Self::Root { size } => {
                 write!(
                     f,
-                    "the first {size} records do not have the root that was signed"
+                    "the records up to size {size} do not have the root that was signed"
                 )
             }
             Self::SealAlone => f.write_str("a seal that is not alone in its frame"),
             Self::SealHeader => f.write_str("a seal that contradicts its frame's header"),
-            Self::SealPrevious => f.write_str("a seal that does not name the checkpoint before"),
-            Self::Seen => f.write_str("a client was told of this record in another frame"),
+            Self::SealPrevious => {
+                f.write_str("a seal that does not refer to the previous checkpoint")
+            }
+            Self::Seen => {
+                f.write_str("the record is not in the frame that was reported to the client")
+            }
             Self::SeenLater => f.write_str(
-                "the log ends before the record that a client was told of; ask for a newer copy",
+                "the log ends before the record that was reported to the client; ask for a newer \
+                 copy",
             ),
             Self::SegmentName => f.write_str("the segment's name is not its first index"),
             Self::Short { size } => {
-                write!(
-                    f,
-                    "records are missing: a checkpoint was signed over {size}"
-                )
+                write!(f, "records are missing: a signed checkpoint covers {size}")
             }
             Self::Term => f.write_str("the Raft term went back"),
             Self::Torn => f.write_str("the segment ends within a frame"),
             Self::Trust(error) => error.fmt(f),
-            Self::Unsupported => f.write_str("written by a newer program than this one"),
+            Self::Unsupported => {
+                f.write_str("written by a newer version of Tollbook; use a newer verifier")
+            }
             Self::Wall => f.write_str("the clock went back"),
         }
     }

@@ -387,7 +387,7 @@ pub(crate) fn open_file(path: &Path) -> io::Result<File> {
     if fs::symlink_metadata(path)?.is_file() {
         File::open(path)
     } else {
-        Err(io::Error::other("it is no file of its own"))
+        Err(io::Error::other("it is not a regular file"))
     }
 }
 
@@ -488,7 +488,7 @@ fn read_trust(
     let bytes = File::open(&path).and_then(|file| read_saved(file, TRUST_BYTES_MAX));
     let bytes = bytes.map_err(|error| {
         let unnamed = match origin {
-            TrustOrigin::BesideLog => "; say with --trust FILE whose keys count",
+            TrustOrigin::BesideLog => "; give the trust file with --trust FILE",
             TrustOrigin::Given => "",
         };
         unreadable(&path, &error).because(format!("{error}{unnamed}"))

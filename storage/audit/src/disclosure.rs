@@ -51,10 +51,12 @@ pub enum DisclosureError {
 impl fmt::Display for DisclosureError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::None => f.write_str("the record commits to nothing under that path"),
-            Self::Other => f.write_str("this is not the value that the call had there"),
+            Self::None => f.write_str("the record has no commitment for that path"),
+            Self::Other => f.write_str("the value does not match the call's value at that path"),
             Self::Proof(error) => error.fmt(f),
-            Self::Syntax => f.write_str("this is no disclosure; `audit disclose` makes some"),
+            Self::Syntax => {
+                f.write_str("not a disclosure; create one with `tollbook audit disclose`")
+            }
         }
     }
 }

@@ -70,7 +70,7 @@ pub enum WantedError {
 impl fmt::Display for WantedError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Order => f.write_str("the time ends before it begins"),
+            Self::Order => f.write_str("the time range ends before it begins"),
             Self::Time(error) => error.fmt(f),
         }
     }
@@ -236,29 +236,32 @@ impl Evidence {
         let check = self.report.finding.as_ref().map(|finding| finding.check);
         match self.report.verdict {
             BookVerdict::Diverged => {
-                "NOT SOUND. The log contradicts a signed checkpoint that was kept apart from it."
+                "VERIFICATION FAILED. The audit log contradicts a signed checkpoint that was \
+                 stored separately."
             }
             BookVerdict::Exceptions => {
-                "The log is sound: nothing was changed since it was signed. The exceptions below \
-                 want a look."
+                "The audit log is valid, with warnings: nothing was changed since it was signed. \
+                 Review the exceptions below."
             }
             BookVerdict::Incomplete if matches!(self.report.covered, Covered::To { .. }) => {
-                "NOT PROVEN TO ITS END. Signatures that count vouch for a part of the log only; \
-                 what it says above tells why."
+                "PARTLY VERIFIED. Trusted signatures cover only part of the audit log; the \
+                 reason is given above."
             }
             BookVerdict::Incomplete => {
-                "NOT PROVEN. No signature that counts vouches for the records, so anybody could \
-                 have written them."
+                "NOT PROVEN. No trusted signature covers the records, so anyone could have \
+                 written them."
             }
             BookVerdict::Tampered => {
-                "NOT SOUND. The log was changed after it was written. Only lines that are marked \
-                 as signed are as they were."
+                "VERIFICATION FAILED. The audit log was changed after it was written. Rely only \
+                 on lines that are marked as signed."
             }
             BookVerdict::Unreadable if check == Some(Check::OtherLog) => {
-                "NOT VERIFIED. The trust file is another log's, so it says nothing about this one."
+                "NOT VERIFIED. The trust file belongs to another audit log."
             }
-            BookVerdict::Unreadable => "NOT VERIFIED. The log could not be read to its end.",
-            BookVerdict::Valid => "The log is sound: nothing was changed since it was signed.",
+            BookVerdict::Unreadable => "NOT VERIFIED. The audit log could not be read to its end.",
+            BookVerdict::Valid => {
+                "The audit log is valid: nothing was changed since it was signed."
+            }
         }
     }
 
@@ -284,7 +287,7 @@ impl Evidence {
     fn warning(&self) -> Option<&'static str> {
         self.scope
             .is_nobody()
-            .then_some("No record of this log names such a grant. Check how it is written.")
+            .then_some("No record in this audit log names that grant. Check its spelling.")
     }
 }
 

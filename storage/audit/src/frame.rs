@@ -108,7 +108,7 @@ impl fmt::Display for FrameError {
                     "body of {body_len} bytes is longer than {FRAME_BODY_BYTES_MAX}"
                 )
             }
-            Self::HashDiffers => f.write_str("frame hash differs from header and body"),
+            Self::HashDiffers => f.write_str("the frame hash does not match its header and body"),
             Self::Magic => f.write_str("no frame begins here"),
             Self::RecordLength { record } => {
                 write!(

@@ -44,13 +44,13 @@ pub enum NoteError {
 impl fmt::Display for NoteError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Checkpoint => "its text is not three lines of origin, size and root",
-            Self::Full => "more signatures than a note holds",
+            Self::Checkpoint => "the checkpoint is not three lines of log ID, size and root",
+            Self::Full => "the checkpoint has too many signatures",
             Self::Key => "not a key of the form `<name>+<hash>+<base64>`",
             Self::KeyName => "a key name is 1 to 255 bytes without spaces, controls or `+`",
-            Self::OtherLog => "it is of another log than the trust file names",
+            Self::OtherLog => "it belongs to another log than the one in the trust file",
             Self::Signature => "a signature by a trusted key does not verify",
-            Self::Syntax => "not a signed note",
+            Self::Syntax => "not a signed checkpoint",
             Self::Unsigned => "no signature by a trusted key",
         })
     }

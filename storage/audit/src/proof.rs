@@ -68,23 +68,27 @@ impl fmt::Display for ProofError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Forked => {
-                "this does not show that the log goes on from the checkpoint that you kept: ask \
-                 for another proof, and if that fails too, both are the evidence that it was \
-                 changed"
+                "the proof does not show that the log extends your saved checkpoint: ask for \
+                 another proof, and if that fails too, the two checkpoints are evidence that the \
+                 log was changed"
             }
             Self::Note(NoteError::Syntax) => {
                 "a checkpoint cannot be read; if a mail program has broken its long lines, ask for \
                  it as an attachment"
             }
-            Self::Note(_) => "its checkpoint does not count",
-            Self::Other => "it goes on from another checkpoint than the one that you kept",
-            Self::Path => "no such record stands at that place of the log",
+            Self::Note(_) => "the trust file does not accept the proof's checkpoint",
+            Self::Other => {
+                "the proof starts from a different checkpoint than the one that you saved"
+            }
+            Self::Path => "the log has no such record at that index",
             Self::Quorum => {
-                "fewer have cosigned its checkpoint than the trust file asks for; is it the newest?"
+                "the proof's checkpoint has fewer cosignatures than the trust file requires; \
+                 check that the trust file is current"
             }
             Self::Syntax => {
-                "this is no proof; `audit prove` and `audit consistency` make some; if a mail \
-                 program has broken its long lines, ask for it as an attachment"
+                "not a proof; create one with `tollbook audit prove` or `tollbook audit \
+                 consistency`; if a mail program has broken its long lines, ask for it as an \
+                 attachment"
             }
         })
     }

@@ -225,7 +225,10 @@ impl fmt::Display for RecordError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Field { name, at } => {
-                write!(f, "field `{name}` missing or not of its type at byte {at}")
+                write!(
+                    f,
+                    "field `{name}` is missing or has the wrong type at byte {at}"
+                )
             }
             Self::Kind => f.write_str("a kind that this version does not know"),
             Self::Syntax => f.write_str("not a record"),

@@ -355,7 +355,7 @@ impl Report {
         }
     }
 
-    /// What is sound but wants a look, one line each; nothing of a log that is not sound.
+    /// The warnings about a valid log, one line each. None if verification failed.
     #[must_use]
     pub fn exceptions(&self) -> Vec<String> {
         let mut lines = Vec::new();
@@ -363,38 +363,34 @@ impl Report {
             return lines;
         }
         if self.first_record > 0 {
-            lines.push(format!("pruned: {} records are gone", self.first_record));
+            let verb = if self.first_record == 1 { "is" } else { "are" };
+            let records = counted(self.first_record, "record");
+            lines.push(format!("pruned: {records} {verb} gone"));
         }
         if self.open_count > 0 {
-            lines.push(format!(
-                "{} admitted calls without an outcome",
-                self.open_count
-            ));
+            let calls = counted(self.open_count, "allowed call");
+            lines.push(format!("{calls} without an outcome"));
         }
         if self.unsealed() > 0 {
+            let records = counted(self.unsealed(), "record");
             lines.push(format!(
-                "{} records above the newest checkpoint",
-                self.unsealed()
+                "{records} after the newest checkpoint, not yet signed"
             ));
         }
         if self.uncounted > 0 {
+            let checkpoints = counted(self.uncounted, "newer checkpoint");
             lines.push(format!(
-                "{} newer checkpoints lack cosignatures that the trust file asks for; is it the \
-                 newest?",
-                self.uncounted
+                "{checkpoints} without the cosignatures that the trust file requires; check that \
+                 the trust file is current"
             ));
         }
         if self.torn_bytes > 0 {
-            lines.push(format!(
-                "{} bytes of an unfinished frame at the end",
-                self.torn_bytes
-            ));
+            let bytes = counted(self.torn_bytes, "byte");
+            lines.push(format!("{bytes} of an unfinished frame at the end"));
         }
         if self.clock_records > 0 {
-            lines.push(format!(
-                "the clock was held or set {} times",
-                self.clock_records
-            ));
+            let times = counted(self.clock_records, "time");
+            lines.push(format!("the log's clock was paused or set {times}"));
         }
         if self.continues.is_some() {
             lines.push("continues an older log after a restore".to_owned());
@@ -402,35 +398,48 @@ impl Report {
         lines
     }
 
-    /// What the verdict does not rest on, one line each.
+    /// What this verification did not cover, and how to cover it, one line each.
     #[must_use]
     pub fn not_checked(&self) -> Vec<String> {
         let mut lines = Vec::new();
         if self.newer_members + self.newer_records > 0 {
             lines.push(format!(
-                "what a newer program added: {} members and {} records of other kinds were passed \
-                 over",
-                self.newer_members, self.newer_records
+                "data from a newer version: {} and {} of unknown kinds were skipped; use a newer \
+                 verifier",
+                counted(self.newer_members, "field"),
+                counted(self.newer_records, "record")
             ));
         }
         let mut say = |line: &str| lines.push(line.to_owned());
         if self.depth == Depth::Chain {
-            say("records, tree, roots and seals: only the chain was asked for");
+            say(
+                "records and their signatures: --chain checks only the hash chain; omit it for a \
+                 full verification",
+            );
         }
         if self.single_signer {
-            say("single signer: who holds the log key can rewrite what no note kept apart covers");
+            say(
+                "rewriting by the key holder: the log has a single signer, who could sign a \
+                 changed history; store checkpoints elsewhere, or add a witness",
+            );
         }
         if !self.known {
-            say("earlier checkpoints: none was given with --known");
+            say(
+                "earlier checkpoints: none was given with --known; pass a saved copy of \
+                 log/checkpoint to detect a rewritten or shortened log",
+            );
         }
         if self
             .trust
             .as_ref()
             .is_some_and(|trust| trust.origin == TrustOrigin::BesideLog)
         {
-            say("the trust file itself: it lay beside the log; keep your own, use --trust");
+            say(
+                "the trust file: it was found next to the log, so it could have been replaced \
+                 too; pass your own copy with --trust",
+            );
         }
-        say("verdicts: policies are not evaluated again");
+        say("policy decisions: verification never evaluates policies again (no action needed)");
         lines
     }
 
@@ -520,13 +529,14 @@ impl fmt::Display for Report {
         if let Some(origin) = &self.origin {
             writeln!(f, "  origin: {}", shown(origin))?;
         }
-        let (frames, segments) = (self.frames, self.segments);
-        let records = self.records - self.first_record;
-        write!(f, "  checked: {records} records")?;
+        let frames = counted(self.frames, "frame");
+        let segments = counted(self.segments, "segment");
+        let records = counted(self.records - self.first_record, "record");
+        write!(f, "  checked: {records}")?;
         if self.first_record > 0 {
             write!(f, " from record {} on", self.first_record)?;
         }
-        writeln!(f, " in {frames} frames, {segments} segments")?;
+        writeln!(f, " in {frames}, {segments}")?;
         let kinds = self.kinds.iter().filter(|(_, count)| *count > 0);
         let kinds: Vec<String> = kinds
             .map(|(kind, count)| format!("{count} {}", kind.name()))
@@ -535,7 +545,8 @@ impl fmt::Display for Report {
             writeln!(f, "  kinds: {}", kinds.join(", "))?;
         }
         if let Covered::To { size, root } = self.covered {
-            writeln!(f, "  checkpoint: {size} records, root {}", hex(&root))?;
+            let records = counted(size, "record");
+            writeln!(f, "  checkpoint: {records}, root {}", hex(&root))?;
         }
         for key in &self.keys {
             writeln!(f, "  key: {}", shown(key))?;
@@ -553,6 +564,12 @@ impl fmt::Display for Report {
         }
         Ok(())
     }
+}
+
+/// `1 record`, `2 records`. Without thousands separators: scripts read these numbers.
+fn counted(number: u64, one: &str) -> String {
+    let s = if number == 1 { "" } else { "s" };
+    format!("{number} {one}{s}")
 }
 
 fn finding_json(finding: &BookFinding) -> String {

@@ -75,12 +75,14 @@ pub enum TrustFault {
 impl fmt::Display for TrustError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fault = match self.fault {
-            TrustFault::Duplicate => "a key, name or member for the second time",
+            TrustFault::Duplicate => "a duplicate key, name or group member",
             TrustFault::Key => "a key that cannot be read or is of another type",
             TrustFault::NoLog => "no `log` line",
             TrustFault::NoQuorum => "no `quorum` line; `quorum none` asks for no witness",
             TrustFault::Syntax => "not a `log`, `witness`, `group` or `quorum` line",
-            TrustFault::Threshold => "a threshold that is not between 1 and the members",
+            TrustFault::Threshold => {
+                "a threshold that is not between 1 and the number of group members"
+            }
             TrustFault::TooLong => "too long",
             TrustFault::UnknownName => "a name that no earlier line defines",
         };

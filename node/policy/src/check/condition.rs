@@ -24,7 +24,7 @@ impl<'d> Checker<'d> {
         self.conditions += 1;
         if self.conditions == limits::CONDITIONS + 1 {
             let most = limits::CONDITIONS;
-            let message = format!("a policy is over its limit of {most} conditions");
+            let message = format!("the policy has more than the maximum of {most} conditions");
             self.findings.error(code::CONDITIONS_LIMIT, value, message);
         }
         let what = "a condition";
@@ -68,7 +68,7 @@ impl<'d> Checker<'d> {
     pub(super) fn path(&mut self, value: Value<'d>) -> Option<Path> {
         let text = self.text(value, "a path")?;
         if reads_seen(value) {
-            let message = "only a rule of `deny_if` can read `seen`".into();
+            let message = "`seen` can only be used in a `deny_if` rule".into();
             self.findings.error(code::SEEN, value, message);
             return None;
         }
@@ -86,8 +86,8 @@ impl<'d> Checker<'d> {
                 let star =
                     |step: &_| matches!(step, PathStep::Key { exact, .. } if **exact == *"*");
                 if path.steps.iter().any(star) {
-                    let message = "`*` is a key like any other here";
-                    let help = "every element of an array is `[*]`";
+                    let message = "`*` is a literal key here, not a wildcard";
+                    let help = "write `[*]` to match every element of an array";
                     self.findings
                         .warning(code::WARN_STAR_KEY, value, message, help);
                 }
@@ -97,7 +97,7 @@ impl<'d> Checker<'d> {
                 let part = part::of_path(&text, at, fault);
                 let spot = Spot::within(value, &part);
                 let (path, at) = (shortened(&text), part.start);
-                let message = format!("`{path}` is no path: {fault} (byte {at})");
+                let message = format!("`{path}` is not a valid path: {fault} (byte {at})");
                 let help = match meant(&text).filter(|_| fault == PathFault::Root) {
                     Some(meant) => format!("did you mean `{}`?", shortened(&meant)),
                     None => "paths look like `args.a.b`, `args[\"a.b\"]`, `args.items[0]`, \
@@ -116,7 +116,7 @@ impl<'d> Checker<'d> {
         let operator = Operator::named(&name);
         if operator.is_none() {
             let names = Operator::ALL.map(Operator::name);
-            let message = format!("there is no operator `{}`", shortened(&name));
+            let message = format!("unknown operator `{}`", shortened(&name));
             let help = match nearest(&name, &names).or_else(|| operator_alias(&name)) {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("the operators are {}", list(&names)),
@@ -140,8 +140,11 @@ impl<'d> Checker<'d> {
                 let exact = NumberReading::of(text).exact().is_some();
                 // One that no server can hold is found already.
                 if !exact && !self.findings.has(code::PROFILE, value) {
-                    let message = "servers read this number differently".into();
-                    let help = "integers go to ±(2^53-1), other numbers have 17 digits at most";
+                    let message = "this number is ambiguous: servers may read it as different \
+                                   values"
+                        .into();
+                    let help = "integers must be within ±(2^53-1), and other numbers can have at \
+                                most 17 digits";
                     self.findings
                         .error_with_help(code::NUMBER, value, message, help.into());
                 }
@@ -266,7 +269,7 @@ impl<'d> Checker<'d> {
 
     pub(super) fn are_patterns_within(&mut self, value: Value<'d>) -> bool {
         let (bytes, limit) = (self.regexes.made_bytes(), limits::AUTOMATON_BYTES);
-        let what = "what it takes to compile the policy's patterns, all together,";
+        let what = "the combined compiled size of the policy's patterns";
         self.within(bytes, limit, code::AUTOMATON_LIMIT, value, what)
     }
 
@@ -285,7 +288,7 @@ impl<'d> Checker<'d> {
                 true => GoRegexErrorKind::GroupSyntax,
                 false => error.kind,
             };
-            let message = format!("no pattern, at `{}`: {kind}", shortened(given));
+            let message = format!("invalid pattern at `{}`: {kind}", shortened(given));
             let spot = Spot::within(value, &part);
             match part::help_for(given) {
                 Some(help) => {
@@ -306,7 +309,7 @@ impl<'d> Checker<'d> {
             Err((index, fault)) => {
                 let at = texts.get(index).map_or(value, |(place, _)| *place);
                 self.findings
-                    .error(code::VALUE, at, format!("no address to list: {fault}"));
+                    .error(code::VALUE, at, format!("invalid URL in the list: {fault}"));
                 None
             }
         }
@@ -318,8 +321,11 @@ impl<'d> Checker<'d> {
             Ok(directories) => Some(Predicate::PathIn(directories)),
             Err((index, fault)) => {
                 let at = texts.get(index).map_or(value, |(place, _)| *place);
-                self.findings
-                    .error(code::VALUE, at, format!("no directory to list: {fault}"));
+                self.findings.error(
+                    code::VALUE,
+                    at,
+                    format!("invalid directory in the list: {fault}"),
+                );
                 None
             }
         }

@@ -86,7 +86,7 @@ impl<'d> Checker<'d> {
 
     fn label(&mut self, place: Value<'d>, name: &str) -> Option<String> {
         let fault = format!(
-            "{} is no label: use 1 to {LABEL_BYTES} of `a-z 0-9 _ -`",
+            "{} is not a valid label: use 1 to {LABEL_BYTES} characters from `a-z 0-9 _ -`",
             quoted(name)
         );
         let label = is_label(name).then(|| name.into());
@@ -149,9 +149,9 @@ impl<'d> Checker<'d> {
         self.controls_tools = true;
         let fault = format!("`{name}` requires `ask` in the same rule");
         let time = self.or_error(time, code::ASK, place, &fault)?;
-        let fault = "only a rule of `deny_if` can ask";
+        let fault = "`ask` can only be used in a `deny_if` rule";
         self.or_error(in_deny_if.then_some(()), code::ASK, time, fault)?;
-        let fault = "`ask` is a time from \"1m\" to \"7d\", such as \"4h\"";
+        let fault = "`ask` must be a duration from \"1m\" to \"7d\", such as \"4h\"";
         let seconds = self.or_error(ask_seconds(time), code::ASK, time, fault);
         let people = people.map_or(Some(1), |people| {
             let count = number(people).and_then(|count| u8::try_from(count.as_whole()?).ok());
@@ -188,7 +188,7 @@ impl<'d> Checker<'d> {
         let withholds = action.and_then(|action| self.word(action, "`do`", code::WORD, &actions));
         let find = self.find(find?, value, except)?;
         if matches!(find, Find::Size(_)) && !withholds? {
-            let message = "`size` finds nothing to redact; write `withhold`".into();
+            let message = "a `size` rule cannot redact; use `withhold`".into();
             self.findings.error(code::FIND, action?, message);
         }
         Some(ResultRule {
@@ -272,8 +272,11 @@ impl<'d> Checker<'d> {
         let texts = self.exceptions(list);
         let refuse = |(index, fault): (usize, _)| {
             let place = texts.get(index).map_or(list, |(place, _)| *place);
-            self.findings
-                .error(code::FIND, place, format!("no address to list: {fault}"));
+            self.findings.error(
+                code::FIND,
+                place,
+                format!("invalid URL in the list: {fault}"),
+            );
         };
         AllowedUrls::of(texts.iter().map(|(_, text)| &**text))
             .map_err(refuse)
@@ -284,7 +287,7 @@ impl<'d> Checker<'d> {
         let is_part = |part: &str| {
             !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
         };
-        let fault = "this is no host; write `acme.com` or `*.acme.com`";
+        let fault = "invalid host; write `acme.com` or `*.acme.com`";
         let listed = self.exceptions(list).into_iter();
         let hosts = listed.filter_map(|(place, host)| {
             let mut parts = host.strip_prefix("*.").unwrap_or(&host).split('.');
@@ -312,7 +315,7 @@ impl<'d> Checker<'d> {
                 (labels.len(), LABELS, "labels"),
             ] {
                 if count > most {
-                    let message = format!("an answer would meet more than {most} {what}");
+                    let message = format!("more than {most} {what} would apply to one response");
                     self.findings.error(code::RESULTS_LIMIT, name, message);
                 }
             }

@@ -81,7 +81,7 @@ impl<'d> Checker<'d> {
         let names = self.names(value, "`hide`");
         for (place, name) in &names {
             if **name == *"*" {
-                let message = "`*` is no tool that could be hidden".into();
+                let message = "`hide` does not accept the wildcard `*`".into();
                 let help = "`default: deny` hides every tool that is not listed".into();
                 self.findings
                     .error_with_help(code::STAR, *place, message, help);
@@ -133,13 +133,13 @@ impl<'d> Checker<'d> {
             match Pattern::parse(&name) {
                 Ok(pattern) => {
                     if !pattern.is_known() {
-                        let message = "no method that MCP knows has this name";
+                        let message = "MCP has no method with this name";
                         let full = self.findings.is_full(Severity::Warning);
                         let known = if full { Vec::new() } else { methods::known() };
                         let near = nearest(&name, &known);
                         let help = match near {
                             Some(near) => format!("did you mean `{near}`?"),
-                            None => "methods that nobody knows are denied, whatever is written \
+                            None => "unknown methods are always denied, even if they are listed \
                                      here"
                                 .into(),
                         };
@@ -149,19 +149,19 @@ impl<'d> Checker<'d> {
                     patterns.push(pattern);
                 }
                 Err(PatternFault::Form) => {
-                    let message = format!("`{}` is no method", shortened(&name));
+                    let message = format!("`{}` is not a valid method name", shortened(&name));
                     let help = "write a method such as `resources/read`, or `resources/*`".into();
                     self.findings
                         .error_with_help(code::METHOD, place, message, help);
                 }
                 Err(PatternFault::Passes) => {
                     let message = format!(
-                        "`{}` takes in what this section cannot decide",
+                        "`{}` includes methods that this section does not control",
                         shortened(&name)
                     );
-                    let help = "calls of tools go by `tools` and `hide`; `initialize`, `ping`, \
-                                `server/discover`, `tools/list`, `logging/setLevel` and clients' \
-                                notifications always pass";
+                    let help = "`tools` and `hide` control tool calls; `initialize`, `ping`, \
+                                `server/discover`, `tools/list`, `logging/setLevel` and client \
+                                notifications are always allowed";
                     self.findings
                         .error_with_help(code::METHOD_PASSES, place, message, help.into());
                 }

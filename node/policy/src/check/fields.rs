@@ -98,8 +98,8 @@ impl<'d> Checker<'d> {
     }
 
     pub(super) fn null(&mut self, value: Value<'d>) {
-        let help = "leave the member out instead".into();
-        let message = "`null` means nothing here".into();
+        let help = "omit the field instead".into();
+        let message = "`null` is not allowed here".into();
         self.findings
             .error_with_help(code::NULL, value, message, help);
     }
@@ -109,14 +109,14 @@ impl<'d> Checker<'d> {
         let help = match name {
             "version" => "add `\"version\": \"1\"`",
             "conditions" => "add `\"conditions\": [ {\"path\": …, \"op\": …, \"value\": …} ]`",
-            "path" => "add what it looks at, such as `\"path\": \"args.amount\"`",
-            "op" => "add how it compares, such as `\"op\": \"lte\"`",
-            "counter" => "add a name for what is counted, such as `\"counter\": \"posts\"`",
+            "path" => "add the argument to check, such as `\"path\": \"args.amount\"`",
+            "op" => "add an operator, such as `\"op\": \"lte\"`",
+            "counter" => "add a name for the counter, such as `\"counter\": \"posts\"`",
             "window" => "add `\"window\"`: `minute`, `hour`, `day` or `month`",
             "scope" => "add `\"scope\"`: `grant`, `policy`, `server` or `owner`",
-            "max" => "add what the counter may never pass, such as `\"max\": 20`",
+            "max" => "add the counter's maximum, such as `\"max\": 20`",
             "level" => "add `\"level\"`: `keys`, `commit` or `sealed`",
-            "find" => "add what it looks for, such as `\"find\": \"secrets\"`",
+            "find" => "add a detector, such as `\"find\": \"secrets\"`",
             "do" => "add `\"do\"`: `redact` or `withhold`",
             _ => "add it",
         };
@@ -224,7 +224,11 @@ impl<'d> Checker<'d> {
             return Some(*meaning);
         }
         let names: Vec<&'static str> = words.iter().map(|(word, _)| *word).collect();
-        let message = format!("{what} is {}, not `{}`", list_or(&names), shortened(&given));
+        let message = format!(
+            "{what} must be {}, not `{}`",
+            list_or(&names),
+            shortened(&given)
+        );
         let near = nearest(&given, &names).or_else(|| word_alias(&given));
         match near.filter(|near| names.contains(near)) {
             Some(near) => {

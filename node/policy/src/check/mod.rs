@@ -89,7 +89,7 @@ fn profile<'d>(json: &'d Json, checker: &mut Checker<'d>) {
                 }
                 None => String::new(),
             };
-            help += "remove one of the two: servers differ over which one counts";
+            help += "remove one of the two: JSON parsers disagree about which one applies";
             let code = code::DUPLICATE_KEY;
             checker.findings.error_with_help(code, value, message, help);
         } else {

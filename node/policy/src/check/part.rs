@@ -78,15 +78,17 @@ pub(super) fn is_look(part: &str) -> bool {
 /// What to write instead, for what other engines have.
 pub(super) fn help_for(part: &str) -> Option<&'static str> {
     if is_look(part) {
-        return Some("say it with a second condition on the same path: `regex` or `not_regex`");
+        return Some("use a second condition on the same path instead: `regex` or `not_regex`");
     }
     let mut chars = part.chars();
     match (chars.next(), chars.next()) {
         (Some('\\'), Some('Z')) => Some("the end of the text is `\\z`, or `$`"),
-        (Some('\\'), Some('1'..='9')) => Some("there are no back-references: write both parts out"),
-        (Some('\\'), Some('k')) => Some("there are no back-references: write both parts out"),
-        (Some('\\'), Some('u')) => Some("a character by its number is `\\x{e9}`"),
-        (Some('\\'), Some('C')) => Some("any character is `(?s:.)`"),
+        (Some('\\'), Some('1'..='9')) => {
+            Some("back-references are not supported; write both parts out")
+        }
+        (Some('\\'), Some('k')) => Some("back-references are not supported; write both parts out"),
+        (Some('\\'), Some('u')) => Some("write a code point as `\\x{e9}`"),
+        (Some('\\'), Some('C')) => Some("write `(?s:.)` to match any character"),
         (Some('('), Some('?')) => Some("groups are `(…)`, `(?:…)`, `(?P<name>…)` and `(?i:…)`"),
         (Some(_) | None, _) => None,
     }

@@ -38,8 +38,8 @@ impl<'d> Checker<'d> {
         };
         for (member, name) in [(deny, "deny"), (only, "only")] {
             if let Some(member) = member.filter(|_| is_star) {
-                let message = format!("`{name}` cannot stand under `*`");
-                let help = "write it under each tool that it is for".into();
+                let message = format!("`{name}` cannot be used under `*`");
+                let help = "add it to each tool that it applies to".into();
                 self.findings
                     .error_with_help(code::STAR, member, message, help);
             }
@@ -76,7 +76,10 @@ impl<'d> Checker<'d> {
         for element in self.list(value, what) {
             self.rules += 1;
             if self.rules == limits::RULES + 1 {
-                let message = format!("a policy is over its limit of {} rules", limits::RULES);
+                let message = format!(
+                    "the policy has more than the maximum of {} rules",
+                    limits::RULES
+                );
                 self.findings.error(code::RULES_LIMIT, element, message);
             }
             let what = "a rule";
@@ -140,7 +143,7 @@ impl<'d> Checker<'d> {
         let scope = scope.and_then(|s| self.word(s, "`scope`", code::SCOPE, &scopes));
         let max = max.and_then(|max| self.whole(max, "`max`", 0));
         if let (Some(_), Some(from)) = (increment, from) {
-            let message = "a limit has `increment` or `increment_from`, not both".into();
+            let message = "a limit can have `increment` or `increment_from`, but not both".into();
             self.findings.error(code::TWO_INCREMENTS, from, message);
         }
         let amount = match (increment, from) {
@@ -162,7 +165,7 @@ impl<'d> Checker<'d> {
     fn amount_path(&mut self, value: Value<'d>) -> Option<Amount> {
         let path = self.path(value)?;
         if path.has_every() {
-            let message = "`increment_from` reads one number, so it has no `[*]`".into();
+            let message = "`increment_from` reads one number, so it cannot contain `[*]`".into();
             self.findings
                 .error(code::EVERY_IN_INCREMENT, value, message);
             return None;
@@ -201,7 +204,7 @@ impl<'d> Checker<'d> {
             let inherited = if is_star { &[][..] } else { star_limits };
             if inherited.len() + tool.limits.len() > limits::LIMITS_PER_CALL {
                 let most = limits::LIMITS_PER_CALL;
-                let message = format!("a call would meet more than {most} limits");
+                let message = format!("more than {most} limits would apply to one call");
                 self.findings.error(code::LIMITS_LIMIT, *rules, message);
             }
             let mut seen: BTreeMap<(&str, Window, Scope), bool> = inherited

@@ -66,12 +66,12 @@ pub(super) fn finding(text: &str, error: ParseError) -> Finding {
         span,
         message,
         help,
-    } = StopPosition {
-        text,
-        at,
-        open: &open,
-    }
-    .fault(error.kind);
+    } = yaml(text)
+        .filter(|_| code == code::SYNTAX)
+        .unwrap_or_else(|| {
+            let open = &open;
+            StopPosition { text, at, open }.fault(error.kind)
+        });
     let (line, column) = line_and_column(text, span.start);
     let (end_line, end_column) = line_and_column(text, span.end);
     Finding {
@@ -85,6 +85,30 @@ pub(super) fn finding(text: &str, error: ParseError) -> Finding {
         message,
         help,
     }
+}
+
+/// The problem of a text whose first line, after comments, can only be YAML: `---` or `key:`.
+fn yaml(text: &str) -> Option<SyntaxProblem> {
+    let mut rest = text.trim_start();
+    while rest.starts_with('#') {
+        rest = rest.split_once('\n')?.1.trim_start();
+    }
+    let line = rest.lines().next()?.trim_end();
+    let is_key = |key: &str| {
+        key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '$')
+            && key
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || matches!(c, '$' | '_' | '-'))
+    };
+    let is_mapping = line
+        .split_once(':')
+        .is_some_and(|(key, value)| is_key(key) && (value.is_empty() || value.starts_with(' ')));
+    let start = text.len() - rest.len();
+    (is_mapping || line.starts_with("---") || line.starts_with("%YAML")).then(|| {
+        let message = "this looks like YAML, but a policy must be JSON";
+        SyntaxProblem::new(start..start + line.len(), message)
+            .help("convert the file to JSON, for example with `yq -o json`")
+    })
 }
 
 /// An array or object that is not closed yet.
@@ -175,9 +199,8 @@ impl<'t> StopPosition<'t> {
             ParseErrorKind::Profile(kind) => {
                 let fault = SyntaxProblem::new(self.char(), kind.to_string());
                 match kind {
-                    ProfileErrorKind::DocumentBytes { .. } => {
-                        fault.help("make several policies of it: each grant names its own")
-                    }
+                    ProfileErrorKind::DocumentBytes { .. } => fault
+                        .help("split it into several policies; each grant can use a different one"),
                     ProfileErrorKind::LoneSurrogate => SyntaxProblem {
                         // The whole escape, `\ud83d`.
                         span: self.at..(self.at + 6).min(self.text.len()),
@@ -254,7 +277,7 @@ impl<'t> StopPosition<'t> {
         let start = self.string_start(end).unwrap_or(end);
         let message = "the string that begins here is not closed on its line";
         SyntaxProblem::new(start..end, message)
-            .help("put a `\"` at its end; a line break inside a text is written `\\n`")
+            .help("add the closing `\"`; write a line break inside a string as `\\n`")
     }
 
     fn control(&self) -> SyntaxProblem {
@@ -266,7 +289,7 @@ impl<'t> StopPosition<'t> {
             Some(c) => {
                 let code = u32::from(c);
                 SyntaxProblem::new(self.char(), "a control character in a string")
-                    .help(format!("write it as `\\u{code:04x}`, or take it out"))
+                    .help(format!("write it as `\\u{code:04x}`, or remove it"))
             }
             None => self.unclosed_string(self.at),
         }
@@ -276,20 +299,18 @@ impl<'t> StopPosition<'t> {
         let second = self.rest().chars().nth(1);
         let length = 1 + second.map_or(0, char::len_utf8);
         let given = self.rest().get(..length).unwrap_or_default();
-        let message = format!("`{}` is no escape of JSON", shortened(given));
+        let message = format!("`{}` is not a valid JSON escape", shortened(given));
         let fault = SyntaxProblem::new(self.at..self.at + length, message);
         match second {
             Some('u') => fault.help("`\\u` needs four hexadecimal digits, such as `\\u00e9`"),
             Some('\'') => fault.help("`'` needs no backslash"),
-            Some(_) | None => {
-                fault.help("a backslash in a text or pattern is written twice: `\\\\`")
-            }
+            Some(_) | None => fault.help("write a backslash in a string or pattern as `\\\\`"),
         }
     }
 
     fn number(&self) -> SyntaxProblem {
         let word = self.word();
-        let message = format!("{} is not a number as JSON writes it", quoted(word));
+        let message = format!("{} is not a valid JSON number", quoted(word));
         let fault = SyntaxProblem::new(self.word_span(), message);
         let digits = word.trim_start_matches('-');
         if digits.starts_with("0x") || digits.starts_with("0X") {
@@ -300,7 +321,7 @@ impl<'t> StopPosition<'t> {
         }
         let second = digits.chars().nth(1);
         if digits.starts_with('0') && second.is_some_and(|c| c.is_ascii_digit()) {
-            return fault.help("take out the zeros that it begins with");
+            return fault.help("remove the leading zeros");
         }
         fault.help("numbers look like `100`, `-1`, `0.5` or `1e3`")
     }
@@ -318,12 +339,13 @@ impl<'t> StopPosition<'t> {
             Some(c @ ('}' | ']')) => {
                 let message = format!("`{c}` closes nothing: the policy ended before it");
                 SyntaxProblem::new(self.char(), message)
-                    .help("take it out, or look for one too many above")
+                    .help("remove it, or look for an extra closing bracket above")
             }
-            Some(_) | None => {
-                SyntaxProblem::new(self.word_span(), "something follows the end of the policy")
-                    .help("nothing may stand behind the last `}`")
-            }
+            Some(_) | None => SyntaxProblem::new(
+                self.word_span(),
+                "unexpected text after the end of the policy",
+            )
+            .help("remove everything after the last `}`"),
         }
     }
 
@@ -334,7 +356,7 @@ impl<'t> StopPosition<'t> {
         }
         let line = rest.lines().next().unwrap_or_default();
         let fault = SyntaxProblem::new(self.at..self.at + line.len(), "JSON has no comments");
-        Some(fault.help("say it in `description`, or leave it out"))
+        Some(fault.help("remove the comment, or move it to `description`"))
     }
 
     fn expected(&self, expected: Expected) -> SyntaxProblem {
@@ -344,21 +366,21 @@ impl<'t> StopPosition<'t> {
         let trailing = self.before().filter(|(_, c)| *c == ',');
         if let (Some((comma, _)), '}' | ']') = (trailing, here) {
             let message = format!("a comma before the closing `{here}`");
-            return SyntaxProblem::new(comma..comma + 1, message).help("take the comma out");
+            return SyntaxProblem::new(comma..comma + 1, message).help("remove the comma");
         }
         if let Some(fault) = self.comment() {
             return fault;
         }
         match here {
             '\'' | '\u{2018}' | '\u{2019}' | '\u{201c}' | '\u{201d}' | '`' => {
-                let message = format!("`{here}` is no quote of JSON");
+                let message = format!("`{here}` is not a valid quote in JSON");
                 return SyntaxProblem::new(self.char(), message)
-                    .help("write texts in double quotes, `\"`");
+                    .help("put strings in double quotes, `\"`");
             }
             '}' | ']' if self.closes_another(here) => return self.wrong_bracket(here),
             ',' if expected == Expected::Value || expected == Expected::Key => {
                 let message = "a comma with nothing before it";
-                return SyntaxProblem::new(self.char(), message).help("take the comma out");
+                return SyntaxProblem::new(self.char(), message).help("remove the comma");
             }
             _ => {}
         }
@@ -374,7 +396,7 @@ impl<'t> StopPosition<'t> {
         let end = self.text.trim_end().len();
         match self.open.last() {
             None => SyntaxProblem::new(0..0, "the file is empty; a policy is one JSON object")
-                .help("the shortest is `{\"version\": \"1\"}`, which denies everything"),
+                .help("the shortest policy is `{\"version\": \"1\"}`, which denies everything"),
             Some(open) => {
                 let (bracket, closing) = if open.is_object {
                     ("{", "}")
@@ -385,8 +407,9 @@ impl<'t> StopPosition<'t> {
                     "the text ends before the `{bracket}` of line {} is closed",
                     self.line_of(open.at)
                 );
-                SyntaxProblem::new(end..end, message)
-                    .help(format!("add `{closing}`, or what is missing"))
+                SyntaxProblem::new(end..end, message).help(format!(
+                    "add `{closing}`, and anything else that is missing"
+                ))
             }
         }
     }
@@ -412,7 +435,7 @@ impl<'t> StopPosition<'t> {
 
     fn no_colon(&self, here: char) -> SyntaxProblem {
         if here == '=' {
-            let fault = SyntaxProblem::new(self.char(), "`=` where `:` must stand");
+            let fault = SyntaxProblem::new(self.char(), "expected `:`, not `=`");
             return fault.help("write `\"key\": value`");
         }
         if matches!(here, ',' | '}' | ']') {
@@ -425,7 +448,7 @@ impl<'t> StopPosition<'t> {
     fn no_comma(&self, expected: Expected, here: char) -> SyntaxProblem {
         let what = match expected {
             Expected::CommaOrBracket => "element",
-            Expected::Colon | Expected::CommaOrBrace | Expected::Key | Expected::Value => "member",
+            Expected::Colon | Expected::CommaOrBrace | Expected::Key | Expected::Value => "field",
         };
         if matches!(here, '"' | '{' | '[' | '-') || here.is_alphanumeric() {
             let line = self.before().map_or(1, |(at, _)| self.line_of(at));
@@ -433,9 +456,7 @@ impl<'t> StopPosition<'t> {
                 self.char(),
                 format!("a comma is missing before this {what}"),
             );
-            return fault.help(format!(
-                "put it at the end of the {what} before, on line {line}"
-            ));
+            return fault.help(format!("add it after the previous {what}, on line {line}"));
         }
         let message = format!("{expected}, not {}", quoted(self.word_or_char()));
         SyntaxProblem::new(self.char(), format!("expected {message}"))
@@ -466,7 +487,7 @@ impl<'t> StopPosition<'t> {
         let same = |name: &str| word.eq_ignore_ascii_case(name);
         let fault = SyntaxProblem::new(
             self.word_span(),
-            format!("{} is no value of JSON", quoted(word)),
+            format!("{} is not a valid JSON value", quoted(word)),
         );
         if same("true") || same("yes") || same("on") {
             return fault.help("did you mean `true`?");
@@ -475,21 +496,21 @@ impl<'t> StopPosition<'t> {
             return fault.help("did you mean `false`?");
         }
         if same("none") || same("null") || same("nil") || same("undefined") {
-            return fault.help("leave the member out: a policy has no `null`");
+            return fault.help("omit the field: policies do not allow `null`");
         }
         let unsigned = word.trim_start_matches(['-', '+']);
         if ["nan", "inf", "infinity"]
             .iter()
             .any(|name| unsigned.eq_ignore_ascii_case(name))
         {
-            return fault.help("write the number that is meant");
+            return fault.help("write a finite number");
         }
         let digits = unsigned.trim_start_matches('.');
         if digits.starts_with(|c: char| c.is_ascii_digit()) {
             return fault.help("numbers look like `100`, `-1`, `0.5` or `1e3`, without `+`");
         }
         if here.is_alphabetic() || matches!(here, '_' | '$' | '*' | '/') {
-            let fault = SyntaxProblem::new(self.word_span(), "a text without quotes");
+            let fault = SyntaxProblem::new(self.word_span(), "a string without quotes");
             return fault.help(format!("write `\"{}\"`", shortened(word)));
         }
         let message = format!("expected a value, not {}", quoted(self.word_or_char()));

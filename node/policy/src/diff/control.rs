@@ -67,7 +67,7 @@ impl Changes {
                 add(
                     Direction::Neutral,
                     [Some(index), Some(other)],
-                    "changes: another message",
+                    "changes: a different message",
                 );
             }
             redactions.extend(redacts(one).then_some(other));
@@ -92,7 +92,11 @@ impl Changes {
             );
         }
         if !redactions.is_sorted() {
-            add(Direction::Changes, [None, None], "redacts in another order");
+            add(
+                Direction::Changes,
+                [None, None],
+                "redacts in a different order",
+            );
         }
     }
 }
@@ -140,13 +144,19 @@ pub(super) fn compare_ask(one: Value<'_>, two: Value<'_>) -> Option<(Direction, 
     };
     match (one.get("ask"), two.get("ask")) {
         (None, None) => None,
-        (None, Some(_)) => Some((Direction::Loosens, "a person may let a call pass".into())),
-        (Some(_), None) => Some((Direction::Tightens, "nobody is asked any more".into())),
+        (None, Some(_)) => Some((
+            Direction::Loosens,
+            "an approver can now allow the call".into(),
+        )),
+        (Some(_), None) => Some((
+            Direction::Tightens,
+            "the call can no longer be approved".into(),
+        )),
         (Some(old), Some(new)) => {
             let (before, after) = (people(one), people(two));
             let time = stricter_if_greater(ask_seconds(old).cmp(&ask_seconds(new)));
             let text = format!(
-                "asks {after} within {}, not {before} within {}",
+                "required approvals: {after} within {}, was {before} within {}",
                 new.raw(),
                 old.raw()
             );

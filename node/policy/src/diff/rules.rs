@@ -145,7 +145,7 @@ pub(super) fn compare_rules(
         add(Direction::Tightens, (None, Some(*index)), text);
     }
     if !in_order {
-        let text = format!("the order of `{name}` changes: another rule may be the one named");
+        let text = format!("the order of `{name}` changes: a denial may name a different rule");
         add(Direction::Neutral, (None, None), text);
     }
     changes
@@ -205,10 +205,10 @@ fn compare_rule(step: RuleStep, one: Value<'_>, two: Value<'_>) -> (Direction, S
         told.push(text);
     }
     if one.get("on_deny").map(digest) != two.get("on_deny").map(digest) {
-        told.push("another message".into());
+        told.push("a different message".into());
     }
     if !in_order {
-        told.push("another order of conditions".into());
+        told.push("a different order of conditions".into());
     }
     (direction, told.join("; "))
 }
@@ -304,7 +304,7 @@ pub(super) fn compare_limits(
         add(Direction::Tightens, (None, Some(*index)), text);
     }
     if !in_order {
-        let text = "the order of `limits` changes: another limit may be the one named".into();
+        let text = "the order of `limits` changes: a denial may name a different limit".into();
         add(Direction::Neutral, (None, None), text);
     }
     changes
@@ -356,10 +356,10 @@ fn compare_limit(one: Value<'_>, two: Value<'_>) -> (Direction, String) {
         ));
     }
     if one.get("on_deny").map(digest) != two.get("on_deny").map(digest) {
-        told.push("another message".into());
+        told.push("a different message".into());
     }
     if told.is_empty() {
-        told.push("written otherwise".into());
+        told.push("written differently".into());
     }
     (direction, told.join("; "))
 }
@@ -369,7 +369,7 @@ fn limit_text(limit: Value<'_>) -> String {
     let counter = shortened(&text("counter"));
     let max = limit.get("max").map_or("", Value::raw);
     format!(
-        "`{counter}` a {}, by {}, at most {max}",
+        "`{counter}` per {}, by {}, at most {max}",
         text("window"),
         text("scope")
     )

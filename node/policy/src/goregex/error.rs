@@ -29,16 +29,16 @@ pub enum GoRegexErrorKind {
     #[error("the class is not closed; add `]`, or write `\\[` for a bracket")]
     ClassUnclosed,
     /// `(?:…)` nested deeper than the engine's stack is made for, though Go would take it.
-    #[error("groups that repeat or choose nest over {max} deep; flatten the pattern")]
+    #[error("repetitions or alternations nest more than {max} deep; flatten the pattern")]
     DepthLimit {
         /// How deep they may nest.
         max: u32,
     },
     /// `\C`, `\Z`, `\1`, `\x4`: a backslash before what Go gives no meaning.
-    #[error("not an escape of Go's syntax; write `\\\\` for a backslash")]
+    #[error("invalid escape in Go's regex syntax; write `\\\\` for a backslash")]
     EscapeUnknown,
     /// `(?=a)`, `(?x)`, `(?>a)`: what Go's syntax does not have.
-    #[error("not a group of Go's syntax, which has no look-around and only the flags `imsU`")]
+    #[error("invalid group: Go's regex syntax has no look-around and only the flags `imsU`")]
     GroupSyntax,
     /// More than Go's 1,000 levels.
     #[error("the pattern nests over {max} deep; flatten it")]
@@ -50,7 +50,7 @@ pub enum GoRegexErrorKind {
     #[error("the group is not closed; add `)`, or write `\\(` for a parenthesis")]
     ParenUnclosed,
     /// `a)`: the end of no group.
-    #[error("this closes no group; write `\\)` for a parenthesis")]
+    #[error("unmatched `)`; write `\\)` for a literal parenthesis")]
     ParenUnexpected,
     /// A pattern longer than the limit.
     #[error("the pattern is over {max} bytes long; split the rule in two")]
@@ -59,7 +59,10 @@ pub enum GoRegexErrorKind {
         max: usize,
     },
     /// `a{1001}`, `a{2,1}`, `(a{100}){11}`.
-    #[error("a count, also multiplied with those around it, is at most {max}, and min before max")]
+    #[error(
+        "invalid repeat count: nested counts must multiply to at most {max}, and min must not \
+         exceed max"
+    )]
     RepeatCount {
         /// The highest count, and the highest product of nested counts.
         max: u32,
@@ -77,7 +80,7 @@ pub enum GoRegexErrorKind {
         max: usize,
     },
     /// `^\x{D800}`: half of a UTF-16 pair, which no text has, with `^`, though Go would take it.
-    #[error("half of a surrogate pair, which is in no text; write the character it is half of")]
+    #[error("an unpaired surrogate never matches; write the whole character")]
     SurrogateAlone,
     /// A backslash at the end.
     #[error("a backslash at the end of the pattern; write `\\\\` for a backslash")]

@@ -54,18 +54,18 @@ pub(crate) enum PlaceFault {
     Character,
     #[error("an encoded or disguised dot or slash in the path")]
     Disguised,
-    #[error("a fragment or query, which is not judged")]
+    #[error("a fragment or query, which `url_in` does not compare")]
     Extra,
     #[error(
         "a host that parsers read differently: write it in ASCII (`xn--…`), an IP address in its \
          usual form"
     )]
     Host,
-    #[error("no absolute address such as `https://docs.example.com/`")]
+    #[error("not an absolute URL such as `https://docs.example.com/`")]
     NotAbsolute,
     #[error("a scheme other than http, https, ws, wss or ftp")]
     Scheme,
-    #[error("`*` elsewhere than as `*.` before the host's name")]
+    #[error("`*` is only allowed as `*.` before the host name")]
     Star,
     #[error("a user name or password")]
     User,

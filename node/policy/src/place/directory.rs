@@ -21,7 +21,7 @@ struct AllowedDirectory {
 /// Why a text names no directory that can be listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum DirectoryFault {
-    #[error("white space at an end, a control character or a backslash")]
+    #[error("leading or trailing white space, a control character or a backslash")]
     Character,
     #[error("an encoded or disguised dot or slash")]
     Disguised,
@@ -29,9 +29,9 @@ pub(crate) enum DirectoryFault {
     Empty,
     #[error("`..`")]
     Parent,
-    #[error("a beginning of `~`, `//`, a drive letter or a scheme")]
+    #[error("it begins with `~`, `//`, a drive letter or a scheme")]
     Start,
-    #[error("longer than a path can be")]
+    #[error("the path is too long")]
     TooLong,
 }
 

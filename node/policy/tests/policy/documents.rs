@@ -422,3 +422,22 @@ proptest! {
         assert!(read(&text).is_err() || serde_json::from_str::<serde_json::Value>(&text).is_ok());
     }
 }
+
+#[test]
+fn yaml_is_told_that_a_policy_must_be_json() {
+    for (text, yaml_line) in [
+        ("version: \"1\"\ntools: {}\n", Some(1)),
+        ("tools:\r\n  t: {}\r\n", Some(1)),
+        ("---\nversion: \"1\"\n", Some(1)),
+        ("# für Zahlungen\n\ndefault: deny", Some(3)),
+        ("# a comment\n{\"version\": \"1\"}", None),
+        ("# only a comment", None),
+        ("{version: \"1\"}", None),
+        ("https://example.com/policy.json", None),
+    ] {
+        let found = &tollbook_policy::check(text).unwrap_err()[0];
+        let is_yaml = found.message.contains("YAML, but a policy must be JSON");
+        assert_eq!(found.code, "TB-POL-001", "{text}");
+        assert_eq!(is_yaml.then_some(found.line), yaml_line, "{text}");
+    }
+}

@@ -92,7 +92,7 @@ fn holds(text: &str) -> usize {
                 .next()
                 .unwrap_or_default();
             if pointer.starts_with(&format!("{rule}/")) {
-                let at_most = found.message.contains("at most what it cannot judge");
+                let at_most = found.message.contains("only calls that it cannot evaluate");
                 assert!(at_most, "{}", what());
                 assert_eq!(denied.reason, Some("indeterminate"), "{}", what());
             }

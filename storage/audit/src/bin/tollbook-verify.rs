@@ -20,56 +20,62 @@ use tollbook_audit::verify::Depth;
 const USAGE: u8 = 2;
 
 const HELP: &str = "\
-Verifies a tollbook audit log offline.
+Verify a Tollbook audit log offline.
 
-Usage: tollbook-verify DIR [--trust FILE] [--known NOTE] [--chain] [--strict] [--json] [--jobs N]
-                       [--from INDEX] [--to INDEX] [--seen LOG:INDEX:FRAME]
+Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--strict] [--json]
+                       [--jobs N] [--from INDEX] [--to INDEX] [--seen LOG:INDEX:FRAME]
        tollbook-verify report DIR [--grant G] [--from T] [--to T] [--format F] [--trust FILE]
-                       [--known NOTE]
-       tollbook-verify export DIR OUT [--grant G] [--from T] [--to T] [--trust FILE] [--known NOTE]
+                       [--known CHECKPOINT]
+       tollbook-verify export DIR OUT [--grant G] [--from T] [--to T] [--trust FILE]
+                       [--known CHECKPOINT]
        tollbook-verify prove DIR --call ID | --index N
-       tollbook-verify consistency DIR [NOTE]
-       tollbook-verify check-proof FILE --trust FILE [--known NOTE]
+       tollbook-verify consistency DIR [CHECKPOINT]
+       tollbook-verify check-proof FILE --trust FILE [--known CHECKPOINT]
        tollbook-verify check-disclosure FILE --trust FILE --value JSON | --value-file FILE
-       tollbook-verify witness REQUEST --trust FILE --key FILE --kept NOTE
+       tollbook-verify witness REQUEST --trust FILE --key FILE --kept CHECKPOINT
        tollbook-verify witness --new NAME --key FILE
-       tollbook-verify attach DIR NOTE [--trust FILE]
+       tollbook-verify attach DIR CHECKPOINT [--trust FILE]
 
-  DIR           a node's directory or its log/; read only, copies are fine
-  --trust FILE  whose keys count (C2SP tlog-policy); default: DIR/trust.policy
-  --known NOTE  a signed checkpoint that you kept; the log must continue it
-  --chain       check the chain of frames only: fast, proves nothing about signatures
-  --strict      exit 4 for exceptions too
-  --json        one JSON object in place of lines
-  --jobs N      threads; default: one for each core
-  --from INDEX  only the segment that holds this record and what follows, by the log's tiles
-  --to INDEX    nothing after the segment with the first checkpoint that counts
-                and covers this record
+  DIR           a node's data directory or its log/, or a copy; only `attach` writes to it
+  --trust FILE  the trusted keys (C2SP tlog-policy); default: DIR/trust.policy
+  --known CHECKPOINT
+                a signed checkpoint that you saved earlier; the log must extend it
+  --chain       check only the hash chain: fast, but does not tie the records to a signature
+  --strict      also exit with 4 if the result is `exceptions` (valid, with warnings)
+  --json        print one JSON object instead of text
+  --jobs N      number of threads; default: one per core
+  --from INDEX  start at the segment that contains this record
+  --to INDEX    stop after the segment with the first trusted checkpoint that covers this record
   --seen LOG:INDEX:FRAME
-                what an answer told a client of its record; the log must have it there
-  -h, --help    this text
-  -V, --version
+                a record position from a response to a client; the log must have the record there
+  -h, --help    print this help
+  -V, --version print the version
 
-report: who did what, with the verdict on top. A directory of this name is `./report`.
-export: the new folder OUT with the log, the report, and how to verify them elsewhere.
-  --grant G     of one grant only, by its id or label
-  --from T      since how long ago, as 30d, a date, or an instant: 2026-04-01T12:00:00+02:00
-  --to T        the same; a date counts to its end
+report: print the verification result and who did what. To verify a directory named `report`,
+write `./report`.
+export: create the directory OUT with the whole log, the report and instructions to verify them.
+--grant, --from and --to filter only the report: OUT still contains the records of all grants.
+  --grant G     report on one grant, by ID or label
+  --from T      start of the report: a duration such as 30d, a date, or 2026-04-01T12:00:00+02:00
+  --to T        end of the report, in the same forms; a date includes the whole day
   --format F    text, csv, json or html; default: text
 
-prove: one record for somebody who has no copy of the log: the intent of a call, or by its index.
-consistency: that the log goes on from a checkpoint NOTE that somebody kept; without one, what a
-new witness is asked.
-check-proof: checks what these two printed, with the log nowhere near, and prints the record. With
---known: that the log goes on from that checkpoint. `--proof FILE` is the same.
-check-disclosure: that a call had this value, by what `tollbook audit disclose` printed.
+prove: print an inclusion proof for one record: the intent of a call, or the record at an index.
+consistency: print a proof that the log extends CHECKPOINT; without one, the first request for a
+new witness.
+check-proof: verify either kind of proof without the log, and print the record. With --known,
+verify that the log extends that checkpoint. `--proof FILE` does the same.
+check-disclosure: verify that a call had this value, using the output of `tollbook audit disclose`.
 
-witness: cosigns the checkpoint of a REQUEST (`consistency`) if the log only grew since the one in
-NOTE, keeps the new one there, and prints it with your line.
-  --new NAME    makes your key in a new file, and prints the line that trust files name it by
-attach: puts what a witness signed beside the log's own signatures.
+witness: cosign the checkpoint in REQUEST (from `consistency`) if it extends the one in the --kept
+file, save the new checkpoint there, and print it with your signature.
+  --new NAME    create your key in a new file, and print its line for trust files
+attach: add a witness's signature to the log's checkpoint.
 
-Exit: 0 valid or exceptions, 2 usage, 3 tampered or diverged, 4 incomplete or unreadable.
+Example:
+  tollbook-verify evidence --trust my-trust.policy --known my-earlier-checkpoint
+
+Exit codes: 0 valid or exceptions, 2 usage, 3 tampered or diverged, 4 incomplete or unreadable.
 ";
 
 /// What the command line asks for.
@@ -203,7 +209,7 @@ fn answer_proof(asked: ProofTask) -> ExitCode {
             let note = dir::read_cosigned(&note);
             match note.and_then(|note| dir::attach(&dir, &note, &trust)) {
                 Ok(size) => said(&format!(
-                    "the checkpoint of {size} records has the witness's signature"
+                    "attached the witness's signature to the checkpoint of size {size}"
                 )),
                 Err(error) => failed(&error, 4),
             }
@@ -291,7 +297,7 @@ fn finish(to: &mut impl Write, text: &str, code: u8) -> ExitCode {
 fn code_of(written: io::Result<()>, code: u8) -> ExitCode {
     match written {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            let said = writeln!(io::stderr(), "not written to its end: {error}");
+            let said = writeln!(io::stderr(), "cannot write the complete output: {error}");
             // Where nothing can be said, the code alone says it.
             said.unwrap_or_default();
             ExitCode::from(4)
@@ -367,14 +373,15 @@ impl ProofOptions {
         let (first, second) = (paths.next(), paths.next());
         let takes_two = matches!(command, "attach" | "consistency");
         if paths.next().is_some() || (second.is_some() && !takes_two) {
-            return Err(format!("`{command}` wants no more files than that").into());
+            return Err(format!("too many arguments for `{command}`").into());
         }
-        let first = first.ok_or_else(|| format!("`{command}` wants a directory or a file"))?;
+        let first = first.ok_or_else(|| format!("`{command}` needs a directory or a file"))?;
         let trust = self.trust;
-        let given = || format!("`{command}` wants `--trust FILE`: whose keys count");
+        let given =
+            || format!("`{command}` needs `--trust FILE`, the file that lists the trusted keys");
         Ok(match command {
             "attach" => ProofTask::Attach {
-                note: second.ok_or("`attach` wants what the witness signed")?,
+                note: second.ok_or("`attach` needs the checkpoint that the witness signed")?,
                 trust: trust.unwrap_or_else(|| dir::trust_beside(&first)),
                 dir: first,
             },
@@ -384,7 +391,9 @@ impl ProofOptions {
                 value: match (self.value, self.value_file) {
                     (Some(text), None) => Disclosed::Text(text),
                     (None, Some(path)) => Disclosed::File(path),
-                    (_, _) => return Err("a disclosure wants `--value` or `--value-file`".into()),
+                    (_, _) => {
+                        return Err("`check-disclosure` needs `--value` or `--value-file`".into());
+                    }
                 },
             },
             "check-proof" => ProofTask::Check {
@@ -401,7 +410,7 @@ impl ProofOptions {
                 wanted: match (self.call, self.index) {
                     (Some(call), None) => dir::RecordToProve::Call(call),
                     (None, Some(index)) => dir::RecordToProve::Index(index),
-                    (_, _) => return Err("`prove` wants `--call ID` or `--index N`".into()),
+                    (_, _) => return Err("`prove` needs `--call ID` or `--index N`".into()),
                 },
             },
         })
@@ -447,9 +456,11 @@ fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
             trust,
             known: options.known,
         })),
-        (None, Some(_), None) => Err("a proof wants `--trust FILE`: whose keys count".into()),
-        (Some(_), Some(_), _) => Err("a directory or a proof, not both".into()),
-        (None, None, _) => Err("which directory?".into()),
+        (None, Some(_), None) => Err(
+            "checking a proof needs `--trust FILE`, the file that lists the trusted keys".into(),
+        ),
+        (Some(_), Some(_), _) => Err("give a directory or a proof, not both".into()),
+        (None, None, _) => Err("give the directory to verify".into()),
     }
 }
 
@@ -474,7 +485,7 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
     let wanted = EvidenceQuery::new(grant.as_deref(), from.as_deref(), to.as_deref());
     let wanted = wanted.map_err(|error| error.to_string())?;
     let format = Format::parse(format.as_deref().unwrap_or("text"));
-    let format = format.ok_or("`--format` is text, csv, json or html")?;
+    let format = format.ok_or("`--format` must be text, csv, json or html")?;
     match (dir, out) {
         (Some(dir), None) if is_report => Ok(Task::Report {
             dir,
@@ -488,8 +499,8 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
             wanted,
             options,
         }),
-        (_, _) if is_report => Err("`report` wants one directory".into()),
-        (_, _) => Err("`export` wants the log's directory and a new one".into()),
+        (_, _) if is_report => Err("`report` needs exactly one directory".into()),
+        (_, _) => Err("`export` needs the audit log's directory and a new output directory".into()),
     }
 }
 
@@ -519,14 +530,14 @@ fn parse_witness(mut args: Parser) -> Result<Task, lexopt::Error> {
                 key,
             }))
         }
-        _ => Err("`witness` wants a request, `--trust`, `--key` and `--kept`; or `--new`".into()),
+        _ => Err("`witness` needs a request, `--trust`, `--key` and `--kept`; or `--new`".into()),
     }
 }
 
 /// Two of what there is one of is a mistake.
 fn once<T: From<V>, V>(place: &mut Option<T>, value: V) -> Result<(), lexopt::Error> {
     match place.replace(value.into()) {
-        Some(_) => Err("each option once, and no more directories than that".into()),
+        Some(_) => Err("an option is repeated, or there are too many directories".into()),
         None => Ok(()),
     }
 }

@@ -66,7 +66,7 @@ impl fmt::Display for CheckedProof {
             ),
             Self::Growth { old, checkpoint } => write!(
                 f,
-                "valid: the {} records of {} begin with the {old} that you knew",
+                "valid: the log of size {} of {} extends your known checkpoint of size {old}",
                 checkpoint.size, checkpoint.origin
             ),
             Self::Record {
@@ -104,7 +104,7 @@ impl fmt::Display for CheckError {
             Self::Disclosure(error) => error.fmt(f),
             Self::Read { path, .. } => write!(f, "`{}` cannot be read", path.display()),
             Self::Proof(error) => error.fmt(f),
-            Self::Trust(_) => f.write_str("the trust file is wrong"),
+            Self::Trust(_) => f.write_str("the trust file is invalid"),
         }
     }
 }

@@ -45,11 +45,11 @@ pub enum ProveError {
 impl fmt::Display for ProveError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Checkpoint => "no signed checkpoint is there; a node writes one within a second",
-            Self::Io(_) | Self::Records(_) => "the log cannot be read",
-            Self::Root => {
-                "the records are not those of the checkpoint; run `tollbook audit verify`"
+            Self::Checkpoint => {
+                "there is no signed checkpoint yet; a running node writes one within a second"
             }
+            Self::Io(_) | Self::Records(_) => "the audit log cannot be read",
+            Self::Root => "the records do not match the checkpoint; run `tollbook audit verify`",
             Self::Unknown => "the log's newest signed checkpoint covers no such record",
         })
     }

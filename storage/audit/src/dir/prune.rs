@@ -47,7 +47,7 @@ impl fmt::Display for PruneError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Io(_) => "old segments cannot be deleted",
-            Self::Tiles(_) => "the log's tiles do not stand for what would be deleted",
+            Self::Tiles(_) => "the log's tiles do not match the records to be deleted",
         })
     }
 }

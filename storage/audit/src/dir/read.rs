@@ -235,7 +235,7 @@ impl<N> Drop for Ends<'_, '_, '_, N> {
     fn drop(&mut self) {
         if thread::panicking() {
             let stop = Stop::at_file(BookVerdict::Unreadable, SEGMENTS, Check::Read);
-            let stop = stop.because("this program failed".to_owned());
+            let stop = stop.because("internal error in the verifier".to_owned());
             lock(&self.0.course).stopped.get_or_insert(stop);
             self.0.turned.notify_all();
         }

@@ -64,7 +64,7 @@ impl fmt::Display for RecordsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Frame { record, .. } => write!(f, "the frame of record {record} is broken"),
-            Self::Io(_) => f.write_str("the log cannot be read"),
+            Self::Io(_) => f.write_str("the audit log cannot be read"),
             Self::Order { record } => write!(f, "record {record} is missing"),
         }
     }

@@ -42,9 +42,12 @@ fn advice(dir: &Path, options: &VerifyOptions) -> Option<String> {
     let known = known.and_then(|path| read_lines(path, NOTE_BYTES_MAX).ok());
     let is_known_old = known.is_some_and(|note| note.lines().next() == Some(old));
     let step = if trust.names(old) && !trust.names(&new) {
-        format!("your trust file is that of the old log; ask the operator for that of `{new}`")
+        format!(
+            "your trust file belongs to the old log; ask the operator for the trust file of \
+             `{new}`"
+        )
     } else if is_known_old {
-        "your checkpoint is of the old log; verify this one without it".into()
+        "your checkpoint belongs to the old log; verify this log without it".into()
     } else {
         return None;
     };

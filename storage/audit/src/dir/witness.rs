@@ -66,16 +66,16 @@ impl fmt::Display for WitnessError {
         match self {
             Self::Behind { kept } => write!(
                 f,
-                "the witness knows {kept} records; make the request from the checkpoint that it \
-                 kept"
+                "the witness's saved checkpoint has size {kept}; create the request from that \
+                 checkpoint"
             ),
             Self::Forked {
                 evidence,
                 kept: Some(size),
             } => write!(
                 f,
-                "the log has two histories of {size} records, each signed: the checkpoint that was \
-                 kept and `{}` are the proof",
+                "the log has two signed histories of size {size}: the saved checkpoint and `{}` \
+                 are the proof",
                 evidence.display()
             ),
             Self::Forked {
@@ -83,19 +83,21 @@ impl fmt::Display for WitnessError {
                 kept: None,
             } => write!(
                 f,
-                "this does not show that the log goes on from the checkpoint that was kept; the \
-                 other one is in `{}`: ask for another request, and if that fails too, both are \
-                 the evidence that the log was changed",
+                "the request does not prove that the log extends the saved checkpoint; the new \
+                 checkpoint is in `{}`: ask for another request, and if that fails too, the two \
+                 checkpoints are evidence that the log was changed",
                 evidence.display()
             ),
             Self::Io { path, .. } => write!(f, "`{}` cannot be read or written", path.display()),
             Self::Kept(_) => f.write_str(
-                "the checkpoint that was kept does not count by this trust file; has the log's key \
-                 changed?",
+                "the trust file does not accept the saved checkpoint; check whether the log's \
+                 key has changed",
             ),
-            Self::Note(_) => f.write_str("a checkpoint or a key does not count"),
-            Self::Request(_) => f.write_str("this is no request; `audit consistency` makes some"),
-            Self::Trust(_) => f.write_str("the trust file is wrong"),
+            Self::Note(_) => f.write_str("a checkpoint or key is not accepted"),
+            Self::Request(_) => {
+                f.write_str("not a witness request; create one with `tollbook audit consistency`")
+            }
+            Self::Trust(_) => f.write_str("the trust file is invalid"),
         }
     }
 }

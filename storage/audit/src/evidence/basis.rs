@@ -22,7 +22,7 @@ pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     );
     let newest = match report.covered {
         Covered::To { size, root } => format!("{}, root {}", plural(size, "record"), hex(&root)),
-        Covered::NoQuorum | Covered::Nothing => "none that counts".to_owned(),
+        Covered::NoQuorum | Covered::Nothing => "none that the trust file accepts".to_owned(),
     };
     let mut facts = vec![
         ("Log", origin.unwrap_or("unknown").to_owned()),
@@ -31,8 +31,8 @@ pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     ];
     if let Some(trust) = &report.trust {
         let origin = match trust.origin {
-            TrustOrigin::BesideLog => "it lay beside the log",
-            TrustOrigin::Given => "given by who made this report",
+            TrustOrigin::BesideLog => "found next to the audit log",
+            TrustOrigin::Given => "supplied by the author of this report",
         };
         facts.push(("Trust file", format!("{}, {origin}", trust.file)));
         facts.push(("SHA-256 of the trust file", trust.sha256.clone()));

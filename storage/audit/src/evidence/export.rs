@@ -47,13 +47,15 @@ pub enum ExportError {
 impl fmt::Display for ExportError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Inside => f.write_str("the new folder lies in that of the log; name another"),
+            Self::Inside => f.write_str(
+                "the output directory is inside the audit log's directory; choose another",
+            ),
             Self::Io { path, .. } => write!(
                 f,
                 "`{}` cannot be read or written",
                 shown(&path.to_string_lossy())
             ),
-            Self::NotEmpty => f.write_str("the new folder is not empty; name another"),
+            Self::NotEmpty => f.write_str("the output directory is not empty; choose another"),
         }
     }
 }

@@ -106,17 +106,17 @@ fn figures(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
 
 fn grants(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let meaning = if evidence.report.finding.is_none() {
-        "Where the numbers run without a gap, no record of this time is missing."
+        "If a grant's numbers have no gap, none of its records in this period is missing."
     } else {
-        "The log was not found sound, so this proves nothing by itself."
+        "The audit log did not pass verification, so these numbers prove nothing by themselves."
     };
     write!(
         out,
-        "<h2>Is it complete?</h2>\n<p>Each grant counts its own records. {meaning}</p>\n\
+        "<h2>Completeness</h2>\n<p>Each grant numbers its own records. {meaning}</p>\n\
           <div class=\"scroll\"><table class=\"counts\">\n\
           <thead><tr><th>Grant</th><th>Its records</th>\
           <th class=\"n\">Intents</th><th class=\"n\">Outcomes</th><th class=\"n\">Lists</th>\
-          <th class=\"n\">Refusals</th><th class=\"n\">Allowed</th><th class=\"n\">Ended</th>\
+          <th class=\"n\">Rejected</th><th class=\"n\">Allowed</th><th class=\"n\">Ended</th>\
           <th class=\"n\">Open</th><th class=\"n\">Denied</th></tr></thead>\n<tbody>\n",
     )?;
     for (grant, ledger) in &evidence.tally.grants {
@@ -162,7 +162,7 @@ const SIGN: &str = "\
 <h2>Signed off</h2>
 <div class=\"sign\">
 <p>Name</p><p>Organisation</p><p>Date</p>
-<p>Signature</p><p>The trust file came to me by</p><p>Remarks</p>
+<p>Signature</p><p>Trust file received from</p><p>Remarks</p>
 </div>
 ";
 

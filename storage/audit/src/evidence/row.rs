@@ -147,7 +147,7 @@ impl<'a> EvidenceRow<'a> {
             RecordKind::Outcome => {
                 let ended = OutcomeFields::read(index, record);
                 let text = if view.late {
-                    "the outcome came after all"
+                    "late outcome"
                 } else {
                     "the outcome of a call that is not in this report"
                 };
@@ -163,7 +163,7 @@ impl<'a> EvidenceRow<'a> {
             }
             RecordKind::Newer => {
                 let name = fields.text("k").map(RecordText::decode).unwrap_or_default();
-                let text = format!("`{name}`, which only a newer program can read");
+                let text = format!("`{name}`, which only a newer version can read");
                 (None, note(&view, None, text))
             }
             RecordKind::Approval => {
@@ -179,7 +179,7 @@ impl<'a> EvidenceRow<'a> {
             RecordKind::Erase => {
                 let actor = fields.text("actor").map(RecordText::decode);
                 let day = super::time::shown(Micros(fields.integer("day").unwrap_or(0)));
-                let text = format!("erased what opens the calls of the day of {day}");
+                let text = format!("erased the key for the calls of {day}");
                 (None, note(&view, actor, text))
             }
             RecordKind::Access

@@ -135,7 +135,7 @@ impl GrantTotals {
             plural(self.calls.total(), "intent"),
             plural(self.outcomes, "outcome"),
             plural(self.lists, "list"),
-            plural(self.refused, "refusal"),
+            plural(self.refused, "rejected request"),
             count(self.calls.allowed),
             count(self.calls.denied),
             count(self.ended),
@@ -329,7 +329,7 @@ const STEPS: [(u64, &str); 12] = [
     (31_449_600, "52 weeks"),
     (3_144_960_000, "5,200 weeks"),
     // All of time in one bar: a tampered log may name any.
-    (u64::MAX / 1_000_000, "all of time"),
+    (u64::MAX / 1_000_000, "all time"),
 ];
 
 impl Timeline {

@@ -46,8 +46,8 @@ impl fmt::Display for WhenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "`{}` is no time; write how long ago, as `1h` or `30d`, a day, as `2026-06-30` or \
-             `yesterday`, or an instant, as `2026-06-30 14:00` (UTC) or \
+            "`{}` is not a valid time; give a duration such as `1h` or `30d`, a day such as \
+             `2026-06-30` or `yesterday`, or an instant such as `2026-06-30 14:00` (UTC) or \
              `2026-06-30T14:00:00+02:00`",
             show::clean(&self.text)
         )

@@ -78,8 +78,8 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         let mut stop = Stop::at_file(BookVerdict::Tampered, &file, Check::SegmentName);
         stop.0.1.record = Some(allowed.unwrap_or(0));
         stop.because(if self.pruning.declared >= Some(first) {
-            "a record says that older ones may go, but no checkpoint that counts covers it; a \
-             newer copy of the log may have one"
+            "a `prune` record allows deleting older records, but no trusted checkpoint covers \
+             it; a newer copy of the log may have one"
                 .to_owned()
         } else {
             format!("the records from here up to record {first} are missing")

@@ -30,6 +30,6 @@ impl FromStr for ClientReceipt {
                 frame: unhex(frame)?,
             })
         };
-        parsed().ok_or("not LOG:INDEX:FRAME, as the answer has them")
+        parsed().ok_or("expected LOG:INDEX:FRAME, as given in the response")
     }
 }

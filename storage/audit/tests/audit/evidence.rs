@@ -360,7 +360,7 @@ fn a_tampered_log_is_marked_and_what_was_signed_before_is_told_apart() {
             "{format:?}"
         );
     }
-    assert!(written(&evidence, Format::Html).contains("NOT SOUND"));
+    assert!(written(&evidence, Format::Html).contains("VERIFICATION FAILED"));
     // Changed between verification and writing.
     let sound = Folder::of("changed-report", &book);
     let evidence = report(&sound, &EvidenceQuery::default());
@@ -464,10 +464,11 @@ fn a_pack_verifies_where_the_log_is_not() {
     assert_eq!(names, expected);
     let readme = fs::read_to_string(out.join("README.txt")).unwrap();
     assert!(
-        readme.contains("exceptions\n\nTollbook stands between"),
+        readme.contains("exceptions\n\nTollbook is a gateway"),
         "{readme}"
     );
     assert!(!readme.contains(['{', '}']), "{readme}");
+    assert!(readme.contains("THE RECORDS OF ALL GRANTS"), "{readme}");
     let anew = run(&["report".as_ref(), &out, "--format".as_ref(), "csv".as_ref()]);
     assert_eq!(anew.status.code(), Some(0));
     assert_eq!(anew.stdout, fs::read(out.join("report.csv")).unwrap());

@@ -80,7 +80,7 @@ fn a_node_directory_and_its_log_directory_verify_alike() {
     assert_eq!(outer.to_json(), inner.to_json());
     assert!(outer.to_string().contains("single signer"), "{outer}");
     assert!(
-        outer.to_string().contains("it lay beside the log"),
+        outer.to_string().contains("found next to the log"),
         "{outer}"
     );
 }
@@ -245,7 +245,7 @@ fn the_program_says_it_with_its_exit_code() {
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.starts_with("valid\n"), "{text}");
     assert!(!text.contains("--known"), "{text}");
-    assert!(!text.contains("beside the log"), "{text}");
+    assert!(!text.contains("next to the log"), "{text}");
     book.intent(&call_id(999));
     folder.write(&book);
     assert_eq!(folder.run(&[]).status.code(), Some(0));
@@ -463,7 +463,7 @@ fn the_program_makes_the_proofs_that_it_checks() {
     assert_eq!(mixed.status.code(), Some(4));
     let said = String::from_utf8(mixed.stderr).unwrap();
     assert!(
-        said.contains("another log than the trust file names"),
+        said.contains("another log than the one in the trust file"),
         "{said}"
     );
 

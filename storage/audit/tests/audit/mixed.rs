@@ -36,7 +36,7 @@ fn the_trust_file_of_another_log_is_named_as_that() {
         let report = book.verify_with(&other, None, depth);
         no_alarm(&report, BookVerdict::Unreadable, "other_log");
         let said = report.to_string();
-        assert!(said.contains("trust file is of another log"), "{said}");
+        assert!(said.contains("trust file belongs to another log"), "{said}");
         assert!(said.contains(ORIGIN) && said.contains(OTHER), "{said}");
     }
     let newest = book.notes.last_key_value().unwrap().1.clone();
@@ -147,7 +147,7 @@ fn a_trust_file_of_former_members_is_told_from_a_delay() {
     let late = book.verify_with(&former, None, Depth::Full);
     assert_eq!(outcome_of(&late), (BookVerdict::Exceptions, ""), "{late}");
     assert!(
-        late.to_string().contains("1 newer checkpoints lack"),
+        late.to_string().contains("1 newer checkpoint without"),
         "{late}"
     );
     assert!(late.to_json().contains("\"checkpoints_not_counted\":1"));
@@ -160,7 +160,7 @@ fn a_trust_file_of_former_members_is_told_from_a_delay() {
     let old = book.verify_with(&former, None, Depth::Full);
     no_alarm(&old, BookVerdict::Incomplete, "outdated_trust");
     let said = old.to_string();
-    assert!(said.contains("get its newest trust file"), "{said}");
+    assert!(said.contains("get the newest trust file"), "{said}");
     assert!(
         said.contains(&format!("checkpoint: {} records", second.size)),
         "{said}"

@@ -192,7 +192,7 @@ fn of_today() -> Book {
 fn says(report: &Report) {
     assert_eq!(outcome_of(report), (BookVerdict::Valid, ""), "{report}");
     assert_eq!((report.newer_members, report.newer_records), (2, 1));
-    let said = "not checked: what a newer program added: 2 members and 1 records";
+    let said = "not checked: data from a newer version: 2 fields and 1 record of";
     assert!(report.to_string().contains(said), "{report}");
     let json = report.to_json();
     assert!(

@@ -84,7 +84,7 @@ fn a_frame_appended_with_a_valid_chain_is_an_unsealed_tail() {
     assert!(
         report
             .to_string()
-            .contains("1 records above the newest checkpoint"),
+            .contains("1 record after the newest checkpoint"),
         "{report}"
     );
 }
@@ -591,7 +591,7 @@ fn the_chain_alone_finds_what_is_not_chained_and_says_what_it_did_not_look_at() 
     let report = chain(&book);
     assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
     assert!(
-        report.to_string().contains("only the chain was asked for"),
+        report.to_string().contains("--chain checks only the hash chain"),
         "{report}"
     );
     assert_eq!(report.records, book.head.size());

@@ -31,9 +31,10 @@ pub(super) fn lint<'d>(
                 && known.insert(label)
                 && !is_brought(label)
             {
-                let message =
-                    format!("no policy gives a result the label `{label}`, so its sum stays 0");
-                let help = "add it to `labels` of the tools that bring such data";
+                let message = format!(
+                    "no policy gives a result the label `{label}`, so its counter stays at 0"
+                );
+                let help = "add it to `labels` of the tools that return such data";
                 findings.warning(code::WARN_NO_LABEL, condition.value, message, help);
             }
         }
@@ -63,9 +64,10 @@ fn useless_asks<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>, other: 
         };
         if let Some(plain) = other.deny_if.iter().chain(&other.deferred).find(covers) {
             let line = findings.line_of(plain.value);
-            let message =
-                format!("nobody is ever asked: the rule on line {line} denies these calls first");
-            let help = "narrow that rule, or take this one out";
+            let message = format!(
+                "approval is never requested: the rule on line {line} denies these calls first"
+            );
+            let help = "narrow that rule, or remove this one";
             findings.warning(code::WARN_USELESS_ASK, asking.value, message, help);
         }
     }
@@ -108,9 +110,10 @@ fn useless_redactions<'d>(
         };
         if let Some(withhold) = rules(other, true).find(covers) {
             let line = findings.line_of(withhold);
-            let message =
-                format!("nothing is left to redact: the rule on line {line} withholds it all");
-            let help = "take one of the two out";
+            let message = format!(
+                "nothing is left to redact: the rule on line {line} blocks the whole response"
+            );
+            let help = "remove one of the two rules";
             findings.warning(code::WARN_USELESS_REDACT, redact, message, help);
         }
     }

@@ -52,17 +52,20 @@ fn closed<'d>(findings: &mut Findings<'d>, limit: Placed<'d, Limit>) -> bool {
     let Placed { value, read } = limit;
     let max = read.max;
     let message = match read.amount {
-        Amount::Fixed(_) if max == 0 => "a `max` of 0 lets no call pass".to_owned(),
+        Amount::Fixed(_) if max == 0 => "a `max` of 0 denies every call".to_owned(),
         Amount::From(_) if max == 0 => {
-            "a `max` of 0 lets only calls pass whose amount is 0".to_owned()
+            "a `max` of 0 allows only calls whose amount is 0".to_owned()
         }
         Amount::Fixed(amount) if amount > max => {
-            format!("one call is charged {amount}, more than the `max` of {max}: none passes")
+            format!(
+                "each call is charged {amount}, more than the `max` of {max}, so every call is \
+                 denied"
+            )
         }
         Amount::Fixed(_) | Amount::From(_) => return false,
     };
     let place = value.get(if max == 0 { "max" } else { "increment" });
-    let help = "if no call is to pass, hide the tool or give it a `deny`";
+    let help = "to deny every call, hide the tool or give it a `deny`";
     findings.warning(
         code::WARN_LIMIT_CLOSED,
         place.unwrap_or(value),
@@ -102,13 +105,13 @@ fn idle<'d>(
     };
     if all.len() <= CHARGING_MAX && all.iter().all(both) {
         let message = format!(
-            "this limit of counter {} is never reached before the one by {} on line {}, which is \
-             no larger",
+            "this limit on counter {} is never reached before the limit per {} on line {}, which \
+             is no larger",
             quoted(&limit.read.counter),
             longer.read.window.name(),
             findings.line_of(longer.value)
         );
-        let help = "make it smaller than that one, or take it out";
+        let help = "make it smaller than that limit, or remove it";
         findings.warning(code::WARN_LIMIT_IDLE, limit.value, message, help);
     }
 }

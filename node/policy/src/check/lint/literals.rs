@@ -18,18 +18,18 @@ use crate::path::PathStep;
 /// What is wrong with a text, and what to do.
 type Oddity = (&'static str, &'static str);
 
-const TYPE_AGAIN: &str = "texts are compared exactly; type it again instead of pasting it";
+const TYPE_AGAIN: &str = "strings are compared exactly; retype it instead of pasting it";
 const WILDCARD: Oddity = (
-    "looks like a pattern, but its characters stand for themselves here",
+    "looks like a pattern, but is compared literally here",
     "list each value, or use `regex`",
 );
 const NAME_PATTERN: Oddity = (
-    "looks like a pattern, but a name has no wildcards",
-    "names are compared exactly; list each one by itself",
+    "looks like a pattern, but names cannot contain wildcards",
+    "names are compared exactly; list each name separately",
 );
 const QUOTES: Oddity = (
     "has quotes as part of the text",
-    "texts are compared exactly; remove them",
+    "strings are compared exactly; remove the quotes",
 );
 const DASH: &str = "has a typographic dash in place of `-`";
 
@@ -76,7 +76,7 @@ pub(super) fn lint<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
             && !matches!(one.read.test, Predicate::Exists(_))
         {
             let message = format!(
-                "the rule never denies: `only` permits no argument {}",
+                "the rule never denies: `only` does not allow the argument {}",
                 quoted(exact)
             );
             let help = "correct the path, or remove the rule";
@@ -177,7 +177,7 @@ fn odd_value(text: &str) -> Option<Oddity> {
     if is_word && text.trim() != text {
         return Some((
             "begins or ends with white space",
-            "texts are compared exactly; remove it",
+            "strings are compared exactly; remove the white space",
         ));
     }
     if is_word && is_quoted(text) {
@@ -187,13 +187,13 @@ fn odd_value(text: &str) -> Option<Oddity> {
     if is_word && is_list {
         return Some((
             "looks like several values in one",
-            "make each an element of the list of `in`",
+            "use `in`, with one list element for each value",
         ));
     }
     if is_word && (text.starts_with(',') || text.ends_with(',')) {
         return Some((
             "begins or ends with a comma",
-            "texts are compared exactly; remove it",
+            "strings are compared exactly; remove the comma",
         ));
     }
     if is_word && text.contains("  ") {
@@ -232,7 +232,7 @@ fn odd_pattern(pattern: &str) -> Option<Oddity> {
         || (bare.ends_with('$') && !bare.ends_with("\\$") && !pattern.ends_with('$'));
     if has_slashes && is_literal {
         Some((
-            "has slashes around it, which count as text",
+            "has slashes around it, which are matched literally",
             "remove them; write `(?i)` for the flag `i`",
         ))
     } else if is_padded {
@@ -273,7 +273,7 @@ fn pasted(text: &str) -> Option<Oddity> {
     } else if words.any(|word| word.contains(is_latin) && word.contains(is_look_alike)) {
         "mixes letters that look alike in several scripts"
     } else if !is_nfc(text) {
-        "has an accent as a character of its own, unlike typed text"
+        "has a separate combining accent, unlike typed text"
     } else {
         return None;
     };

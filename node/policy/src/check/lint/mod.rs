@@ -128,8 +128,8 @@ pub(super) fn lint<'d>(
             return;
         }
         if hidden.contains(&*entry.tool.name) {
-            let message = "this tool is hidden, so what stands here is never reached";
-            let help = "take it out of `hide` or out of `tools`";
+            let message = "this tool is hidden, so its rules are never evaluated";
+            let help = "remove it from `hide` or from `tools`";
             findings.warning(code::WARN_UNREACHED, entry.name, message, help);
         } else if entry.tool.deny.is_some() {
             rules::beside_deny(findings, entry);

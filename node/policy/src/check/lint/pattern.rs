@@ -97,7 +97,7 @@ impl<'d> Patterns<'d> {
                 guard: &guard,
                 elsewhere: match count {
                     0 | 1 => String::new(),
-                    count => format!("; the pattern stands in {count} conditions"),
+                    count => format!("; the pattern is used in {count} conditions"),
                 },
             };
             let (is_allowlist, _) = key;
@@ -170,7 +170,7 @@ impl<'d> Subjected<'d, '_> {
             (false, true) => (code::WARN_OPEN_START, "the pattern does not begin with `^`"),
             (false, false) => (
                 code::WARN_OPEN_START,
-                "the pattern is looked for anywhere in the text",
+                "the pattern matches anywhere in the text",
             ),
         };
         let message = format!("{what}{}", passes(&texts));
@@ -222,11 +222,13 @@ impl<'d> Subjected<'d, '_> {
         match (self.subject, list) {
             (TextMeaning::Address, Some(list)) => format!(
                 "{place}write {{\"path\": \"{path}\", \"op\": \"url_in\", \"value\": {list}}}, \
-                 which reads the address"
+                 which parses the URL"
             ),
-            (TextMeaning::Address, None) => "use `url_in` with a list such as \
-                 [\"https://docs.example.com/\"], which reads the address"
-                .into(),
+            (TextMeaning::Address, None) => {
+                "use `url_in` with a list such as [\"https://docs.example.com/\"], which parses \
+                 the URL"
+                    .into()
+            }
             (TextMeaning::File, Some(list)) => format!(
                 "{place}write {{\"path\": \"{path}\", \"op\": \"path_in\", \"value\": {list}}}, \
                  which resolves `..`"
@@ -235,11 +237,12 @@ impl<'d> Subjected<'d, '_> {
                  [\"/srv/data\"], which resolves `..`"
                 .into(),
             (TextMeaning::Command | TextMeaning::Text, _) if !start => {
-                "write all of the text: `^(?:` … `)$`, without the flag `m`".into()
+                "match the whole text: `^(?:` … `)$`, without the flag `m`".into()
             }
-            (TextMeaning::Command | TextMeaning::Text, _) => "end it with the characters that may \
-                 follow, and `$`: such as `[A-Za-z0-9_-]+$`"
-                .into(),
+            (TextMeaning::Command | TextMeaning::Text, _) => {
+                "end it with the characters that may follow and `$`, such as `[A-Za-z0-9_-]+$`"
+                    .into()
+            }
         }
     }
 
@@ -288,15 +291,12 @@ impl<'d> Subjected<'d, '_> {
         }
         let repeated = dots.iter().any(|hole| hole.repeats);
         if !texts.is_empty() || (self.subject == TextMeaning::Text && repeated) {
-            let message = format!(
-                "the pattern lets anything through in one place{}",
-                passes(&texts)
-            );
+            let message = format!("part of the pattern accepts any text{}", passes(&texts));
             let help = match self.subject {
                 TextMeaning::Address => self.rewritten(true),
                 TextMeaning::Command | TextMeaning::File | TextMeaning::Text => {
-                    "list the characters that \
-                     may stand there, such as `[A-Za-z0-9_-]*`, or the whole texts"
+                    "list the allowed characters, such as `[A-Za-z0-9_-]*`, or the complete \
+                     values"
                         .into()
                 }
             };
@@ -355,7 +355,7 @@ impl<'d> Subjected<'d, '_> {
         let Some(text) = texts.first() else {
             return;
         };
-        let message = format!("`..` passes the pattern: {} does", shown(text));
+        let message = format!("the pattern accepts `..`: {} passes", shown(text));
         let help = match self.subject {
             TextMeaning::File => self.rewritten(true),
             TextMeaning::Address | TextMeaning::Command | TextMeaning::Text => {
@@ -402,12 +402,12 @@ impl<'d> Subjected<'d, '_> {
             return;
         }
         let message = format!(
-            "the pattern sees one spelling of an address: it denies {}",
+            "the pattern matches only one spelling of an address: it denies {}",
             parts.join(", and ")
         );
         let help = format!(
-            "say under `require` where calls may go, with `url_in`: it reads the address, and \
-             refuses every IP address that it does not list{}",
+            "list the allowed destinations under `require` with `url_in`, which parses the URL \
+             and denies every IP address that is not listed{}",
             self.elsewhere
         );
         findings.warning(code::WARN_SPELLING, self.value, message, help);

@@ -65,8 +65,8 @@ pub(super) fn beside_deny<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d
         !silent.iter().any(is_silent)
     });
     if let Some((key, _)) = members.into_iter().next() {
-        let message = "every call of this tool is denied, so that this is never reached";
-        let help = "take it out, or take `deny` out";
+        let message = "every call of this tool is denied, so this is never evaluated";
+        let help = "remove it, or remove `deny`";
         findings.warning(code::WARN_DENIED_TOOL, key, message, help);
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn lint<'d>(
         .filter_map(|(path, conditions)| Some((path, Domain::of(conditions)?)))
         .collect();
     impossible(findings, entry, &domains);
-    let mut silent = same(findings, &entry.require, "asks for the same");
+    let mut silent = same(findings, &entry.require, "has the same requirement");
     silent.extend(same(findings, &entry.deny_if, "denies the same calls"));
     for rule in &entry.deny_if {
         if !silent.contains(&rule.value.offset()) && idle(findings, *rule, &domains) {
@@ -128,11 +128,10 @@ fn impossible<'d>(
         if let Some(last) = domain.emptied_by() {
             let path = shortened(path);
             let message = format!(
-                "together with the other conditions on `{path}` this leaves no value: {whose} is \
-                 denied"
+                "no value satisfies this and the other conditions on `{path}`: {whose} is denied"
             );
-            let help = "all conditions of all rules of `require` must hold at once; what may be \
-                        one or the other is one `in`, or one pattern with `|`";
+            let help = "all conditions of all `require` rules must hold at once; for \
+                        alternatives, use one `in`, or one pattern with `|`";
             findings.warning(code::WARN_ALWAYS, place_of(last), message, help);
             continue;
         }
@@ -156,11 +155,10 @@ fn impossible<'d>(
             && let Some(last) = rules.last()
         {
             let message = format!(
-                "`deny_if` denies every value of `{}` that `require` lets through: {whose} is \
-                 denied",
+                "`deny_if` denies every value of `{}` that `require` allows: {whose} is denied",
                 shortened(path)
             );
-            let help = "take one of the two out, or hide the tool";
+            let help = "remove one of the two rules, or hide the tool";
             findings.warning(code::WARN_ALWAYS, last.value, message, help);
         }
     }
@@ -184,8 +182,8 @@ fn same<'d>(findings: &mut Findings<'d>, rules: &[Placed<'d, Rule>], what: &str)
         match earlier {
             Some(earlier) => {
                 let line = findings.line_of(earlier);
-                let message = format!("the rule never decides: the one on line {line} {what}");
-                let help = "take it out, or mend what was to be different in it";
+                let message = format!("the rule has no effect: the rule on line {line} {what}");
+                let help = "remove it, or correct it if it was meant to differ";
                 findings.warning(code::WARN_NEVER, rule.value, message, help);
                 silent.push(rule.value.offset());
             }
@@ -213,9 +211,10 @@ fn idle<'d>(
     if let Some(condition) = ruled_out {
         let path = shortened(&condition.read.path.text);
         let message = format!(
-            "the rule never denies: `require` lets no value of `{path}` through that it looks for"
+            "the rule never denies: `require` already denies every value of `{path}` that it \
+             matches"
         );
-        let help = "take it out, or make `require` as wide as it is meant to be";
+        let help = "remove it, or widen `require`";
         findings.warning(code::WARN_NEVER, place_of(condition), message, help);
         return true;
     }
@@ -232,12 +231,12 @@ fn idle<'d>(
             continue;
         };
         let message = format!(
-            "no value of `{}` makes all conditions of the rule true: it denies at most what it \
-             cannot judge",
+            "no value of `{}` makes all conditions of the rule true: it denies only calls that \
+             it cannot evaluate",
             shortened(path)
         );
-        let help = "all conditions of one rule must be true at once; make two rules of it where \
-                    one is enough";
+        let help = "all conditions of a rule must be true at once; split it into two rules if \
+                    either should deny";
         findings.warning(code::WARN_NEVER, place_of(last), message, help);
         return true;
     }
@@ -340,11 +339,11 @@ fn instead(condition: Placed<'_, Condition>, path: &str) -> String {
     let path = path.replace('"', "\\\"");
     match (opposite, short) {
         (Some(opposite), Some(raw)) => format!(
-            "put it under `require`, where what is absent fails: {{\"path\": \"{path}\", \"op\": \
-             \"{opposite}\", \"value\": {raw}}}"
+            "move it to `require`, where a missing argument fails: {{\"path\": \"{path}\", \
+             \"op\": \"{opposite}\", \"value\": {raw}}}"
         ),
         (Some(opposite), None) => {
-            format!("put it under `require` with `{opposite}`, where what is absent fails")
+            format!("move it to `require` with `{opposite}`, where a missing argument fails")
         }
         (None, _) => format!("add a `require` with {{\"path\": \"{path}\", \"op\": \"exists\"}}"),
     }

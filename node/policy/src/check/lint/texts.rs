@@ -37,8 +37,8 @@ fn promised<'d>(findings: &mut Findings<'d>, message: Value<'d>) {
     };
     if let Some(mark) = TEMPLATES.into_iter().find(|mark| text.contains(mark)) {
         let message_text =
-            format!("nothing is filled in here: the agent reads `{mark}` as it stands");
-        let help = "say what is allowed; what a call gave is never repeated to the agent";
+            format!("placeholders are not expanded: the agent sees `{mark}` literally");
+        let help = "describe what is allowed; argument values are never repeated to the agent";
         findings.warning(code::WARN_TEMPLATE, message, message_text, help);
     }
 }

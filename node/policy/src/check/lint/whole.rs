@@ -44,14 +44,15 @@ fn default_allow<'d>(findings: &mut Findings<'d>, root: Value<'d>, entries: &[Li
     };
     let denies = entries.iter().any(|entry| !entry.deny_if.is_empty());
     if denies && !entries.iter().any(asks) {
-        let message = "nothing is required of any call: what no `deny_if` happens to match passes";
-        let help = "say under `require` what calls may do, and write `\"default\": \"deny\"`";
+        let message = "the policy has no `require` rules: every call that no `deny_if` matches \
+                       is allowed";
+        let help = "describe the allowed calls under `require`, and set `\"default\": \"deny\"`";
         findings.warning(code::WARN_NOTHING_REQUIRED, place, message, help);
         return;
     }
-    let message = "a tool that is not listed here passes without rules, also one that the server \
-                   adds later";
-    let help = "list the tools that are meant, `{}` for those without rules, and write \
+    let message = "tools that are not listed here are allowed without rules, including tools \
+                   that the server adds later";
+    let help = "list the intended tools, with `{}` for those without rules, and set \
                 `\"default\": \"deny\"`";
     findings.warning(code::WARN_DEFAULT_ALLOW, place, message, help);
 }
@@ -96,15 +97,14 @@ fn unseen_arguments<'d>(
     };
     let more = match found.count() {
         0 => String::new(),
-        1 => " (one more tool is like it)".into(),
-        count => format!(" ({count} more tools are like it)"),
+        1 => " (also applies to 1 other tool)".into(),
+        count => format!(" (also applies to {count} other tools)"),
     };
     let message = format!(
-        "{} checks `{key}` and lets arguments pass that no rule looks at, such as \
-         `{neighbour}`{more}",
+        "{} checks `{key}` but allows arguments that no rule checks, such as `{neighbour}`{more}",
         quoted(&entry.tool.name)
     );
-    let help = format!("list all that a call may have: `\"only\": [\"{key}\", …]`");
+    let help = format!("list all allowed arguments: `\"only\": [\"{key}\", …]`");
     findings.warning(code::WARN_UNSEEN_ARGUMENTS, entry.name, message, help);
 }
 
@@ -122,15 +122,16 @@ fn names<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
         };
         if let Some(oddity) = odd(&name) {
             let message = format!("the name {} {oddity}", quoted(&name));
-            let help = "names of tools are compared exactly; copy it from `tools/list`";
+            let help = "tool names are compared exactly; copy the name from `tools/list`";
             findings.warning(code::WARN_ALIKE, place, message, help);
         }
         match seen.get(&skeleton(&name)) {
             Some((other, first)) if *other != name => {
                 let line = findings.line_of(*first);
                 let (name, other) = (quoted(&name), quoted(other));
-                let message = format!("{name} looks like {other} of line {line}, which is another");
-                let help = "names of tools are compared exactly; if one is misspelt, mend it";
+                let message =
+                    format!("{name} looks like {other} on line {line}, but is a different name");
+                let help = "tool names are compared exactly; correct the name if it is misspelt";
                 findings.warning(code::WARN_ALIKE, place, message, help);
             }
             Some(_) => {}
@@ -162,7 +163,7 @@ fn misspelt<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
             && !known.contains(&&*name)
             && let Some(near) = nearest(&name, &known)
         {
-            let message = format!("no tool here is called {}", quoted(&name));
+            let message = format!("the policy has no tool named {}", quoted(&name));
             let help = format!("did you mean `{}`?", shortened(near));
             findings.warning(code::WARN_ALIKE, place, message, help);
         }
@@ -188,7 +189,7 @@ fn odd(name: &str) -> Option<&'static str> {
         return Some("begins or ends with white space");
     }
     if name.contains(unseen) {
-        return Some("has a character that nobody sees");
+        return Some("has an invisible character");
     }
     let ascii = name.chars().any(|c| c.is_ascii_alphabetic());
     let other = name.chars().any(|c| c.is_alphabetic() && !c.is_ascii());

@@ -65,7 +65,7 @@ pub(super) fn timeline(out: &mut dyn Write, timeline: &Timeline) -> io::Result<(
     }
     write!(
         out,
-        "<h2>Calls by time</h2>\n<p class=\"soft\">A bar is {}, the highest {}.\
+        "<h2>Calls by time</h2>\n<p class=\"soft\">Each bar is {}; highest: {}.\
          <span class=\"key\">allowed</span><span class=\"key no\">denied</span></p>\n\
          <svg class=\"time\" viewBox=\"0 0 {} {WIDE}\" preserveAspectRatio=\"none\" role=\"img\" \
          aria-label=\"Calls by time\">\n",

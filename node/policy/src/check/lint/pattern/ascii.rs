@@ -23,13 +23,13 @@ impl<'d> Subjected<'d, '_> {
         let message = match (&text, in_require) {
             _ if found.is_empty() => match self.folded().filter(|_| in_require) {
                 Some(folded) => format!(
-                    "`(?i)` takes in letters beyond ASCII: {} passes",
+                    "`(?i)` also matches non-ASCII letters: {} passes",
                     shown(&escaped(&folded))
                 ),
                 None => return,
             },
             (Some(text), true) => format!(
-                "{} ASCII only: {} is refused, which other engines let through",
+                "{} ASCII only: {} is denied, although other regex engines accept it",
                 names,
                 shown(text)
             ),
@@ -45,16 +45,16 @@ impl<'d> Subjected<'d, '_> {
                 if in_require { "passes" } else { "is denied" }
             ),
             (None, true) => format!(
-                "{} ASCII only: texts in other scripts may be judged otherwise than meant",
+                "{} ASCII only: text in other scripts may not be evaluated as you intend",
                 names
             ),
             (None, false) => format!(
-                "{} ASCII only: what is spelt in other scripts may not be denied",
+                "{} ASCII only: text in other scripts may not be denied",
                 names
             ),
         };
         let help = match found.is_empty() {
-            true => "list the letters that are meant, such as `[Kk]`".to_owned(),
+            true => "list the intended letters, such as `[Kk]`".to_owned(),
             false => written_out(&found),
         };
         findings.warning(
@@ -138,10 +138,10 @@ fn written_out(found: &BTreeSet<&str>) -> String {
         })
         .collect();
     match classes.is_empty() {
-        true => "nothing to do if that is meant; `\\pL` is a letter of any script".to_owned(),
+        true => "ignore this if it is intended; `\\pL` matches a letter of any script".to_owned(),
         false => format!(
-            "if that is meant, say so: {}; else `\\pN`, `\\pL` and `\\pZ` are those of every \
-             script",
+            "if this is intended, make it explicit: {}; otherwise `\\pN`, `\\pL` and `\\pZ` \
+             cover every script",
             and(&classes)
         ),
     }
