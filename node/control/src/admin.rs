@@ -186,7 +186,7 @@ async fn meet(gate: &Gate, tls: Option<&Tls>, router: Router, stream: TcpStream,
     match tokio::time::timeout(gate.deadlines().head, tls.accept(stream)).await {
         Ok(Ok(stream)) => serve(gate, router, stream, source).await,
         Ok(Err(error)) => {
-            tracing::debug!(%error, "the TLS handshake of a client of the admin API failed");
+            tracing::debug!(%error, "TLS handshake with an admin API client failed");
         }
         Err(_late) => {}
     }
@@ -213,7 +213,7 @@ where
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection to the admin API broke");
+        tracing::debug!(%error, "an admin API connection failed");
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) async fn run<T: Send + 'static>(
             if let Err(error) =
                 rustix::process::setpriority_process(Some(rustix::thread::gettid()), LOWEST)
             {
-                tracing::debug!(%error, "a thread's priority was not lowered");
+                tracing::debug!(%error, "cannot lower a thread's priority");
             }
             drop(done.send(work()));
         })?;

@@ -113,14 +113,14 @@ pub(crate) async fn keep_up(book: Arc<Book>, counts: Arc<Mutex<Counts>>) {
         while !runtime.block_on(book.gate.health.stops_within(READ_EVERY)) {
             let read = counter.read_on();
             if let (Err(error), false) = (&read, had_error) {
-                tracing::warn!(%error, "the book cannot be read, so calls are not counted");
+                tracing::warn!(%error, "cannot read the audit log, so calls are not counted");
             }
             had_error = read.is_err();
         }
         counter.save(1);
     });
     if let Err(error) = counted.await {
-        tracing::warn!(%error, "calls are not counted for the console");
+        tracing::warn!(%error, "cannot count calls for the console");
     }
 }
 
@@ -167,7 +167,8 @@ impl BookCounter<'_> {
             &serde_json::to_vec(&counts).unwrap_or_default(),
             0o600,
         ) {
-            tracing::warn!(%error, "the counts were not saved; the next start makes them again");
+            tracing::warn!(%error,
+                "cannot save the call counts; they are rebuilt at the next start");
         }
     }
 

@@ -203,7 +203,7 @@ impl Dir {
         let text = read_secret(&path)?;
         LogKey::parse(text.trim()).map_err(|_| DirError::Damaged {
             path,
-            what: "not a log key",
+            what: "not a log signing key",
         })
     }
 
@@ -224,7 +224,7 @@ impl Dir {
         let text = read_secret(&path)?;
         AdminHashes::parse(&text).ok_or(DirError::Damaged {
             path,
-            what: "not a list of admin tokens' hashes",
+            what: "not a list of admin token hashes",
         })
     }
 
@@ -241,7 +241,8 @@ impl Dir {
         // The newest vouches for all before it, so a folder that is full stops nobody.
         if let Err(error) = write_whole(&path, note.as_bytes(), 0o644) {
             drop(fs::remove_file(path.with_extension("note.new")));
-            tracing::warn!(size, %error, "a checkpoint is kept only until the next one");
+            tracing::warn!(size, %error,
+                "cannot archive a checkpoint; it is stored only until the next one");
         }
         // A crash here leaves the note under its size only; the next one becomes the newest.
         write_whole(&self.log().join(layout::CHECKPOINT), note.as_bytes(), 0o644)
@@ -289,7 +290,7 @@ impl Dir {
                 .map(Some)
                 .map_err(|_| DirError::Damaged {
                     path,
-                    what: "not what a node writes there",
+                    what: "not in the expected format",
                 }),
             Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 Ok(None)

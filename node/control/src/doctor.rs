@@ -81,8 +81,8 @@ pub(crate) fn quick(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Ve
 fn check_url(door: &Door) -> Option<Diagnosis> {
     let url = url::Url::parse(&door.base_url).ok()?;
     let message = format!(
-        "endpoints begin with {}, which the new certificate does not cover; restart the node, or \
-         set `http.public_url`",
+        "endpoint URLs begin with {}, which the new certificate does not cover; restart the node, \
+         or set `http.public_url`",
         door.base_url
     );
     (!door.names().knows_name(url.domain()?)).then(|| Diagnosis::warning("certificate", message))

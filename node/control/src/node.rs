@@ -217,7 +217,8 @@ impl Running {
         background.close();
         background.wait().await;
         if let Err(error) = node.identity.dir.remove_run() {
-            tracing::warn!(%error, "the file that says where the node serves is left behind");
+            tracing::warn!(%error,
+                "cannot remove the `run` file that records the node's addresses");
         }
     }
 }

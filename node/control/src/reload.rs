@@ -223,7 +223,7 @@ impl Reloader {
             // Both, and before the change, so that a command never meets one that is not listed.
             let both = [new, old].into_iter().map(|tls| tls.leaf().as_ref());
             self.identity.dir.record_certificates(both)?;
-            tracing::info!("clients are shown the new certificate");
+            tracing::info!("serving the new TLS certificate");
         }
         self.gate
             .door

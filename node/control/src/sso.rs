@@ -125,7 +125,7 @@ impl AuthorizationServer {
             Ok(Ok(body)) => body.to_bytes(),
             Ok(Err(_)) | Err(_) => {
                 return Err(Rejected::request(
-                    "the body is over 16 KiB, or came too slowly",
+                    "the request body exceeds 16 KiB or arrived too slowly",
                 ));
             }
         };
@@ -162,7 +162,7 @@ impl AuthorizationServer {
                 let mut response = Rejected::new(
                     StatusCode::METHOD_NOT_ALLOWED,
                     "invalid_request",
-                    "ask by POST",
+                    "use the POST method",
                 )
                 .as_json();
                 response
@@ -173,7 +173,7 @@ impl AuthorizationServer {
             _ => Err(Rejected::new(
                 StatusCode::NOT_FOUND,
                 "not_found",
-                "there is nothing at this address; MCP clients are given `/mcp/SERVER`",
+                "there is nothing at this address; configure MCP clients with `/mcp/SERVER`",
             )),
         }
     }
@@ -183,7 +183,7 @@ impl AuthorizationServer {
         path == "/.well-known/openid-configuration" && !self.prefix().is_empty()
     }
 
-    /// The path of `people.url`, or nothing.
+    /// The path of `sso.url`, or nothing.
     fn prefix(&self) -> String {
         let url = self.broker.url("");
         url.strip_prefix(&self.broker.origin())

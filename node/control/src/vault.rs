@@ -133,7 +133,7 @@ impl Vault {
                     Some(Ok(opened)) => self.remember(&key.wrapped, &opened),
                     Some(Err(error)) => {
                         let error: &dyn std::error::Error = &error;
-                        tracing::warn!(error, "the data key of the credentials does not open");
+                        tracing::warn!(error, "cannot decrypt the data key for credentials");
                     }
                     None => {}
                 }
@@ -306,7 +306,7 @@ pub(crate) async fn watch(vault: Arc<Vault>, gate: Arc<Gate>) {
         }
         gate.health.set_sealed(is_closed);
         if is_closed && !was_closed {
-            tracing::warn!("this node cannot open the credentials; see `tollbook seal status`");
+            tracing::warn!("this node cannot decrypt the credentials; see `tollbook seal status`");
         }
         was_closed = is_closed;
         // The right key may be put there at any time.

@@ -41,14 +41,12 @@ pub(crate) async fn follow_clock(gate: Arc<Gate>, stamps: Arc<Stamps>) {
             let actor = format!("node {}", gate.sessions.node);
             let accepted = gate.replica.commit(&Command::ClockAccept { actor }).await;
             if let Err(error) = accepted {
-                tracing::warn!(%error, "the new time is not on record yet; calls wait");
+                tracing::warn!(%error, "the new time is not recorded yet; calls wait");
                 continue;
             }
         }
         stamps.settled();
-        tracing::warn!(
-            "the machine's clock has been steady since it jumped; calls are taken again"
-        );
+        tracing::warn!("the clock has been steady since it jumped; calls are accepted again");
     }
 }
 
@@ -72,7 +70,7 @@ pub(crate) async fn settle(gate: Arc<Gate>) {
             .replica
             .read(|state| state.open_calls().any(|call| call.admitted < before));
         if due && let Err(error) = gate.replica.commit(&Command::Settle { before }).await {
-            tracing::warn!(%error, "open calls past their deadline were not closed");
+            tracing::warn!(%error, "cannot close in-flight calls that are past their timeout");
         }
     }
 }
@@ -94,9 +92,9 @@ pub(crate) async fn raise_version(gate: &Gate) {
         return;
     };
     match gate.replica.commit(&Command::Version { version }).await {
-        Ok(CommandResult::Put { .. }) => tracing::info!(version, "the cluster's version is raised"),
-        Ok(other) => tracing::warn!(version, ?other, "the cluster's version was not raised"),
-        Err(error) => tracing::warn!(version, %error, "the cluster's version was not raised"),
+        Ok(CommandResult::Put { .. }) => tracing::info!(version, "raised the cluster version"),
+        Ok(other) => tracing::warn!(version, ?other, "cannot raise the cluster version"),
+        Err(error) => tracing::warn!(version, %error, "cannot raise the cluster version"),
     }
 }
 
@@ -134,9 +132,9 @@ pub(crate) async fn watch_disk(identity: Arc<Identity>, gate: Arc<Gate>) {
                 gate.health.set_disk_low(bytes(disk.f_bavail) < reserve);
             }
             Ok(Err(error)) => {
-                tracing::warn!(%error, "the free space of the disk cannot be determined");
+                tracing::warn!(%error, "cannot read the free disk space");
             }
-            Err(error) => tracing::warn!(%error, "the free space of the disk cannot be determined"),
+            Err(error) => tracing::warn!(%error, "cannot read the free disk space"),
         }
         if gate.health.stops_within(WATCHER_CHECK_EVERY).await {
             return;

@@ -147,7 +147,7 @@ pub(super) async fn records(
     let records = opened
         .map_err(|_panicked| AdminRefusal::Internal)?
         .map_err(|error| {
-            tracing::error!(%error, "the book cannot be opened for reading");
+            tracing::error!(%error, "cannot open the audit log for reading");
             AdminRefusal::Log
         })?;
     let reader = ChunkReader {
@@ -180,7 +180,7 @@ pub(super) async fn note_reading(plane: &Plane, admin: &Actor, mut query: String
     if !is_noted {
         tracing::warn!(
             admin = admin.0,
-            "somebody reads the book, but the record of that access was not committed"
+            "the audit log is being read, but the record of that access was not committed"
         );
     }
     is_noted
@@ -241,7 +241,7 @@ fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<Turn, io::Er
                 }
             }
             Some(Err(error)) => {
-                tracing::error!(%error, "reading the book failed in the middle of an answer");
+                tracing::error!(%error, "reading the audit log failed partway through a response");
                 return Err(io::Error::other(error));
             }
         }

@@ -221,7 +221,7 @@ async fn report(
     )
     .map_err(|error| wrong(&error))?;
     let format = evidence::Format::parse(asked.format.as_deref().unwrap_or("html"))
-        .ok_or_else(|| wrong(&"`format` is html, csv, json or text"))?;
+        .ok_or_else(|| wrong(&"`format` must be html, csv, json or text"))?;
     let (permit, root) = (place(&plane)?, plane.identity.dir.root().to_owned());
     note_reading(
         &plane,

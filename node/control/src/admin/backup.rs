@@ -56,7 +56,7 @@ pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, A
     });
     let parts = read.await.map_err(|_panicked| AdminRefusal::Internal)?;
     let parts = parts.map_err(|error| {
-        tracing::error!(%error, "the book's files cannot be read");
+        tracing::error!(%error, "cannot read the audit log's files");
         AdminRefusal::Log
     })?;
     respond::object(StatusCode::OK, &parts, None)
@@ -125,7 +125,7 @@ pub(super) async fn segment(
         if error.kind() == io::ErrorKind::NotFound {
             AdminRefusal::PathUnknown
         } else {
-            tracing::error!(%error, "a segment cannot be read");
+            tracing::error!(%error, "cannot read an audit log segment");
             AdminRefusal::Log
         }
     })?;

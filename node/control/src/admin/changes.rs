@@ -50,7 +50,7 @@ async fn set(
             tracing::error!(
                 actor,
                 reason,
-                "the need for a second person is changed by force"
+                "two-person approval is being changed with break-glass access"
             );
             (
                 plane

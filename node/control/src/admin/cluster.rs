@@ -108,7 +108,7 @@ async fn change(
         actor = admin.0,
         node,
         what,
-        "a change of the cluster's members was requested"
+        "a cluster membership change was requested"
     );
     plane.members.change(change(node)).await?;
     let changed = plane.members.status();
@@ -134,11 +134,7 @@ pub(super) async fn transfer(
             .await
             .ok_or(AdminRefusal::NoOtherVoter)?,
     };
-    tracing::info!(
-        actor = admin.0,
-        to,
-        "a handover of leadership was requested"
-    );
+    tracing::info!(actor = admin.0, to, "a leadership transfer was requested");
     let from = plane.members.status().leader;
     hand_over(&plane, to).await?;
     let transferred = api::Transferred { from, leader: to };
@@ -151,7 +147,7 @@ pub(super) async fn renew_authority(
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
-    tracing::info!(actor = admin.0, "a new certificate authority was requested");
+    tracing::info!(actor = admin.0, "a cluster CA rotation was requested");
     let fingerprint = ca_rotation::renew(&plane.identity, &plane.members).await?;
     let renewed = api::AuthorityRenewed {
         authority: fingerprint.to_string(),
@@ -167,7 +163,7 @@ pub(super) async fn drain(
 ) -> Result<Response, AdminRefusal> {
     tracing::info!(
         actor = admin.0,
-        "the node takes no new calls until it is started again"
+        "the node is draining and accepts no new calls until it is restarted"
     );
     plane.gate.health.drain();
     if plane.members.status().leads

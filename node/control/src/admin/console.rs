@@ -98,10 +98,10 @@ async fn begin(
         }
         _ => Err(AdminRefusal::TokenMissing),
     };
-    let bearer = bearer
-        .inspect_err(|error| tracing::warn!(%error, "a sign-in to the console was refused"))?;
+    let bearer =
+        bearer.inspect_err(|error| tracing::warn!(%error, "a console sign-in was rejected"))?;
     let (admin, staff) = guard::authorize(&plane, &bearer, StaffRole::Reader).await?;
-    tracing::info!(admin = admin.0, "somebody signed in to the console");
+    tracing::info!(admin = admin.0, "a user signed in to the console");
     let response = me(Extension(admin), Extension(staff)).await?;
     Ok(sessions::with_cookie(
         response,

@@ -62,7 +62,7 @@ async fn counts(
     {
         return Err(AdminRefusal::Query {
             reason: format!(
-                "`step` is whole minutes, and `by` some of {}",
+                "`step` must be whole minutes, and `by` one or more of {}",
                 NAMES.join(",")
             ),
         });

@@ -169,7 +169,7 @@ async fn prunable(plane: &Plane, time: Micros) -> Result<(Pruned, Micros), Admin
             Ok(Ok(found)) => return Ok(found),
             Ok(Err(_)) if tries > 0 => tokio::time::sleep(TILED_AGAIN).await,
             Ok(Err(error)) => {
-                tracing::error!(%error, "the book's segments or tiles cannot be read");
+                tracing::error!(%error, "cannot read the audit log's segments or tiles");
                 return Err(AdminRefusal::Log);
             }
             Err(_panicked) => return Err(AdminRefusal::Internal),

@@ -59,7 +59,7 @@ pub(super) async fn admins_only(
                 .extensions()
                 .get::<ConnectInfo<IpAddr>>()
                 .map(|info| info.0);
-            tracing::warn!(?source, error = %refused, "an admin request was refused");
+            tracing::warn!(?source, error = %refused, "an admin request was rejected");
             refused.into_response()
         }
     };

@@ -176,8 +176,8 @@ async fn finish(
         plane.identity.clock.moment(),
     );
     let wrong = |what| OAuthError::Answer { what };
-    let answer =
-        Parameters::parse(answer.query.as_bytes()).ok_or_else(|| wrong("has a parameter twice"))?;
+    let answer = Parameters::parse(answer.query.as_bytes())
+        .ok_or_else(|| wrong("has a duplicate parameter"))?;
     let found = {
         let mut waiting = plane.connecting.lock();
         waiting.retain(|one| now < one.until);
@@ -186,7 +186,8 @@ async fn finish(
             .position(|one| one.server.id == id && answer.get("state") == Some(&one.attempt.state));
         at.and_then(|at| waiting.remove(at))
     };
-    let begun = found.ok_or_else(|| wrong("has a `state` that is wrong, used, or too old"))?;
+    let begun =
+        found.ok_or_else(|| wrong("has a `state` that is wrong, already used or expired"))?;
     let tokens = begun.client.redeem(&begun.attempt, &answer).await?;
     store(&plane, &admin, &begun.server, &begun.client, Some(&tokens)).await?;
     servers::show(State(plane), Path(name)).await

@@ -24,200 +24,233 @@ use crate::vault::RotateError;
 /// Why an admin request is refused.
 #[derive(Debug, Error)]
 pub(super) enum AdminRefusal {
-    #[error("the certificates' authority was not changed everywhere; do it again")]
+    #[error("the cluster CA was not rotated on every node; run the command again")]
     Authority(#[from] AuthorityError),
     #[error(transparent)]
     Reload(#[from] ReloadError),
     #[error(
-        "no checkpoint over the backup was signed in time; check `tollbook cluster status`, then \
-         try again"
+        "no checkpoint covering the backup was signed in time; check `tollbook cluster status`, \
+         then try again"
     )]
     BackupNotSigned,
     #[error("the time of the backup was not stored")]
     BackupTime(#[source] DirError),
-    #[error("the body did not come in time")]
+    #[error("timed out waiting for the request body")]
     BodyLate,
-    #[error("no such credential is kept: `{name}`; see `tollbook credential list`")]
+    #[error("no credential is named `{name}`; see `tollbook credential list`")]
     CredentialUnknown { name: String },
-    #[error("that value is not kept")]
+    #[error("the credential was not stored")]
     CredentialValue(#[source] SecretError),
-    #[error("nobody is named `{name}` by a grant or a credential")]
+    #[error("no grant or credential belongs to a user named `{name}`")]
     OwnerUnknown { name: String },
-    #[error("there is nothing to recover yet: set a credential first")]
+    #[error("there is no recovery key yet; store a credential first")]
     NoVault,
-    #[error("the recovery key was shown before; a lost one is replaced with the keys")]
+    #[error(
+        "the recovery key is shown only once; if it is lost, `tollbook seal rotate --leaked` \
+         creates a new one"
+    )]
     RecoveryShown,
-    #[error("this node cannot open the credentials; see `tollbook seal status`")]
+    #[error("this node cannot decrypt the credentials; see `tollbook seal status`")]
     Sealed(#[source] VaultError),
     #[error(
-        "the program of node `{}` is too old for this; start it with this version, then try again",
+        "node `{}` runs a version that is too old for this; upgrade it to this version, then try \
+         again",
         node.as_deref().unwrap_or("?")
     )]
     TooOld { node: Option<String> },
-    #[error("the credentials' key was not changed")]
+    #[error("the data key for credentials was not rotated")]
     Vault(#[source] RotateError),
-    #[error("this node lacks a part of the book, which is on its way; ask another, or try again")]
+    #[error(
+        "this node is still copying part of the audit log; use another node, or try again later"
+    )]
     BookPartial,
-    #[error("the body is over the limit of {limit} bytes")]
+    #[error("the request body exceeds the limit of {limit} bytes")]
     BodyTooLarge { limit: usize },
     #[error(transparent)]
     Change(#[from] ChangeError),
-    #[error("nobody can say that the change was made; look, then try again")]
+    #[error(
+        "the change was not confirmed and may or may not have been applied; check, then try again"
+    )]
     Commit(#[from] CommitError),
     #[error(
-        "it stands at revision {revision}, not at the one that the change was made on; look again"
+        "the object has changed and is now at revision {revision}; read it again, then repeat the \
+         change"
     )]
     Conflict { revision: u64 },
     #[error(
-        "`expires` cannot be `{found}`; give a time to come within ten years, as `90d` or \
+        "`expires` cannot be `{found}`; give a future time within ten years, such as `90d` or \
          `2027-01-31T00:00:00Z`"
     )]
     Expires { found: String },
     #[error("{}", summary(.0))]
     Findings(Vec<Finding>),
-    #[error("the cluster holds {0}, as many as it may; remove some")]
+    #[error("the cluster has reached its limit of {0}; remove some")]
     Full(Bound),
-    #[error("`{name}` is revoked for good; create another grant")]
+    #[error("grant `{name}` is permanently revoked; create a new grant")]
     GrantRevoked { name: String },
-    #[error("a live grant is named `{name}`; revoke it first, or choose another name")]
+    #[error("an active grant is already named `{name}`; revoke it first, or choose another name")]
     GrantNameTaken { name: String },
     #[error(
-        "nothing opens this call: no such call of this grant, a policy that keeps no commitments, \
-         or its day was erased"
+        "no commitment key exists for this call: the grant has no such call, its policy records no \
+         commitments, or the key for that day was erased"
     )]
     CallUnknown,
-    #[error("a day is written as 2026-12-31, in UTC")]
+    #[error("give the day as YYYY-MM-DD in UTC, such as `2026-12-31`")]
     Day,
     #[error("no grant is named `{name}`; see `tollbook grant list`")]
     GrantUnknown { name: String },
-    #[error("this listener has another name; use that, or add it to `[http] allowed_hosts`")]
+    #[error(
+        "the request's host name is not allowed on this listener; use an allowed name, or add it \
+         to `[http] allowed_hosts`"
+    )]
     HostUnknown,
-    #[error("there is nothing to erase of `{grant}` on {day}: no calls, or it was done before")]
+    #[error(
+        "there is nothing to erase for `{grant}` on {day}: it made no calls, or the key is already \
+         erased"
+    )]
     NothingToErase { grant: String, day: String },
-    #[error("no closed segment of the book is that old, or it was pruned before")]
+    #[error(
+        "there is nothing to prune: no closed audit log segment is that old, or it is already \
+         pruned"
+    )]
     NothingToPrune,
-    #[error("the change was answered in a way that does not belong to it; look at the node's log")]
+    #[error("the change returned an unexpected result; see the node's process log")]
     Internal,
-    #[error("the body is not what this path takes")]
+    #[error("the request body is not valid for this route")]
     Json(#[source] serde_json::Error),
-    #[error("the book cannot be read on this node; run `tollbook audit verify` on its directory")]
+    #[error(
+        "cannot read the audit log on this node; run `tollbook audit verify` on its data directory"
+    )]
     Log,
-    #[error("this path does not know that method")]
+    #[error("this route does not support that HTTP method")]
     MethodUnknown,
-    #[error("`{name}` cannot name a {what}; use 1 to 64 letters, digits, `.`, `-`, `_`")]
+    #[error("`{name}` is not a valid {what} name; use 1 to 64 letters, digits, `.`, `-`, `_`")]
     Name { what: &'static str, name: String },
-    #[error("web pages may not use the admin plane; see `[http] allowed_origins`")]
+    #[error("web pages of this origin may not use the admin API; see `[http] allowed_origins`")]
     OriginForbidden,
-    #[error("`overlap` cannot be `{found}`; give a time of at most 30 days, as `1h`, or `0s`")]
+    #[error(
+        "`overlap` cannot be `{found}`; give a duration of at most 30 days, such as `1h` or `0s`"
+    )]
     Overlap { found: String },
-    #[error("this node cannot let others in; put `keys/` back as it was")]
+    #[error(
+        "this node cannot admit new nodes because it cannot use its keys; restore `keys/` in its \
+         data directory"
+    )]
     NoAuthority(#[source] DirError),
     #[error("no node is named `{name}`; see `tollbook cluster status`")]
     NodeUnknown { name: String },
-    #[error("no other voter answers that could lead; see `tollbook cluster status`")]
+    #[error("no other voter is reachable to take over as leader; see `tollbook cluster status`")]
     NoOtherVoter,
-    #[error("node {node} was asked to lead and does not yet; see `tollbook cluster status`")]
+    #[error(
+        "node {node} was asked to become the leader but has not yet; see `tollbook cluster status`"
+    )]
     NotHandedOver { node: NodeId },
     #[error(
         "a user name has 1 to 128 bytes in Unicode form NFC, no control or invisible characters \
          and no space at either end, and is not `shared`; type it again if it was pasted"
     )]
     Owner,
-    #[error("this grant is made by signing in, and has no token or end of its own")]
+    #[error("this grant was created by single sign-on, so it has no token or expiry of its own")]
     GrantOfSignIns,
     #[error(transparent)]
     OAuth(#[from] OAuthError),
     #[error(
-        "OAuth is for a server with Streamable HTTP, no `Authorization` header, and no credential \
-         in its address; change the server, or run `tollbook server disconnect-oauth`"
+        "upstream OAuth needs a Streamable HTTP server with no `Authorization` header and no \
+         credential in its URL; change the server, or run `tollbook server disconnect-oauth`"
     )]
     OAuthServer,
-    #[error("the gate does not sign in at this server")]
+    #[error("upstream OAuth is not set up for this server")]
     OAuthUnknown,
     #[error("`{name}` was not removed and has never signed in, so there is nothing to allow")]
     OwnerNotBarred { name: String },
-    #[error("this node has no listener for people; set `people.listen` and `people.url`")]
+    #[error("this node has no SSO listener; set `sso.listen` and `sso.url`")]
     PeopleOff,
     #[error("this link was used already; if that was not you, tell an administrator")]
     LinkUsed,
-    #[error("the time of this link is over; ask for a new one")]
+    #[error("this link has expired; ask for a new one")]
     LinkLate,
-    #[error("this link was not made here, is incomplete, or is very old; ask for a new one")]
+    #[error("this link is incomplete, expired long ago, or was not issued here; ask for a new one")]
     LinkUnknown,
     #[error("your session has ended; sign in again")]
     SessionOver,
-    #[error("your role was removed, or has another token now; ask an administrator")]
+    #[error("your role was removed or its token was rotated; ask an administrator")]
     RoleOver,
-    #[error("only a node's `admin.token` breaks the glass")]
+    #[error("break-glass access needs the `admin.token` from a node's data directory")]
     BreakGlass,
-    #[error("the text of this revision is not kept; the last 20 are")]
+    #[error(
+        "the text of this revision is no longer stored; only the last 20 revisions are retained"
+    )]
     RevisionUnknown,
-    #[error("this node is running a rehearsal already; try again in a few seconds")]
+    #[error("this node is already running a policy replay; try again in a few seconds")]
     RehearsalBusy,
-    #[error("this record cannot be proved, or not before the next checkpoint")]
+    #[error(
+        "no inclusion proof is available for this record; if it is new, try again after the next \
+         checkpoint"
+    )]
     NoProof(#[source] tollbook_audit::dir::ProveError),
-    #[error("ask for a part of the file of at most 4 MiB, as `Range: bytes=0-1048575`")]
+    #[error("request a range of at most 4 MiB, such as `Range: bytes=0-1048575`")]
     Range,
     #[error(transparent)]
     SignInRules(#[from] RulesError),
-    #[error("no sign-in has this id; see `tollbook sign-in list`")]
+    #[error("no sign-in has this id; see `tollbook sso list`")]
     SignInUnknown,
     #[error("no such path")]
     PathUnknown,
     #[error("no policy is named `{name}`; see `tollbook policy list`")]
     PolicyUnknown { name: String },
-    #[error("`If-Match` is not `\"<revision>\"`; it is what `ETag` was")]
+    #[error("`If-Match` must be `\"<revision>\"`; send the value of the `ETag` header")]
     PreconditionInvalid,
-    #[error("it stands at revision {revision}, not at the one in `If-Match`; look again")]
+    #[error("the object is at revision {revision}, which does not match `If-Match`; read it again")]
     PreconditionFailed { revision: u64 },
     #[error(
-        "this node runs no programs; set `[programs] mode = \"confined\"` in each node's \
-         `tollbook.toml` and start it again"
+        "stdio servers are disabled on this node; set `[stdio] mode = \"confined\"` in each node's \
+         `tollbook.toml` and restart it"
     )]
     ProgramsOff,
-    #[error("the query is not what this path takes: {reason}")]
+    #[error("invalid query for this route: {reason}")]
     Query { reason: String },
-    #[error("too many read the book at once; try again")]
+    #[error("too many concurrent readers of the audit log; try again")]
     ReadersBusy,
-    #[error("the change is refused")]
+    #[error("the change was rejected")]
     Rejected(#[source] Rejection),
-    #[error("{count} grants name the policy, the first is `{first}`; revoke them first")]
+    #[error("the policy is in use by grant `{first}` ({count} in total); revoke its grants first")]
     PolicyInUse { count: u64, first: String },
-    #[error("{count} grants point at the server, the first is `{first}`; revoke them first")]
+    #[error("the server is in use by grant `{first}` ({count} in total); revoke its grants first")]
     ServerInUse { count: u64, first: String },
-    #[error("the server's definition cannot be used")]
+    #[error("the server definition is invalid")]
     ServerInvalid(#[source] RouteError),
     #[error("another server is named `{name}`; choose another name")]
     ServerNameTaken { name: String },
-    #[error("a server has either an `url` and `headers`, or a `program`")]
+    #[error("a server needs either `url` (with optional `headers`) or `program`, but not both")]
     ServerShape,
     #[error("no server is named `{name}`; see `tollbook server list`")]
     ServerUnknown { name: String },
-    #[error("the system gives no random bytes; try again")]
+    #[error("the operating system's random number generator failed; try again")]
     Random,
     #[error("no admin token; send `Authorization: Bearer tba_…`")]
     TokenMissing,
-    #[error("not an admin token of this node")]
+    #[error("the admin token is not valid on this node")]
     TokenUnknown,
-    #[error("not an admin token of this node")]
+    #[error("the admin token is not valid on this node")]
     TokenWrong(#[source] TokenError),
-    #[error("the body must be `application/json` in UTF-8, without an encoding")]
+    #[error("the request body must be `application/json` in UTF-8, without a content encoding")]
     TypeUnsupported,
     #[error("the body is not UTF-8; save it as UTF-8")]
     Utf8,
     #[error(transparent)]
     NotDecided(NotDecided),
-    #[error("a label has 1 to 32 of `a-z 0-9 _ -`")]
+    #[error("a label must have 1 to 32 characters from `a-z 0-9 _ -`")]
     Label,
     #[error(
         "a user name has 1 to 128 bytes in Unicode form NFC, no control or invisible characters \
          and no space at either end, and is none that the gateway uses in its own records"
     )]
     Person,
-    #[error("give a reason of 1 to 200 bytes; it goes into the book")]
+    #[error("give a reason of 1 to 200 bytes; it is recorded in the audit log")]
     Reason,
     #[error(
-        "no such request: its time is over or its call has passed; see `tollbook approval list`"
+        "no such approval request: it has expired, or its call has already been made; see \
+         `tollbook approval list`"
     )]
     RequestUnknown,
     #[error("this needs the role `{needed}`, and yours is `{has}`; ask an administrator")]
@@ -225,14 +258,18 @@ pub(super) enum AdminRefusal {
         needed: &'static str,
         has: &'static str,
     },
-    #[error("`{name}` has a role and a token already; see `tollbook admin rotate` and `remove`")]
+    #[error(
+        "`{name}` already has a role and a token; see `tollbook role rotate` and `tollbook role \
+         remove`"
+    )]
     RoleTaken { name: String },
-    #[error("`{name}` has no role; see `tollbook admin list`")]
+    #[error("`{name}` has no role; see `tollbook role list`")]
     RoleUnknown { name: String },
-    #[error("your role has expired; an administrator renews it with `tollbook admin rotate`")]
+    #[error("your role has expired; an administrator can renew it with `tollbook role rotate`")]
     TokenExpired,
     #[error(
-        "that is not the hash of the server's tools now; look again with `tollbook server tools`"
+        "the hash does not match the server's current tools; review them again with `tollbook \
+         server tools`"
     )]
     ToolsChanged,
     #[error("the server lists no tool `{name}`; see `tollbook server tools`")]
@@ -289,7 +326,7 @@ pub(super) fn put(
         | CommandResult::Unauthorised(_)) => {
             tracing::error!(
                 ?other,
-                "the state answered a change with another command's result; this is a bug"
+                "the change returned the result of a different command; this is a bug"
             );
             Err(AdminRefusal::Internal)
         }

@@ -94,7 +94,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 
 /// The book cannot be read; the node's log says why.
 pub(super) fn unreadable(error: impl std::fmt::Display) -> AdminRefusal {
-    tracing::error!(%error, "the book cannot be read");
+    tracing::error!(%error, "cannot read the audit log");
     AdminRefusal::Log
 }
 
@@ -108,7 +108,7 @@ pub(super) fn micros(text: &str) -> Result<u64, AdminRefusal> {
     read_duration(text)
         .and_then(|time| time.as_micros().try_into().ok())
         .ok_or_else(|| AdminRefusal::Query {
-            reason: format!("`{}` is no time such as `1h`", shortened(text)),
+            reason: format!("`{}` is not a duration such as `1h`", shortened(text)),
         })
 }
 

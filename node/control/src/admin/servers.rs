@@ -257,11 +257,7 @@ async fn commit(
         // The gateway does not list for a server that knows each user, but it can connect.
         Ok(Ok(Ok(false))) => unreachable().await,
         Ok(Ok(Err(reason))) => {
-            tracing::info!(
-                server = name,
-                reason,
-                "a server gave the gate no list of its tools"
-            );
+            tracing::info!(server = name, reason, "cannot fetch a server's tool list");
             unreachable().await
         }
         Ok(Err(_)) | Err(_) => Some(format!(
@@ -291,12 +287,12 @@ pub(super) fn tool_warnings(state: &ClusterState, server: &Server) -> Vec<String
     let mut warnings = Vec::new();
     if held > 0 {
         warnings.push(format!(
-            "tools that wait for a person: {held}; see `tollbook server tools {name} --diff`"
+            "tools quarantined pending review: {held}; see `tollbook server tools {name} --diff`"
         ));
     }
     if state.tools_of(*id).count() >= most {
         warnings.push(format!(
-            "the inventory has {most} tools, which is its limit; no further one is accepted"
+            "the server has reached the limit of {most} pinned tools; no more can be accepted"
         ));
     }
     warnings

@@ -59,7 +59,7 @@ async fn count_records(book: &Book) {
     let due = |state: &State| state.version() >= EVIDENCE && state.census_is_due();
     while book.cluster.status().leads && book.cluster.read(due) {
         if let Err(error) = book.cluster.commit(&Command::Census).await {
-            tracing::warn!(%error, "the grants' records were not counted");
+            tracing::warn!(%error, "cannot commit the per-grant record counts");
             return;
         }
     }
@@ -169,7 +169,7 @@ async fn write_tiles(book: Arc<Book>) {
             tiles = match extended {
                 Ok(Ok(tiles)) => Some(tiles),
                 Ok(Err(error)) => {
-                    tracing::debug!(%error, "the book's tiles were not written");
+                    tracing::debug!(%error, "cannot write the audit log's tiles");
                     None
                 }
                 Err(_) => None,
@@ -250,12 +250,13 @@ async fn seal(book: &Book) -> Option<u64> {
         Ok(other) => {
             tracing::error!(
                 ?other,
-                "the book was not sealed: the state gave an answer that belongs to another command"
+                "cannot create a checkpoint: the state machine returned the result of a different \
+                 command"
             );
             None
         }
         Err(error) => {
-            tracing::warn!(%error, "the book was not sealed");
+            tracing::warn!(%error, "cannot create a checkpoint");
             None
         }
     }
@@ -270,7 +271,7 @@ pub(crate) async fn name_voters(book: Arc<Book>) {
             let dir = book.identity.dir.clone();
             let written = tokio::task::spawn_blocking(move || dir.write_trust(&text)).await;
             if let Ok(Err(error)) = written {
-                tracing::warn!(%error, "the trust file does not name the members");
+                tracing::warn!(%error, "cannot update the trust file with the current members");
             }
         }
         tokio::select! {
@@ -299,7 +300,7 @@ fn trust_text(book: &Book) -> Option<String> {
         1 => Some(trust::single_signer_text(&log)),
         of => trust::cluster_text(&[log], &voters, of / 2 + 1)
             .inspect_err(
-                |error| tracing::error!(%error, "no trust file can be made from the voters' keys"),
+                |error| tracing::error!(%error, "cannot build a trust file from the voters' keys"),
             )
             .ok(),
     }

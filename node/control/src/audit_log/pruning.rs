@@ -90,12 +90,7 @@ async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
         Ok(Ok(DeletedFiles { segments, bytes })) => {
             done.pruned = before;
             if segments > 0 {
-                tracing::info!(
-                    segments,
-                    bytes,
-                    before,
-                    "old segments of the book were deleted"
-                );
+                tracing::info!(segments, bytes, before, "deleted old audit log segments");
             }
         }
         // The next start goes on with it.
@@ -103,10 +98,10 @@ async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
         Ok(Err(error)) if done.warned != before => {
             done.warned = before;
             let error = &error as &dyn std::error::Error;
-            tracing::warn!(error, "the book is not pruned yet; it is tried again");
+            tracing::warn!(error, "cannot prune the audit log yet; retrying");
         }
         Ok(Err(_)) => {}
-        Err(error) => tracing::error!(%error, "the book was not pruned"),
+        Err(error) => tracing::error!(%error, "cannot prune the audit log"),
     }
 }
 
@@ -119,9 +114,9 @@ async fn thin_notes(book: &Book) {
     let thin = move || dir::thin_notes(&log, now, || !stopping.is_cancelled());
     match tokio::task::spawn_blocking(thin).await {
         Ok(Ok(0)) => {}
-        Ok(Ok(removed)) => tracing::debug!(removed, "old checkpoints were thinned out"),
-        Ok(Err(error)) => tracing::warn!(%error, "old checkpoints were not thinned out"),
-        Err(error) => tracing::error!(%error, "old checkpoints were not thinned out"),
+        Ok(Ok(removed)) => tracing::debug!(removed, "thinned out old checkpoints"),
+        Ok(Err(error)) => tracing::warn!(%error, "cannot thin out old checkpoints"),
+        Err(error) => tracing::error!(%error, "cannot thin out old checkpoints"),
     }
 }
 
@@ -132,7 +127,7 @@ async fn remove_tiles(book: &Book) -> bool {
     match tokio::task::spawn_blocking(remove).await {
         Ok(Ok(removed)) => removed == 0,
         Ok(Err(error)) => {
-            tracing::warn!(%error, "tiles that nobody reads stay until the next start");
+            tracing::warn!(%error, "cannot delete unused tiles; they remain until the next start");
             true
         }
         Err(_panicked) => true,

@@ -57,19 +57,22 @@ struct StepDone {
 #[derive(Debug, Error)]
 pub(crate) enum AuthorityError {
     /// A key or certificate.
-    #[error("a certificate cannot be made")]
+    #[error("cannot create a certificate")]
     Certificate(#[from] CertError),
     /// The node's own files.
     #[error(transparent)]
     Dir(#[from] DirError),
     /// Another node began with another authority.
-    #[error("another change of the authority has begun; do it again at the node where it did")]
+    #[error(
+        "another cluster CA rotation is in progress; run the command again on the node where it \
+         began"
+    )]
     Pending,
     /// The way to peers.
-    #[error("the certificate cannot be used")]
+    #[error("cannot use the certificate")]
     Peers(#[from] QuicError),
     /// A member says no.
-    #[error("node {node} does not follow: {reason}")]
+    #[error("node {node} did not complete the CA rotation step: {reason}")]
     Refused {
         /// Which.
         node: NodeId,
@@ -77,7 +80,7 @@ pub(crate) enum AuthorityError {
         reason: String,
     },
     /// A member does not answer. All must follow, or one would be shut out.
-    #[error("node {node} does not answer; do it again when it is back, or remove it")]
+    #[error("node {node} is not responding; try again when it is back, or remove it")]
     Silent {
         /// Which.
         node: NodeId,
@@ -150,7 +153,7 @@ async fn ask(
             refused: Some(reason),
             ..
         }) => Err(refused(reason)),
-        Err(_) => Err(refused("its program does not know how".to_owned())),
+        Err(_) => Err(refused("its version does not support this".to_owned())),
     }
 }
 
@@ -178,8 +181,9 @@ fn answer(identity: &Identity, from: NodeId, message: &[u8]) -> Bytes {
     let authority = Zeroizing::new(authority.into_owned());
     let taken = take(identity, step, &authority);
     match &taken {
-        Ok(()) => tracing::info!(from, ?step, "the certificates' authority changes"),
-        Err(error) => tracing::error!(from, ?step, %error, "the authority was not changed here"),
+        Ok(()) => tracing::info!(from, ?step, "rotating the cluster CA"),
+        Err(error) => tracing::error!(from, ?step, %error,
+            "cannot rotate the cluster CA on this node"),
     }
     let answer = StepDone {
         v: VERSION,

@@ -21,7 +21,10 @@ pub struct Invitation {
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum InvitationError {
     /// There is no fingerprint behind the token.
-    #[error("the text has no fingerprint; copy the whole line of `tollbook cluster token`")]
+    #[error(
+        "the join token has no fingerprint; copy the whole line that `tollbook cluster token` \
+         printed"
+    )]
     Fingerprint,
     /// The token itself.
     #[error(transparent)]

@@ -139,16 +139,16 @@ pub enum JoiningError {
     #[error(transparent)]
     Asking(#[from] JoinError),
     /// The answer is none of this version of the program.
-    #[error("the node at `{address}` answers what this version of the program cannot read")]
+    #[error("this version cannot read the response of the node at `{address}`")]
     Answer {
         /// Where.
         address: String,
     },
     /// The node's own key does not sign.
-    #[error("the node's key cannot be used")]
+    #[error("cannot use the node's key")]
     Key(#[from] CertError),
     /// The cluster says no.
-    #[error("the cluster refuses: {reason}")]
+    #[error("the cluster rejected the request to join: {reason}")]
     Refused {
         /// Why.
         reason: String,
@@ -308,7 +308,7 @@ pub(crate) fn hook(entrance: Entrance) -> JoinHook {
             match answer {
                 Ok(answer) => answer,
                 Err(refused) => {
-                    tracing::warn!(%from, reason = refused, "a request to join was refused");
+                    tracing::warn!(%from, reason = refused, "a request to join was rejected");
                     json_bytes(&json!({ "refused": refused }))
                 }
             }
@@ -328,14 +328,14 @@ async fn let_in(entrance: &Entrance, from: SocketAddr, request: &[u8]) -> Result
         .dir
         .next_authority(&entrance.identity.config.cluster.origin);
     if !matches!(changing, Ok(None)) {
-        return Err("the cluster's authority is being changed; try again".to_owned());
+        return Err("the cluster CA is being rotated; try again".to_owned());
     }
     // Before the token is used up.
     let (speaks, cluster) = (request.speaks, entrance.replica.read(State::version));
     if speaks < cluster {
         return Err(format!(
-            "the cluster has version {cluster}, the program that joins knows {speaks}; join with a \
-             newer version of it"
+            "the cluster is at version {cluster}, but the joining node supports only version \
+             {speaks}; upgrade the joining node"
         ));
     }
     let text = Zeroizing::new(request.token);
@@ -400,19 +400,25 @@ async fn commit(entrance: &Entrance, join: Join) -> Result<u32, String> {
     match entrance.replica.commit(&Command::Join(join)).await {
         Ok(CommandResult::Joined { node }) => Ok(node),
         Ok(CommandResult::JoinRefused(refusal)) => Err(refused(refusal).to_owned()),
-        Ok(other) => Err(format!("the request was not taken: {other:?}")),
+        Ok(other) => Err(format!("the request was not accepted: {other:?}")),
         Err(error) => Err(error.to_string()),
     }
 }
 
 const fn refused(refusal: JoinRefusal) -> &'static str {
     match refusal {
-        JoinRefusal::Expired => "the join token has expired; make another with `cluster token`",
+        JoinRefusal::Expired => {
+            "the join token has expired; create another with `tollbook cluster token`"
+        }
         JoinRefusal::KeyTaken { .. } => "another member has this cosigning key",
         JoinRefusal::NameTaken { .. } => "another member has this name; give one with `--name`",
         // Which of the two it is, only the book says.
-        JoinRefusal::Unknown | JoinRefusal::WrongHash => "the join token is none of this cluster's",
-        JoinRefusal::Used { .. } => "the join token was used; make another with `cluster token`",
+        JoinRefusal::Unknown | JoinRefusal::WrongHash => {
+            "the join token does not belong to this cluster"
+        }
+        JoinRefusal::Used { .. } => {
+            "the join token was already used; create another with `tollbook cluster token`"
+        }
     }
 }
 

@@ -130,7 +130,8 @@ pub(crate) async fn renew_certificate(identity: Arc<Identity>, stopping: Cancell
         if Duration::from_micros(left) < CERTIFICATE_LIFE / 3
             && let Err(error) = renew(&identity)
         {
-            tracing::error!(%error, "the certificate was not renewed; peers will refuse it");
+            tracing::error!(%error,
+                "cannot renew the peer certificate; other nodes will reject it");
         }
         let pause = tokio::time::sleep(RENEWAL_CHECK_EVERY);
         if stopping.run_until_cancelled(pause).await.is_none() {
@@ -165,8 +166,8 @@ pub(crate) async fn resign(probe: &Probe) {
     };
     match hand_over(members, next).await {
         Ok(true) => {}
-        Ok(false) => tracing::warn!(next, "leadership was not taken over in time"),
-        Err(error) => tracing::warn!(next, %error, "leadership was not handed over"),
+        Ok(false) => tracing::warn!(next, "no other node took over leadership in time"),
+        Err(error) => tracing::warn!(next, %error, "cannot transfer leadership"),
     }
 }
 

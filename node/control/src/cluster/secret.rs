@@ -26,7 +26,7 @@ use crate::identity::Identity;
 pub(super) const PROOF_PREFIX: &str = "bootstrap:";
 /// Whoever intercepts a greeting can try secrets offline, so a short one is refused.
 const SECRET_CHARS_MIN: usize = 32;
-const NO_ROOM: &str = "the cluster has no room for another join token";
+const NO_ROOM: &str = "the cluster has reached its limit of join tokens";
 const MISMATCH: &str = "the cluster secret, or the first entry of `bootstrap.nodes`, differs \
                         between the two nodes; give all nodes the same";
 
@@ -147,7 +147,7 @@ impl ClusterSecret {
         ca: Fingerprint,
         answer: &[u8],
     ) -> Result<bool, String> {
-        match serde_json::from_slice(answer).map_err(|_| "its answer cannot be read")? {
+        match serde_json::from_slice(answer).map_err(|_| "its response cannot be read")? {
             GreetingAnswer::Answered { member, mac } => {
                 let checked = check(self.answer_mac(to, name, member, ca), &mac);
                 checked

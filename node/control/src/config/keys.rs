@@ -440,7 +440,7 @@ impl Config {
             SettingValue::Retention(slot) => {
                 let time = text(given)
                     .and_then(read_duration)
-                    .ok_or("a time such as `7d`, or `0s`")?;
+                    .ok_or("a duration such as `7d`, or `0s`")?;
                 *slot(self) = (!time.is_zero()).then_some(time);
             }
             SettingValue::Size(slot) => {

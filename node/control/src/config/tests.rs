@@ -203,7 +203,7 @@ const BAD: &[(&str, &str, &str)] = &[
     (
         "[http]\npublic_url = \"gate.example\"\n",
         "TB-CONFIG-VALUE",
-        "an URL",
+        "a URL",
     ),
     (
         "[log]\nformat = \"xml\"\n",

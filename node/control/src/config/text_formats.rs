@@ -14,7 +14,7 @@ pub(super) struct Words {
 
 pub(super) const FILE: Words = Words {
     good: |text| text.starts_with('/'),
-    wanted: "an absolute path, such as `/etc/tollbook/gate.pem`",
+    wanted: "an absolute path, such as `/etc/tollbook/tls.crt`",
 };
 pub(super) const BOOTSTRAP_NODE: Words = Words {
     good: |text| super::bootstrap::member(text).is_some(),
@@ -26,7 +26,7 @@ pub(super) const BOOTSTRAP_ORIGIN: Words = Words {
 };
 pub(super) const HOST: Words = Words {
     good: is_host,
-    wanted: "names without a port, like `gate.example` or `::1`",
+    wanted: "names without a port, like `mcp.example` or `::1`",
 };
 pub(super) const LEVEL: Words = Words {
     good: |text| !text.is_empty(),
@@ -46,7 +46,8 @@ pub(super) const LOG_ORIGIN: Words = Words {
 };
 pub(super) const SEAL_KEY: Words = Words {
     good: |text| Reference::parse(text).is_ok_and(|reference| !reference.is_kept()),
-    wanted: "`file:PATH`, `cred:NAME` or `env:VARIABLE`, with a key as `keys/seal.key` has it",
+    wanted: "`file:PATH`, `cred:NAME` or `env:VARIABLE`, holding a key in the format of \
+         `keys/seal.key`",
 };
 pub(super) const PROXY_CREDENTIALS: Words = Words {
     good: SEAL_KEY.good,
@@ -54,7 +55,7 @@ pub(super) const PROXY_CREDENTIALS: Words = Words {
 };
 pub(super) const PROGRAM: Words = Words {
     good: |text| text.starts_with('/'),
-    wanted: "the absolute path of a program, such as `/usr/local/bin/seal`",
+    wanted: "the absolute path of an executable, such as `/usr/local/bin/seal`",
 };
 pub(super) const PEOPLE_URL: Words = Words {
     good: is_sso_url,
@@ -63,7 +64,7 @@ pub(super) const PEOPLE_URL: Words = Words {
 };
 pub(super) const PUBLIC_URL: Words = Words {
     good: is_origin,
-    wanted: "an URL without a path, such as `https://gate.example`",
+    wanted: "a URL without a path, such as `https://mcp.example`",
 };
 
 /// The listener serves its routes with the path and without, so the two must not be confused.

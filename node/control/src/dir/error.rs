@@ -25,8 +25,8 @@ pub enum DirError {
     },
     /// Its book has another root than the cluster's.
     #[error(
-        "this node's book is not the one that others have signed (see `{path}`): it must not \
-         serve; remove it from the cluster and join a new one, and keep this directory"
+        "this node's audit log differs from the one that other nodes signed (see `{path}`), so it \
+         must not serve; remove it from the cluster, join a new node, and keep this directory"
     )]
     Diverged {
         /// Where both roots stand.
@@ -39,7 +39,7 @@ pub enum DirError {
         path: PathBuf,
     },
     /// The system refuses.
-    #[error("cannot {action} `{path}`; check that it exists and that this user may do so")]
+    #[error("cannot {action} `{path}`; check that it exists and that this user has permission")]
     Io {
         /// `read`, `write`, …
         action: &'static str,
@@ -50,15 +50,15 @@ pub enum DirError {
     },
     /// Something that `init` makes is not there.
     #[error(
-        "`{path}` is missing, so this is not a whole node's directory; make one with \
-         `tollbook init --dir D`, or restore a backup"
+        "`{path}` is missing, so this is not a complete data directory; create one with `tollbook \
+         init --dir D`, or restore a backup"
     )]
     Missing {
         /// What.
         path: PathBuf,
     },
     /// Others may read a secret.
-    #[error("`{path}` may be read by others (mode {mode:04o}); run `chmod go= {path}`")]
+    #[error("`{path}` is accessible to other users (mode {mode:04o}); run `chmod go= {path}`")]
     Mode {
         /// Which.
         path: PathBuf,
@@ -67,26 +67,26 @@ pub enum DirError {
     },
     /// Nothing is ever overwritten.
     #[error(
-        "`{path}` is not empty, and nothing that exists is changed; give a directory that \
-         does not exist or is empty"
+        "`{path}` is not empty, and Tollbook does not overwrite files; give a new or empty \
+         directory"
     )]
     NotEmpty {
         /// The directory.
         path: PathBuf,
     },
     /// The log's name cannot be a key's name.
-    #[error("`{origin}` cannot name a log; give a name without spaces or `+`")]
+    #[error("`{origin}` is not a valid log ID; give a name without spaces or `+`")]
     Origin {
         /// As it was given.
         origin: String,
     },
     /// No random bytes.
-    #[error("the system gives no random bytes; try again")]
+    #[error("the operating system's random number generator failed; try again")]
     Random(#[source] getrandom::Error),
     /// Its disk was rolled back, or it is a copy.
     #[error(
-        "another node has seen a later start of this directory, as `{path}` says: its disk was \
-         rolled back, or it is a copy; remove the node from the cluster and join a new one"
+        "another node has seen a later start of this data directory (see `{path}`), so its disk \
+         was rolled back or it is a copy; remove the node from the cluster and join a new one"
     )]
     RolledBack {
         /// The mark.
@@ -94,8 +94,8 @@ pub enum DirError {
     },
     /// A checkpoint of this size was signed with another root.
     #[error(
-        "this node has signed another root at size {size}; it must not sign: compare the log \
-         with a backup, or see `tollbook audit verify`"
+        "this node has already signed a different root at size {size}, so it must not sign; \
+         compare the audit log with a backup, or run `tollbook audit verify`"
     )]
     SignedOther {
         /// The size.
@@ -103,8 +103,8 @@ pub enum DirError {
     },
     /// A larger checkpoint was signed.
     #[error(
-        "this node has signed a checkpoint of size {signed}, and the log stands at {size}: \
-         records are lost; see `backup restore`"
+        "this node has signed a checkpoint of size {signed}, but the audit log's size is {size}: \
+         records are lost; see `tollbook backup restore`"
     )]
     SignedSmaller {
         /// What was to be signed.

@@ -31,7 +31,7 @@ impl Dir {
         let text = read_secret(&path)?;
         Authority::from_pem(cluster_id(origin), &text).map_err(|_| DirError::Damaged {
             path,
-            what: "not this cluster's authority",
+            what: "not this cluster's CA",
         })
     }
 
@@ -70,7 +70,7 @@ impl Dir {
         let authority = Authority::from_pem(cluster_id(origin), &text);
         authority.map(Some).map_err(|_| DirError::Damaged {
             path,
-            what: "not this cluster's authority",
+            what: "not this cluster's CA",
         })
     }
 
@@ -156,7 +156,7 @@ impl Dir {
         let name = format!("{node}.{}", hex(&tail));
         let key = note::NodeKey::from_seed(&name, &seed).map_err(|_| DirError::Damaged {
             path: path.clone(),
-            what: "the node's name cannot name a key",
+            what: "the node's name is not a valid key name",
         })?;
         write_whole(&path, key.to_secret_text().as_bytes(), 0o600)
     }
@@ -188,7 +188,7 @@ impl Dir {
         let last = match read_secret(&path) {
             Ok(text) => text.trim_end().parse().map_err(|_| DirError::Damaged {
                 path: path.clone(),
-                what: "not a number of starts",
+                what: "not a start counter",
             })?,
             Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(error),

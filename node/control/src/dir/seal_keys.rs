@@ -40,10 +40,10 @@ impl Dir {
         let mode = fs::metadata(path).map_or(0, |metadata| metadata.permissions().mode());
         if mode & 0o077 != 0 {
             return Err(damaged(
-                "open to other users of this machine: `chmod 600` it",
+                "accessible to other users of this machine; run `chmod 600` on it",
             ));
         }
-        seal_keys_in(&text).ok_or_else(|| damaged("not a sealing key"))
+        seal_keys_in(&text).ok_or_else(|| damaged("not a key-encryption key"))
     }
 
     /// Keeps these keys, the newest first. Blocks.

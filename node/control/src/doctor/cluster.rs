@@ -23,7 +23,7 @@ pub(super) fn check(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Ve
         let Some(report) = reports.get(id) else {
             let message = format!(
                 "node `{name}` does not answer; start it, and check that UDP reaches {}. If it is \
-                 gone for good, run `tollbook cluster remove {name}`",
+                 permanently lost, run `tollbook cluster remove {name}`",
                 member.peer.peer_address
             );
             found.push(Diagnosis::error("peers", message));
@@ -86,7 +86,7 @@ fn not_ready(name: &str, reason: &str) -> Diagnosis {
         ),
         "draining" => (
             "readiness",
-            "it is drained or stopping; restart it to take calls again",
+            "it is drained or stopping; restart it to accept calls again",
         ),
         "learner" => (
             "peers",
@@ -131,7 +131,7 @@ fn check_peer_certificate(name: &str, report: &NodeReport, now: Micros) -> Optio
     let expires = &report.certificate_expires;
     let message = format!(
         "the peer certificate of node `{name}` expires at {expires} and was not renewed; see its \
-         process log, or run `tollbook cluster renew-authority`"
+         process log, or run `tollbook cluster rotate-ca`"
     );
     // RFC 3339 times in UTC sort as text.
     (*expires < time(Micros(soon))).then(|| Diagnosis::warning("certificate", message))

@@ -90,8 +90,9 @@ pub(super) fn check_space(dir: &Dir, config: &Config, now: Micros) -> Option<Dia
     let days = usable
         .checked_div(daily)
         .filter(|days| *days < DAYS_LEFT_MIN)?;
+    let unit = if days == 1 { "day" } else { "days" };
     let message = format!(
-        "the disk is full in about {days} days: {} are usable, and the audit log grows by {} a \
+        "the disk is full in about {days} {unit}: {} are usable, and the audit log grows by {} a \
          day; {remedy}",
         approximate_size(usable),
         approximate_size(daily)

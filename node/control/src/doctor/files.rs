@@ -139,8 +139,8 @@ fn check_sandbox(config: &Config) -> Option<Diagnosis> {
         }),
         ProgramMode::Unconfined => Some(Diagnosis::warning(
             "landlock",
-            "stdio servers run without a sandbox and can read this node's keys; set \
-             `programs.mode = \"confined\"`",
+            "stdio servers run without a sandbox and can read this node's keys; set `stdio.mode = \
+             \"confined\"`",
         )),
     }
 }

@@ -40,7 +40,7 @@ pub(super) async fn check(gate: &Gate) -> Vec<Diagnosis> {
     results.sort();
     let unchecked = total - results.len();
     let late =
-        format!("{unchecked} servers were not checked in time; fix the others and run this again");
+        format!("servers not checked in time: {unchecked}; fix the others and run this again");
     let late = (unchecked > 0).then(|| Diagnosis::warning("upstream", late));
     results
         .into_iter()
@@ -60,8 +60,8 @@ pub(crate) async fn unreachable(gate: &Gate, name: &str, upstream: &Upstream) ->
     };
     let Some(target) = route.target() else {
         let message = format!(
-            "server `{name}` is a stdio server, and this node runs none; set `programs.mode = \
-             \"confined\"` and restart it"
+            "server `{name}` is a stdio server, but stdio servers are disabled on this node; set \
+             `stdio.mode = \"confined\"` and restart it"
         );
         return (gate.servers.mode() == ProgramMode::Off).then_some(message);
     };

@@ -10,8 +10,8 @@ pub(super) fn check(state: &State) -> Vec<Diagnosis> {
         let message = match credential {
             None => format!(
                 "{users} are separate SSO accounts whose names differ only in letter case; each \
-                 keeps what is stored under its exact spelling. Run `tollbook owner remove` and \
-                 then `tollbook owner allow` for the one that should not exist"
+                 keeps what is stored under its exact spelling. Run `tollbook user remove` and \
+                 then `tollbook user allow` for the one that should not exist"
             ),
             Some(name) => format!(
                 "{users} each have a credential `{name}`, and each grant uses the one of its \

@@ -13,7 +13,10 @@ use crate::dir::DirError;
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// A listener's address cannot be had.
-    #[error("cannot listen on `{address}`; another process has it, or it is not this machine's")]
+    #[error(
+        "cannot listen on `{address}`; another process is using it, or it is not an address of \
+         this machine"
+    )]
     Bind {
         /// Which.
         address: String,
@@ -22,8 +25,8 @@ pub enum NodeError {
     },
     /// The machine's clock is far from the log's.
     #[error(
-        "this machine's clock is {days} days past the log's time; if it is right, start once \
-         with --accept-clock"
+        "this machine's clock is {days} days ahead of the audit log's time; if the clock is right, \
+         start once with --accept-clock"
     )]
     Clock {
         /// How far.
@@ -33,10 +36,12 @@ pub enum NodeError {
     #[error(transparent)]
     Dir(#[from] DirError),
     /// The storage.
-    #[error("the node's storage does not open")]
+    #[error("cannot open the node's storage")]
     Engine(#[from] EngineError),
     /// The log was begun with another signing key.
-    #[error("`keys/log.key` is `{ours}`, but the log was begun with `{log}`; put that key back")]
+    #[error(
+        "`keys/log.key` is `{ours}`, but the audit log was created with `{log}`; restore that key"
+    )]
     LogKey {
         /// Verifier key in the log.
         log: String,
@@ -44,7 +49,7 @@ pub enum NodeError {
         ours: String,
     },
     /// The log begins with another name than the configuration has.
-    #[error("`{dir}` holds the log `{log}`, but its configuration says `{configured}`")]
+    #[error("`{dir}` holds the audit log `{log}`, but its configuration says `{configured}`")]
     Origin {
         /// The directory.
         dir: String,
@@ -55,7 +60,8 @@ pub enum NodeError {
     },
     /// The cluster has gone on to what this program does not know.
     #[error(
-        "the cluster has version {cluster}, this program knows {SPEAKS}; start a newer version"
+        "the cluster is at version {cluster}, but this binary supports only version {SPEAKS}; \
+         start a newer version"
     )]
     Old {
         /// The cluster's version.
@@ -72,8 +78,8 @@ pub enum NodeError {
     Peers(#[from] QuicError),
     /// Clients of other machines would send their tokens for all to read.
     #[error(
-        "`{address}` takes calls from other machines without TLS; give `[tls]` a certificate and a \
-         key, or set `[http] allow_plain_http_from_other_machines` behind something that has them"
+        "`{address}` accepts other machines without TLS; give `[tls]` a certificate and a key, or \
+         set `[http] allow_plain_http_from_other_machines` behind a proxy that has TLS"
     )]
     Plain {
         /// The data plane's address.

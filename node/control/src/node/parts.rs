@@ -89,7 +89,7 @@ pub(crate) fn options(
         if matches!(failure, FatalFailure::RolledBack { .. })
             && let Err(error) = marked.mark_rolled_back(&failure.to_string())
         {
-            tracing::error!(%error, "the directory is not marked as rolled back");
+            tracing::error!(%error, "cannot mark the data directory as rolled back");
         }
         // At once, and without a backtrace: the log line that says why is written by then.
         std::process::abort()

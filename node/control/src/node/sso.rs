@@ -6,7 +6,7 @@ use url::Url;
 use super::{NodeError, address, bind};
 use crate::config::{Config, People};
 
-/// The listener, if there is to be one, and `[people]` with its address as clients compare it.
+/// The listener, if there is to be one, and `[sso]` with its address as clients compare it.
 pub(super) async fn listen(config: &Config) -> Result<(Option<TcpListener>, People), NodeError> {
     let mut people = config.people.clone();
     let Some(wanted) = &people.listen else {
@@ -22,7 +22,7 @@ pub(super) async fn listen(config: &Config) -> Result<(Option<TcpListener>, Peop
         .url
         .unwrap_or_else(|| format!("{scheme}://{address}"));
     let url = Url::parse(&url).map_or(url, |url| url.as_str().trim_end_matches('/').to_owned());
-    tracing::info!("people sign in at {url}, which this node serves on {address}");
+    tracing::info!("users sign in at {url}, which this node serves on {address}");
     people.url = Some(url);
     Ok((Some(listener), people))
 }

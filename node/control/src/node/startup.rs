@@ -87,11 +87,11 @@ impl Beginning<'_> {
             tokio::select! {
                 changed = applied.changed() => if changed.is_err() {
                     return Err(NodeError::Begin {
-                        reason: "the node ended".to_owned(),
+                        reason: "the node stopped".to_owned(),
                     });
                 },
                 () = tokio::time::sleep(SAID_EVERY) => {
-                    tracing::warn!("no other member has answered yet; the node waits for them");
+                    tracing::warn!("waiting for another member to respond");
                 }
             }
         }
@@ -105,7 +105,7 @@ impl Beginning<'_> {
                 Ok(CommandResult::Recorded { .. }) => return Ok(()),
                 // A start that was recorded, whose receipt was lost, is not recorded twice.
                 Err(error @ (CommitError::NoLeader | CommitError::Unknown)) => {
-                    tracing::warn!(%error, "the cluster has no quorum yet; the node waits for one");
+                    tracing::warn!(%error, "the cluster has no quorum yet; waiting for one");
                     continue;
                 }
                 Ok(CommandResult::Rejected(Rejection::Speaks { cluster })) => {

@@ -40,7 +40,7 @@ pub(crate) struct TokenBroker {
     pub(crate) fetcher: Fetcher,
     /// For the identity provider, which may have another private CA.
     pub(crate) provider_fetcher: Fetcher,
-    /// `[people]`, whose `url` is set wherever there is a listener.
+    /// `[sso]`, whose `url` is set wherever there is a listener.
     pub(crate) people: People,
     /// Reads a client secret that stands in a file or a variable.
     secrets: Secrets,
@@ -56,7 +56,7 @@ pub(crate) struct TokenBroker {
 /// What a connector holds of its client.
 pub(crate) fn settings(connector: &Connector) -> Result<ClientSettings, OAuthError> {
     serde_json::from_str(&connector.settings).map_err(|_| OAuthError::Unreadable {
-        what: "server's connection",
+        what: "server's OAuth settings",
     })
 }
 
@@ -106,9 +106,8 @@ impl TokenBroker {
                 .cloned()
         });
         if let Some(row) = newer {
-            let rules = Rules::parse(&row.text).map_err(|_| OAuthError::Unreadable {
-                what: "rules of signing in",
-            })?;
+            let rules = Rules::parse(&row.text)
+                .map_err(|_| OAuthError::Unreadable { what: "SSO rules" })?;
             *known = Some(Arc::new(Provider::new(
                 rules,
                 row.revision,

@@ -29,7 +29,7 @@ impl UserClaims {
             claim: name.to_owned(),
             why,
         };
-        let no_list = || unreadable("it is no list of texts; correct `provider.groups`");
+        let no_list = || unreadable("it is not a list of strings; correct `provider.groups`");
         // Entra marks groups that do not fit into a token in either way.
         let is_elsewhere = |claims: &Claims| {
             let names = claims.get("_claim_names").and_then(Value::as_object);

@@ -38,7 +38,7 @@ const OURS: [&str; 10] = [
     "state",
 ];
 const UNREADABLE: OAuthError = OAuthError::Unreadable {
-    what: "issuer's answer with tokens",
+    what: "issuer's token response",
 };
 
 /// How a request shows the client's secret (RFC 6749, section 2.3.1).
@@ -293,7 +293,7 @@ impl IssuerClient {
     ) -> Result<Tokens, OAuthError> {
         let wrong = |what| OAuthError::Answer { what };
         if answer.get("state") != Some(&attempt.state) {
-            return Err(wrong("has another `state` than was sent"));
+            return Err(wrong("has a different `state` than was sent"));
         }
         // Before `error` is believed, too (RFC 9207, section 2.4).
         let metadata = &self.settings.metadata;
@@ -302,7 +302,7 @@ impl IssuerClient {
             metadata.authorization_response_iss_parameter_supported,
         ) {
             (Some(found), _) if !is_same_issuer(found, &metadata.issuer) => {
-                return Err(wrong("is another issuer's"));
+                return Err(wrong("comes from a different issuer"));
             }
             (None, Some(true)) => return Err(wrong("does not name its issuer")),
             _ => {}

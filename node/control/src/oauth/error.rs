@@ -35,29 +35,29 @@ const PASSING: [&str; 11] = [
 #[expect(missing_docs, reason = "the text of each variant says what it is")]
 pub enum OAuthError {
     #[error(
-        "`{url}` cannot be an address of an issuer: it must be `https`, without user or fragment; \
-         plain `http` goes only to this machine, and only if its network is named"
+        "`{url}` is not a valid issuer URL: it must be `https`, without user or fragment; plain \
+         `http` is allowed only to this machine, and only if its network is listed"
     )]
     Address { url: String },
-    #[error("the answer that the browser brought {what}; begin again")]
+    #[error("the authorization response {what}; start again")]
     Answer { what: &'static str },
-    #[error("an administrator has ended this access; `tollbook owner allow` lets it begin again")]
+    #[error("an administrator has removed this user's access; `tollbook user allow` restores it")]
     Barred,
-    #[error("`{url}` gave no whole answer")]
+    #[error("`{url}` sent an incomplete response")]
     Broken { url: String, source: Broken },
-    #[error("the gate's settings have changed meanwhile; begin again")]
+    #[error("the gateway's settings changed in the meantime; start again")]
     Changed,
     #[error("the cluster did not confirm the change; try again")]
     Commit(#[from] CommitError),
-    #[error("the cluster holds {0}, as many as it may")]
+    #[error("the cluster has reached its limit of {0}")]
     Full(Bound),
     #[error("the user's groups cannot be read from the claim `{claim}`: {why}")]
     Groups { claim: String, why: &'static str },
-    #[error("the provider's ID token is refused: {why}")]
+    #[error("the identity provider's ID token was rejected: {why}")]
     IdToken { why: &'static str },
     #[error(
-        "the issuer calls itself `{found}` and not `{wanted}`; if that is right, give it as the \
-         issuer"
+        "the issuer identifies itself as `{found}`, not `{wanted}`; if that is right, give it as \
+         the issuer"
     )]
     IssuerName { found: String, wanted: String },
     #[error("the issuer did not answer in time; try again")]
@@ -67,7 +67,10 @@ pub enum OAuthError {
          give `--client-credentials`"
     )]
     NoBrowser,
-    #[error("the issuer registers no client; make an app there, and give its `--client-id`")]
+    #[error(
+        "the issuer does not support dynamic client registration; create an app there, and give \
+         its `--client-id`"
+    )]
     NoClient(#[source] Option<Box<Self>>),
     #[error("`{url}` publishes no OAuth metadata; check the address, or name the issuer")]
     NoMetadata {
@@ -76,41 +79,44 @@ pub enum OAuthError {
         refusal: Option<Box<Self>>,
     },
     #[error(
-        "the issuer does not offer PKCE with S256; if it only fails to say so: `--assume-pkce`"
+        "the issuer does not advertise PKCE with S256; if it supports it anyway, give \
+         `--assume-pkce`"
     )]
     NoPkce,
-    #[error("nobody can sign in here yet; an administrator must run `tollbook sign-in apply`")]
+    #[error("single sign-on is not set up yet; an administrator must run `tollbook sso apply`")]
     NoRules,
     #[error(
-        "this name belongs to another account; an administrator can free it with `tollbook owner \
-         remove` and `tollbook owner allow`"
+        "this name belongs to another account; an administrator can free it with `tollbook user \
+         remove` and `tollbook user allow`"
     )]
     OtherAccount,
-    #[error("the parameter `{name}` is set by the gate itself; leave it out")]
+    #[error("the parameter `{name}` is set by the gateway itself; leave it out")]
     Parameter { name: String },
     #[error(
-        "`{url}` leads to a private address; name its network, by `--auth-network` or in \
+        "`{url}` resolves to a private address; allow its network with `--auth-network` or in \
          `provider.networks`"
     )]
     Private { url: String },
-    #[error("the issuer refuses with `{code}`")]
+    #[error("the issuer rejected the request with `{code}`")]
     Refused {
         code: String,
         #[source]
         reason: Option<IssuerReason>,
     },
-    #[error("the cluster does not store it")]
+    #[error("the cluster rejected the change")]
     Rejected(#[source] Rejection),
-    #[error("the server's metadata are those of `{found}`; if that is right, give `--resource`")]
+    #[error(
+        "the server's metadata names the resource `{found}`; if that is right, give `--resource`"
+    )]
     Resource { found: String },
-    #[error("a secret is not to be had")]
+    #[error("cannot read a secret")]
     Secret(#[from] SecretError),
     #[error(
         "client credentials need a client id and a client secret, and cannot be combined with an \
          account for each owner"
     )]
     ServiceAccount,
-    #[error("`{url}` answers with status {status}{}", redirect_note(*status))]
+    #[error("`{url}` responded with status {status}{}", redirect_note(*status))]
     Status {
         url: String,
         status: u16,
@@ -118,24 +124,24 @@ pub enum OAuthError {
         reason: Option<IssuerReason>,
     },
     #[error(
-        "the issuer's tokens have over 128 KiB, or over 16 KiB while a node runs an earlier \
-         release; have the issuer put fewer groups into them"
+        "the issuer's tokens exceed 128 KiB, or 16 KiB while a node runs an earlier release; have \
+         the issuer put fewer groups into them"
     )]
     TokensTooLarge,
-    #[error("the issuer gives tokens of another type than `Bearer`, which the gate cannot use")]
+    #[error("the issuer's tokens are not of type `Bearer`, so the gateway cannot use them")]
     TokenType,
-    #[error("the company's provider has not confirmed the account for too long; try again later")]
+    #[error("the identity provider has not confirmed the account for too long; try again later")]
     Unconfirmed,
     #[error("the {what} cannot be read")]
     Unreadable { what: &'static str },
-    #[error("`{url}` is not reached")]
+    #[error("cannot reach `{url}`")]
     Unreached { url: String, source: NotSent },
     #[error(
-        "the ID token lacks the user's name or groups, and the provider's userinfo endpoint gives \
-         no readable answer; the gateway's process log says why"
+        "the ID token lacks the user's name or groups, and the provider's userinfo endpoint sent \
+         no readable response; the gateway's process log says why"
     )]
     Userinfo(#[source] Box<Self>),
-    #[error("the tokens cannot be sealed; see `tollbook seal status`")]
+    #[error("cannot encrypt the tokens; see `tollbook seal status`")]
     Vault(#[from] VaultError),
 }
 

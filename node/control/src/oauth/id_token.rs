@@ -80,7 +80,7 @@ pub(super) fn verify(
     client: &str,
 ) -> Result<Option<Claims>, OAuthError> {
     let _installed_before = RING.install_default();
-    let why = "it is not signed by an algorithm that is known";
+    let why = "its signature algorithm is not supported";
     let header = jsonwebtoken::decode_header(token).map_err(|_| OAuthError::IdToken { why })?;
     let mut checks = Validation::new(header.alg);
     checks.set_required_spec_claims(&["aud", "exp", "iss", "sub"]);
@@ -130,7 +130,7 @@ fn reason(error: &Error) -> &'static str {
         ErrorKind::ExpiredSignature => "it has expired; compare the clocks",
         ErrorKind::ImmatureSignature => "it is not valid yet; compare the clocks",
         ErrorKind::InvalidAudience => "it is for another audience",
-        ErrorKind::InvalidIssuer => "it is another issuer's",
-        _ => "a claim that every ID token has is missing or cannot be read",
+        ErrorKind::InvalidIssuer => "it comes from a different issuer",
+        _ => "a required claim is missing or cannot be read",
     }
 }

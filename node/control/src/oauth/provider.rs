@@ -102,7 +102,7 @@ impl Provider {
             return Err(OAuthError::NoPkce);
         }
         let unreadable = || OAuthError::Unreadable {
-            what: "provider's list of keys",
+            what: "identity provider's key set",
         };
         let url = metadata.jwks_uri.as_ref().ok_or_else(unreadable)?;
         let set = Box::pin(
@@ -195,10 +195,10 @@ impl Provider {
         let token = tokens
             .id_token
             .as_ref()
-            .ok_or_else(|| refused("there is none"))?;
+            .ok_or_else(|| refused("it is missing"))?;
         let mut claims = UserClaims(vec![self.verify(token).await?]);
         if claims.text("nonce") != Some(&attempt.nonce) {
-            return Err(refused("its nonce is that of another sign-in"));
+            return Err(refused("its nonce belongs to another sign-in"));
         }
         let id = claims
             .text("sub")
@@ -208,9 +208,9 @@ impl Provider {
         if lacks_groups || claims.find(&given.owner).is_none() {
             claims.0.extend(self.userinfo(tokens, &id).await?);
         }
-        let owner = claims
-            .text(&given.owner)
-            .ok_or_else(|| refused("the claim of `provider.owner` is missing, or is no name"))?;
+        let owner = claims.text(&given.owner).ok_or_else(|| {
+            refused("the claim named by `provider.owner` is missing or is not a valid name")
+        })?;
         if given.trust_email != Some(true) && claims.is_unverified_email(&given.owner) {
             return Err(refused(
                 "the e-mail address that names the user is not verified; if users cannot change \
@@ -254,7 +254,7 @@ impl Provider {
             claims.0.push(self.verify(token).await?);
             if claims.text("sub") != Some(&subject.id) {
                 return Err(OAuthError::IdToken {
-                    why: "it is that of another account",
+                    why: "it belongs to another account",
                 });
             }
         }
@@ -286,7 +286,7 @@ impl Provider {
         }
         // The provider may have a new key.
         by(self.discover().await?)?.ok_or(OAuthError::IdToken {
-            why: "no key of the provider has signed it",
+            why: "it is not signed by any of the provider's keys",
         })
     }
 
@@ -318,7 +318,7 @@ impl Provider {
                 return Ok(Some(claims));
             }
             Ok(_) => OAuthError::Unreadable {
-                what: "answer, which must be plain JSON with the `sub` of the ID token,",
+                what: "response, which must be plain JSON with the `sub` of the ID token,",
             },
             Err(error) => error,
         };
@@ -363,8 +363,8 @@ impl Provider {
             {
                 Err(OAuthError::Groups {
                     claim: name.clone(),
-                    why: "their names have over 32 KiB; have the provider send only the \
-                          application's groups",
+                    why: "their names exceed 32 KiB; have the provider send only the application's \
+                         groups",
                 })
             }
             (groups, _) => Ok(groups),

@@ -99,10 +99,18 @@ pub struct GrantRule {
 #[derive(Debug, Error)]
 pub enum RulesError {
     /// It is no JSON, or has a member that is unknown, missing, or of another type.
-    #[error("the rules of signing in cannot be read")]
+    #[error("the SSO rules cannot be read")]
     Shape(#[from] serde_json::Error),
+    /// It has text that is often pasted along with JSON, but is not JSON.
+    #[error("the SSO rules cannot be read: {advice}")]
+    Decorated {
+        /// What the text is, and what to do.
+        advice: &'static str,
+        /// Says where it is.
+        source: serde_json::Error,
+    },
     /// A value is of the right type, and wrong.
-    #[error("in the rules of signing in, `{member}` must {wanted}")]
+    #[error("in the SSO rules, `{member}` must {wanted}")]
     Value {
         /// Which.
         member: &'static str,
@@ -111,10 +119,25 @@ pub enum RulesError {
     },
 }
 
+/// Names a comment or a code fence, if that is what the JSON parser stopped at.
+fn explain(text: &str, source: serde_json::Error) -> RulesError {
+    let line = text.lines().nth(source.line().saturating_sub(1));
+    let rest = line.and_then(|line| line.get(source.column().saturating_sub(1)..));
+    let rest = rest.filter(|_| source.is_syntax()).unwrap_or_default();
+    let advice = if rest.starts_with("```") {
+        "they contain a Markdown code fence; remove it"
+    } else if ["//", "/*", "#"].iter().any(|mark| rest.starts_with(mark)) {
+        "JSON has no comments; remove the comment"
+    } else {
+        return RulesError::Shape(source);
+    };
+    RulesError::Decorated { advice, source }
+}
+
 impl Rules {
     /// Reads and checks a document. Whether its servers and policies exist, it does not know.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
-        let rules: Self = serde_json::from_str(text)?;
+        let rules: Self = serde_json::from_str(text).map_err(|error| explain(text, error))?;
         let check = |holds: bool, member, wanted| {
             holds
                 .then_some(())
@@ -141,7 +164,7 @@ impl Rules {
         check(
             lists(provider.scopes.as_deref(), "openid").unwrap_or(true),
             "provider.scopes",
-            "have `openid`",
+            "include `openid`",
         )?;
         check(
             provider.networks.iter().all(|text| is_network(text)),
@@ -151,12 +174,12 @@ impl Rules {
         check(
             check_parameters(&provider.parameters).is_ok(),
             "provider.parameters",
-            "have none that the gate sets itself, as `scope` or `state`",
+            "not include parameters that the gateway sets itself, such as `scope` or `state`",
         )?;
         check(
             rules.grants.iter().all(GrantRule::can_match),
             "grants",
-            "have no name that is empty, or has a blank at either end",
+            "have no name that is empty or has a space at either end",
         )?;
         let uses_groups = rules.grants.iter().any(|rule| rule.groups.is_some());
         check(
@@ -167,7 +190,7 @@ impl Rules {
         check(
             rules.redirects.iter().all(|text| is_redirect(text)),
             "redirects",
-            "be whole addresses without a fragment, of `https` or of a program's own scheme",
+            "be absolute URLs without a fragment, using `https` or an application's own scheme",
         )?;
         check(
             rules
@@ -175,7 +198,7 @@ impl Rules {
                 .iter()
                 .all(|host| url::Host::parse(host).is_ok()),
             "client_documents",
-            "be names of hosts, like `claude.ai`",
+            "be host names, like `claude.ai`",
         )?;
         Ok(rules)
     }
@@ -260,7 +283,7 @@ const fn hours<const HOURS: u64>() -> Duration {
 
 fn duration<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
     read_duration(&String::deserialize(from)?)
-        .ok_or_else(|| D::Error::custom("a time is written like `30m`, `1h` or `30d`"))
+        .ok_or_else(|| D::Error::custom("expected a duration such as `30m`, `1h` or `30d`"))
 }
 
 /// `null` is refused: taken as no list, it would open a rule to everybody.
@@ -281,8 +304,30 @@ fn words<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::E
 fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Reference>, D::Error> {
     match Reference::parse(&String::deserialize(from)?) {
         Ok(Reference::Exchange(_) | Reference::Own(_)) | Err(_) => Err(D::Error::custom(
-            "`client_secret` is given as `stored:NAME`, `file:PATH`, `env:VAR` or `cred:NAME`",
+            "`client_secret` must be `stored:NAME`, `file:PATH`, `env:VAR` or `cred:NAME`",
         )),
         Ok(reference) => Ok(Some(reference)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_and_code_fences_are_named() {
+        for (text, ending) in [
+            ("// rules\n{}", "remove the comment"),
+            (
+                "{\r\n  \"version\": \"1\", /* one */\r\n}",
+                "remove the comment",
+            ),
+            ("```json\n{}\n```", "code fence; remove it"),
+            ("{\"version\": 1}", "cannot be read"),
+            ("", "cannot be read"),
+        ] {
+            let error = Rules::parse(text).unwrap_err().to_string();
+            assert!(error.ends_with(ending), "{text}: {error}");
+        }
     }
 }

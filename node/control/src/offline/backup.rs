@@ -45,7 +45,7 @@ pub const STATE: &str = "state";
 #[derive(Debug, Error)]
 pub enum BackupError {
     /// The book itself.
-    #[error("the book in `{dir}` does not verify; see `tollbook audit verify {dir}`")]
+    #[error("the audit log in `{dir}` does not verify; see `tollbook audit verify {dir}`")]
     Book {
         /// The backup.
         dir: String,
@@ -64,12 +64,12 @@ pub enum BackupError {
         source: io::Error,
     },
     /// The log has not begun, or a node sent less than it said.
-    #[error("the node's book has not come as far as its state; make the backup again")]
+    #[error("the node's audit log is behind its state; create the backup again")]
     Short,
     /// An earlier backup ends before the first record that the node still has.
     #[error(
-        "the node has pruned records that this backup does not have yet, so it cannot be brought \
-         up to date; it is unchanged. Make the new backup in another directory"
+        "the node has pruned records that this backup does not have yet, so the backup cannot be \
+         updated and is unchanged; create the new backup in another directory"
     )]
     Gap,
     /// The state's file is not what was written.
@@ -79,7 +79,7 @@ pub enum BackupError {
         path: PathBuf,
     },
     /// The state cannot be read.
-    #[error("`{path}` is no state that this program can read")]
+    #[error("`{path}` is not a state file that this version can read")]
     State {
         /// The file.
         path: PathBuf,
@@ -87,19 +87,19 @@ pub enum BackupError {
         source: LoadError,
     },
     /// The state is not the one that the book tells of.
-    #[error("the backup's state is not the one that its book tells of: {what}; do not use it")]
+    #[error("the backup's state does not match its audit log: {what}; do not use it")]
     StateDiffers {
         /// What differs.
         what: String,
     },
     /// The record of the state may be under a checkpoint that does not count.
     #[error(
-        "no checkpoint that counts by this trust file covers the backup's state; use the trust \
-         file of the backup's time, or add the cosignatures that this one asks for"
+        "no checkpoint that this trust file accepts covers the backup's state; use the trust file \
+         from the time of the backup, or add the cosignatures that this one requires"
     )]
     NotCosigned,
     /// The book's records cannot be read.
-    #[error("the book's records cannot be read")]
+    #[error("cannot read the audit log's records")]
     Records(#[from] RecordsError),
 }
 
@@ -181,7 +181,7 @@ pub fn check(
         });
     }
     if report.torn_bytes > 0 {
-        let what = "the book ends within a frame".to_owned();
+        let what = "the audit log ends in the middle of a frame".to_owned();
         return Err(BackupError::StateDiffers { what });
     }
     if let Some(earlier) = earlier.filter(|earlier| earlier.is_recorded()) {
@@ -267,17 +267,23 @@ impl Backup {
             );
             let unsigned = size(&self.state).saturating_sub(signed(&self.report));
             if unsigned > 0 {
+                let (records, change) = match unsigned {
+                    1 => ("record".to_owned(), "it changes"),
+                    _ => (format!("{unsigned} records"), "they change"),
+                };
                 lines.push(format!(
-                    "no checkpoint covers the last {unsigned} records, nor the grants, policies \
-                     and servers that they change"
+                    "no checkpoint covers the last {records}, nor the grants, policies and \
+                     servers that {change}"
                 ));
             }
         }
         if self.later_changes > 0 {
+            let changes = match self.later_changes {
+                1 => "1 change that is".to_owned(),
+                count => format!("{count} changes that are"),
+            };
             lines.push(format!(
-                "the backup's audit log has {} changes that are newer than its state and will not \
-                 be restored",
-                self.later_changes
+                "the backup's audit log has {changes} newer than its state and will not be restored"
             ));
         }
         let trust = self.report.trust.as_ref();

@@ -49,7 +49,7 @@ impl Alone {
         let unbound = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         options.peer = membership::peer(dir, config, unbound)?;
         options.on_failure = Arc::new(move |failure| {
-            tell(&format!("{failure}; look at the disk, then do it again"));
+            tell(&format!("{failure}; check the disk, then try again"));
             std::process::abort()
         });
         let started = options.start;

@@ -48,16 +48,19 @@ pub enum RestoreError {
     #[error(transparent)]
     Dir(#[from] DirError),
     /// No signed checkpoint vouches for the backup's book.
-    #[error("no signed checkpoint covers the backup's book; use another backup")]
+    #[error("no signed checkpoint covers the backup's audit log; use another backup")]
     NoCheckpoint,
     /// The new log.
     #[error(transparent)]
     Node(#[from] NodeError),
     /// The key that was given is another.
-    #[error("the key does not open the backup's credentials; without one the rest is restored")]
+    #[error(
+        "the key does not decrypt the backup's credentials; omit the key to restore everything \
+         else"
+    )]
     Credentials(#[from] VaultError),
     /// A change was not taken.
-    #[error("`{what}` of the backup was not taken over: {answer}")]
+    #[error("cannot restore {what} from the backup: {answer}")]
     Refused {
         /// Of what.
         what: &'static str,
@@ -148,7 +151,7 @@ async fn take_over(
         },
         Command::Version { version: SPEAKS },
     ];
-    put(alone, "the beginning", &begin).await?;
+    put(alone, "the initial records", &begin).await?;
     let live = state.grants().filter(|grant| {
         grants == Grants::Keep
             && grant.revoked_at.is_none()
@@ -168,7 +171,7 @@ async fn take_over(
     let stop = Command::NodeStop {
         software: software(),
     };
-    put(alone, "the end", &[stop]).await?;
+    put(alone, "the final records", &[stop]).await?;
     Ok(Restored {
         servers: state.servers().count(),
         policies: state.policies().count(),
@@ -199,7 +202,7 @@ impl RestoreSource<'_> {
             RowKind::Inventory => ("a server's tools", inventories(state)),
             RowKind::Policy => ("a policy", state.policies().map(policy).collect()),
             RowKind::Grant => ("a grant", self.live_grants()),
-            RowKind::DayKey => ("a key of a day", self.day_keys()),
+            RowKind::DayKey => ("a day key", self.day_keys()),
             RowKind::Counter => ("a quota", quotas(&self.counters())),
             RowKind::Connector => ("a server's OAuth settings", connectors(state)),
             RowKind::SignInRules => ("the SSO rules", sign_in_rules(state)),

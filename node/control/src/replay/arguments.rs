@@ -117,7 +117,7 @@ impl KeptArguments {
             files.append(&rows, now)
         };
         if let Err(error) = files.trim(now).and(written) {
-            tracing::warn!(%error, "arguments for rehearsals cannot be kept or deleted");
+            tracing::warn!(%error, "cannot store or delete the arguments for policy replay");
         }
         files.find(wanted)
     }

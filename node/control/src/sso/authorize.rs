@@ -70,7 +70,7 @@ impl AuthorizationServer {
         let only = choices.first().filter(|_| choices.len() == 1);
         let to = &client.redirect;
         let place = match (to.scheme(), to.host_str()) {
-            _ if is_loopback(to) => "a program on this computer".to_owned(),
+            _ if is_loopback(to) => "an application on this computer".to_owned(),
             ("https", Some(host)) => host.to_owned(),
             (scheme, host) => format!("{scheme}://{}", host.unwrap_or_default()),
         };
@@ -84,12 +84,12 @@ impl AuthorizationServer {
             own: None,
         };
         let mut facts = vec![
-            ("It calls itself", &*client.name),
+            ("Client name (unverified)", &*client.name),
             ("Access goes to", &place),
         ];
         facts.extend(only.map(|name| ("Server", &**name)));
         let title = format!(
-            "Let a client use {} in your name?",
+            "Allow a client to use {} on your behalf?",
             only.map_or("a server", |name| name)
         );
         let choices: Vec<_> = choices.iter().filter(|_| only.is_none()).collect();
@@ -139,7 +139,8 @@ impl AuthorizationServer {
     ) -> Result<Option<(ServerId, String)>, Rejected> {
         let (gateway, before) = (self.broker.url(""), self.broker.url("/mcp/"));
         let wrong = || {
-            let why = format!("`resource` must be one server of this gateway, as `{before}NAME`");
+            let why =
+                format!("`resource` must be one server of this gateway, such as `{before}NAME`");
             Rejected::bad("invalid_target", &why)
         };
         let mut found = None;
@@ -177,7 +178,7 @@ impl AuthorizationServer {
             Rejected::new(
                 StatusCode::NOT_FOUND,
                 "not_found",
-                "this gate has no such server",
+                "this gateway has no such server",
             )
         };
         let flow = Flow {
@@ -188,7 +189,7 @@ impl AuthorizationServer {
             own: None,
         };
         let facts = [
-            ("Access goes to", "this gate, for your calls"),
+            ("Access goes to", "this gateway, for your calls"),
             ("Server", name),
         ];
         let title = format!("Connect your account at {name}?");

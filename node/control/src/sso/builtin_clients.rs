@@ -54,7 +54,7 @@ impl AuthorizationServer {
             .read(|state| state.version() < CONSOLE)
         {
             return Err(Rejected::request(
-                "a node's program is too old for this; upgrade all nodes",
+                "a node runs a version that is too old for this; upgrade all nodes",
             ));
         }
         let redirect = Url::parse(text).ok().filter(|url| match own {
@@ -87,7 +87,7 @@ impl AuthorizationServer {
         };
         let title = match own {
             OwnPage::Access => "Open My access?",
-            OwnPage::Console => "Open the console in your name?",
+            OwnPage::Console => "Sign in to the console?",
         };
         self.begin(
             &flow,
@@ -139,7 +139,7 @@ impl AuthorizationServer {
             .await
         else {
             return Err(Rejected::request(
-                "the cluster did not take the sign-in; try again",
+                "the cluster did not confirm the sign-in; try again",
             ));
         };
         self.probe.wait_until_applied().await;

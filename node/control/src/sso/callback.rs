@@ -111,7 +111,7 @@ impl AuthorizationServer {
         tracing::info!(
             owner,
             server = name,
-            "no rule admits a person who signed in"
+            "a user signed in, but no SSO rule gives them access"
         );
         Err(Rejected::denied(&format!(
             "no rule gives you access to `{name}`; ask an administrator"
@@ -204,7 +204,7 @@ impl AuthorizationServer {
                 page::message(
                     StatusCode::OK,
                     "Connected",
-                    "you can close this page, and call again",
+                    "you can close this page and retry the call",
                 ),
             ));
         };

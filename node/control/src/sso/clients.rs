@@ -55,7 +55,7 @@ impl ClientMetadata {
         let name = name.filter(|c| c.is_alphanumeric() || matches!(c, ' '..='~'));
         let name: String = name.take(NAME_CHARS_MAX).collect();
         match name.trim() {
-            "" => "A client without a name",
+            "" => "Unnamed client",
             name => name,
         }
         .to_owned()
@@ -87,7 +87,7 @@ impl ClientMetadata {
         tracing::info!(
             client = self.name(),
             address,
-            "a redirect address is not the client's own"
+            "a redirect address is not registered for the client"
         );
         Err(Rejected::request(&format!(
             "the client has not registered the redirect address `{address}`; have it register again"
@@ -116,7 +116,7 @@ pub(super) fn not_allowed(client: &str, address: &str) -> String {
     tracing::warn!(
         client,
         address,
-        "a redirect address is refused because it is not in `redirects`"
+        "a redirect address was rejected because it is not in `redirects`"
     );
     format!(
         "the redirect address `{address}` is not allowed; an administrator can add it to \
@@ -133,7 +133,8 @@ impl AuthorizationServer {
         let provider = self.broker.provider()?;
         let wrong = |why| Rejected::bad("invalid_client_metadata", why);
         let client = serde_json::from_slice::<ClientMetadata>(body);
-        let client = client.map_err(|_| wrong("a registration is JSON with `redirect_uris`"))?;
+        let client =
+            client.map_err(|_| wrong("a registration must be JSON with `redirect_uris`"))?;
         let (name, all) = (client.name(), client.redirect_uris.into_iter());
         let (addresses, refused): (Vec<_>, Vec<_>) =
             all.partition(|text| allowed(text, &provider.rules).is_some());
@@ -151,7 +152,7 @@ impl AuthorizationServer {
                 .sign(json!([name, addresses]).to_string().as_bytes());
         if id.len() > ID_BYTES_MAX {
             return Err(wrong(
-                "name and redirect addresses have over 3,000 bytes together",
+                "the name and redirect addresses together exceed 3,000 bytes",
             ));
         }
         let registered = json!({
@@ -214,8 +215,9 @@ impl AuthorizationServer {
         let document = provider.fetcher.document(id).await?;
         let document = document.filter(|said| said.get("client_id").is_some_and(|own| own == id));
         let client = document.and_then(|said| ClientMetadata::deserialize(said).ok());
-        let client = client
-            .ok_or_else(|| invalid("this client's document is missing, or is another client's"))?;
+        let client = client.ok_or_else(|| {
+            invalid("this client's metadata document is missing or belongs to another client")
+        })?;
         let mut documents = self.documents.lock();
         if documents.len() >= DOCUMENTS_MAX {
             documents.clear();

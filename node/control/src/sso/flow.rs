@@ -99,7 +99,7 @@ fn part_name(state: &str, number: usize) -> String {
 }
 
 pub(super) fn lost() -> Rejected {
-    Rejected::request("this sign-in is over, or was begun in another browser; begin it again")
+    Rejected::request("this sign-in has expired or was started in another browser; start it again")
 }
 
 impl AuthorizationServer {
@@ -182,7 +182,9 @@ impl AuthorizationServer {
     /// Gives the browser the cookie for a step.
     pub(super) fn remember(&self, flow: &Flow, mut response: Response<Bytes>) -> Routed {
         self.set_cookies(&mut response, flow, STEP_WITHIN)
-            .ok_or_else(|| Rejected::request("`state` and `redirect_uri` have over 8,000 bytes"))?;
+            .ok_or_else(|| {
+                Rejected::request("`state` and `redirect_uri` together exceed 8,000 bytes")
+            })?;
         Ok(response)
     }
 
@@ -218,7 +220,7 @@ impl AuthorizationServer {
         tracing::info!(
             client = client.name,
             reason = rejected.why,
-            "a sign-in was refused"
+            "a sign-in was rejected"
         );
         self.send_back(
             client,

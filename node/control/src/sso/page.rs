@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 const STYLE: &str = include_str!("page.css");
 
 /// Asks whether a sign-in is to go on. `facts`: what the person must see, each with its label.
-/// `servers`: those among which the user must choose, if any. `prefix`: the path of `people.url`.
+/// `servers`: those among which the user must choose, if any. `prefix`: the path of `sso.url`.
 pub(super) fn consent(
     title: &str,
     facts: &[(&str, &str)],
@@ -34,8 +34,8 @@ pub(super) fn consent(
     let (facts, state) = (facts.collect::<String>(), escaped(state));
     let body = format!(
         r#"<dl>{facts}{select}</dl>
-<p>Continue only if you have just asked for this yourself.
-You sign in with your company account next.</p>
+<p>Continue only if you started this request yourself.
+Next, you sign in with your identity provider.</p>
 <form id="consent" method="post" action="{prefix}/authorize">
 <input type="hidden" name="state" value="{state}">
 <button name="decision" value="continue">Continue</button>

@@ -35,7 +35,7 @@ impl RateLimit {
             return Err(Rejected::new(
                 StatusCode::TOO_MANY_REQUESTS,
                 "temporarily_unavailable",
-                "too many requests come at once; try again",
+                "too many requests; try again",
             ));
         }
         *used = next;

@@ -49,7 +49,7 @@ impl Rejected {
     }
 
     pub(super) fn as_page(&self) -> Response<Bytes> {
-        self.with_retry(page::message(self.status, "That did not work", &self.why))
+        self.with_retry(page::message(self.status, "The request failed", &self.why))
     }
 
     fn with_retry(&self, mut response: Response<Bytes>) -> Response<Bytes> {
@@ -75,10 +75,7 @@ impl From<OAuthError> for Rejected {
         if matches!(error, OAuthError::NoRules) {
             return later(&error.to_string());
         }
-        tracing::warn!(
-            error = error.explained(),
-            "a step of signing in was refused"
-        );
+        tracing::warn!(error = error.explained(), "a sign-in step was rejected");
         if error.is_temporary() || matches!(error, OAuthError::Secret(_)) {
             later(&error.to_string())
         } else {

@@ -54,7 +54,7 @@ fn invalid(why: &str) -> Rejected {
 }
 
 fn unadmitted() -> Rejected {
-    invalid("the account is closed, or no rule gives it access to this server")
+    invalid("the account is disabled, or no rule gives it access to this server")
 }
 
 /// The client id in `Authorization: Basic`. Clients here have no secret, so none is looked at.
@@ -103,12 +103,12 @@ impl AuthorizationServer {
                 }
                 (Some("refresh_token"), Some(token)) => self.refresh(form, client, token).await?,
                 (Some("refresh_token"), None) => {
-                    return Err(invalid("this gate has not issued that refresh token"));
+                    return Err(invalid("this gateway did not issue that refresh token"));
                 }
                 _ => {
                     return Err(Rejected::bad(
                         "unsupported_grant_type",
-                        "`grant_type` is `authorization_code` or `refresh_token`",
+                        "`grant_type` must be `authorization_code` or `refresh_token`",
                     ));
                 }
             };
@@ -121,7 +121,8 @@ impl AuthorizationServer {
         Err(Rejected::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "temporarily_unavailable",
-            "the rules are changing, or name a policy that is gone; try again later",
+            "the SSO rules are being changed, or name a policy that no longer exists; try again \
+             later",
         ))
     }
 
@@ -175,8 +176,9 @@ impl AuthorizationServer {
         let both = form.get("code").zip(form.get("code_verifier"));
         let (text, verifier) =
             both.ok_or_else(|| Rejected::request("`code` and `code_verifier` are required"))?;
-        let unknown =
-            || invalid("the code is unknown or too old, or not for this client and verifier");
+        let unknown = || {
+            invalid("the code is unknown or expired, or does not match this client and verifier")
+        };
         let id = SignInId(*text.as_bytes().first_chunk().ok_or_else(unknown)?);
         let proof = proof(
             client,
@@ -210,8 +212,8 @@ impl AuthorizationServer {
     ) -> Result<Option<Response<Bytes>>, Rejected> {
         let (store, id, presented) = (&self.broker.store, SignInId(token.id()), token.hash());
         let sign_in = self.sign_in_of(token, client).await?;
-        let sign_in =
-            sign_in.ok_or_else(|| invalid("this sign-in has ended, or is another client's"))?;
+        let sign_in = sign_in
+            .ok_or_else(|| invalid("this sign-in has ended or belongs to another client"))?;
         let server = store
             .replica
             .read(|state| Some(state.grant(&sign_in.grant)?.server));

@@ -46,7 +46,7 @@ impl SealKeys {
     pub(super) fn look(&self) {
         let tokens = self.read().unwrap_or_else(|error| {
             let error: &dyn std::error::Error = &error;
-            tracing::warn!(error, "the sealing key cannot be used");
+            tracing::warn!(error, "cannot use the key-encryption key");
             Vec::new()
         });
         *self.tokens.write() = tokens;
@@ -59,14 +59,14 @@ impl SealKeys {
                 let text = std::env::var(name).unwrap_or_default();
                 seal_keys_in(&text).ok_or_else(|| DirError::Damaged {
                     path: PathBuf::from(name),
-                    what: "a variable without a sealing key",
+                    what: "the variable does not hold a key-encryption key",
                 })
             }
             Some(reference) => {
                 let path = reference.path().unwrap_or_default();
                 let keys = Dir::seal_keys_at(&path)?;
                 if keys.is_empty() {
-                    let what = "not there, or without a sealing key";
+                    let what = "it is missing or holds no key-encryption key";
                     return Err(DirError::Damaged { path, what });
                 }
                 Ok(keys)
@@ -132,7 +132,8 @@ impl SealKeys {
         };
         match self.dir.keep_seal_keys(std::slice::from_ref(&newest)) {
             Ok(()) => *tokens = vec![newest],
-            Err(error) => tracing::warn!(%error, "the former sealing key stays in its file"),
+            Err(error) => tracing::warn!(%error,
+                "cannot remove the previous key-encryption key from its file"),
         }
     }
 

@@ -25,17 +25,17 @@ pub(super) struct SealProgram(pub(super) PathBuf);
 /// Why it gave nothing.
 #[derive(Debug, Error)]
 pub(crate) enum SealProgramError {
-    #[error("`[seal] program` ended with {status}; this node's log has what it said")]
+    #[error("`[seal] program` ended with {status}; its output is in this node's process log")]
     Failed { status: ExitStatus },
-    #[error("`[seal] program` did not end within 10 s, and was ended")]
+    #[error("`[seal] program` did not finish within 10 s and was killed")]
     Late,
-    #[error("`[seal] program` printed more than {OUTPUT_BYTES_MAX} bytes, and was ended")]
+    #[error("`[seal] program` printed more than {OUTPUT_BYTES_MAX} bytes and was killed")]
     Long,
     #[error("`[seal] program` printed nothing")]
     Silent,
-    #[error("`[seal] program` cannot be started; look at its path and mode")]
+    #[error("`[seal] program` cannot be started; check its path and permissions")]
     Start(#[source] io::Error),
-    #[error("`[seal] program` gave no data key back")]
+    #[error("`[seal] program` did not return a data key")]
     Wrong,
 }
 

@@ -87,7 +87,7 @@ impl Vault {
             Some(key) => key,
             None => match self.keys.unwrap_outside(question.number, &wrapped).await {
                 Some(opened) => opened.map_err(|error| told(&error))?,
-                None => return Err("its sealing key does not open it".to_owned()),
+                None => return Err("its key-encryption key does not decrypt it".to_owned()),
             },
         };
         // From the moment on at which it is put to use, no call waits for a program.
@@ -150,7 +150,7 @@ fn check(node: NodeId, answer: &Bytes, wanted: &str) -> Result<(), RotateError> 
             refused: Some(reason),
             ..
         }) => Err(refused(reason)),
-        Ok(_) => Err(refused("it has another key".to_owned())),
-        Err(_) => Err(refused("its program does not know how".to_owned())),
+        Ok(_) => Err(refused("it has a different key".to_owned())),
+        Err(_) => Err(refused("its version does not support this".to_owned())),
     }
 }

@@ -24,24 +24,27 @@ use crate::dir::DirError;
 /// Why there is no other data key.
 #[derive(Debug, Error)]
 pub(crate) enum RotateError {
-    #[error("nobody can say that the key was changed; look at `tollbook seal status`")]
+    #[error(
+        "the key rotation was not confirmed and may or may not have happened; see `tollbook seal \
+         status`"
+    )]
     Commit(#[from] CommitError),
-    #[error("the values are still being sealed by the newest key; try again")]
+    #[error("credentials are still being re-encrypted with the newest key; try again later")]
     Busy,
-    #[error("the sealing key cannot be kept")]
+    #[error("cannot store the key-encryption key")]
     Dir(#[from] DirError),
     #[error(
-        "`[seal] key` gives this node its sealing key; put another one before it there, at each \
-         node, start them one after the other, and do this again"
+        "this node's key-encryption key comes from `[seal] key`; on each node, put a new key \
+         before the current one there, restart the nodes one at a time, and run this again"
     )]
     KeyGiven,
-    #[error("the program that wraps the keys gave none")]
+    #[error("`[seal] program` did not return a wrapped key")]
     Program(#[from] SealProgramError),
-    #[error("node {node} cannot open it: {reason}")]
+    #[error("node {node} cannot decrypt the new data key: {reason}")]
     Refused { node: NodeId, reason: String },
-    #[error("node {node} does not answer; do it again when it is back, or remove it")]
+    #[error("node {node} is not responding; try again when it is back, or remove it")]
     Silent { node: NodeId, source: LinkError },
-    #[error("the credentials' keys cannot be used here")]
+    #[error("this node cannot use the data keys for credentials")]
     Vault(#[from] VaultError),
 }
 
@@ -169,7 +172,8 @@ impl Vault {
                 tracing::warn!(
                     credential = name,
                     owner = owner.flatten(),
-                    "a damaged credential keeps the former data key in use; set or remove it"
+                    "a damaged credential keeps the previous data key in use; set it again or \
+                     remove it"
                 );
                 damaged.insert((credential, version));
                 continue;
@@ -214,10 +218,10 @@ pub(crate) async fn keep_sealed(vault: Arc<Vault>, gate: Arc<Gate>) {
             match vault.next_step(&mut damaged) {
                 Ok(Some(step)) => match gate.replica.commit(&Command::Vault(step)).await {
                     Ok(_) => continue,
-                    Err(error) => tracing::warn!(%error, "credentials were not sealed anew yet"),
+                    Err(error) => tracing::warn!(%error, "cannot re-encrypt the credentials yet"),
                 },
                 Ok(None) => {}
-                Err(error) => tracing::warn!(%error, "this node cannot seal the credentials anew"),
+                Err(error) => tracing::warn!(%error, "this node cannot re-encrypt the credentials"),
             }
         }
         if gate.health.stops_within(VAULT_CHECK_EVERY).await {

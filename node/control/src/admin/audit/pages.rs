@@ -33,7 +33,7 @@ pub(in crate::admin) async fn page(
     let limit = asked.limit.unwrap_or(LIMIT);
     if asked.follow || asked.last.is_some() || !(1..=LIMIT_MAX).contains(&limit) {
         return Err(AdminRefusal::Query {
-            reason: "a page has a `limit` of 1 to 500, and neither `follow` nor `last`".to_owned(),
+            reason: "`limit` must be 1 to 500, and `follow` and `last` are not allowed".to_owned(),
         });
     }
     let permit = Arc::clone(&plane.readers)

@@ -38,15 +38,18 @@ fn late() -> NoToken {
 
 impl From<OAuthError> for NoToken {
     fn from(error: OAuthError) -> Self {
-        tracing::warn!(error = error.explained(), "a server cannot be called");
-        no_token("this node cannot open the token for the server")
+        tracing::warn!(
+            error = error.explained(),
+            "cannot get an OAuth token for a call to a server"
+        );
+        no_token("this node cannot decrypt the token for the server")
     }
 }
 
 impl Borrower {
     fn owner(&self) -> Result<String, NoToken> {
         self.owner.clone().ok_or_else(|| {
-            no_token("the server is called as a person, and this grant has no owner")
+            no_token("the server needs a per-user token, but this grant has no owner")
         })
     }
 
@@ -66,13 +69,13 @@ impl TokenBroker {
         self.store.replica.read(|state| {
             let grant = state
                 .grant(&grant)
-                .ok_or_else(|| no_token("the grant has ended"))?;
+                .ok_or_else(|| no_token("the grant is no longer active"))?;
             let connector = state.connector(&grant.server);
             let url = url.or_else(|| state.server(&grant.server)?.upstream.url());
             if connector.is_some_and(|connector| Some(&*connector.url) != url) {
                 return Err(no_token(
-                    "the server has moved since it was connected; an administrator must run \
-                     `tollbook server connect-oauth`",
+                    "the server's URL has changed since it was connected; an administrator must \
+                     run `tollbook server connect-oauth`",
                 ));
             }
             let connector = connector.map(|connector| (connector.id, connector.each_owner));
@@ -92,8 +95,8 @@ impl TokenBroker {
                 self.url("/connect/")
             ),
             None => format!(
-                "the gate is signed out of the server; an administrator must run `tollbook server \
-                 connect-oauth {name}`"
+                "the gateway is signed out of the server; an administrator must run `tollbook \
+                 server connect-oauth {name}`"
             ),
         })
     }
@@ -136,7 +139,7 @@ impl TokenBroker {
                 .await?;
             let exchanged = self.exchange(&owner, &own, audience).await;
             exchanged.map_err(|error| {
-                NoToken(format!("no token was exchanged for the server: {error}"))
+                NoToken(format!("token exchange for the server failed: {error}"))
             })?;
         }
         Ok(())

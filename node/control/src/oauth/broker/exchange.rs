@@ -68,7 +68,7 @@ impl TokenBroker {
                 owner,
                 audience,
                 error = error.explained(),
-                "no token was exchanged"
+                "token exchange failed"
             );
             *failure = Some((
                 clock.moment().after(PROVIDER_RETRY_PAUSE),

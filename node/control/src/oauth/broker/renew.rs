@@ -75,7 +75,7 @@ impl TokenBroker {
 impl Renewal {
     async fn run(self) {
         if let Err(error) = Box::pin(self.make_or_await()).await {
-            self.warn(&error, "tokens were not renewed; the issuer is asked again");
+            self.warn(&error, "cannot renew tokens; retrying");
         }
         if let Some(over) = self.broker.renewals.lock().remove(&self.old.at) {
             over.cancel();
@@ -187,16 +187,14 @@ impl Renewal {
         let signed_out = OAuthCommand::SignedOut(self.old.at);
         if self.broker.store.commit(signed_out).await? != CommandResult::NotFound {
             let advice = match self.slot {
-                TokenSlot::Provider(_) => "the provider has ended a person's sign-ins",
+                TokenSlot::Provider(_) => "the identity provider has ended a user's sign-ins",
                 TokenSlot::Server(_, Some(_)) if error.is_invalid_client() => {
                     "the issuer does not accept the gateway's client; run `tollbook server \
                      connect-oauth --each-owner` again"
                 }
-                TokenSlot::Server(_, Some(_)) => {
-                    "a person must connect again, at `/connect/SERVER`"
-                }
+                TokenSlot::Server(_, Some(_)) => "a user must connect again, at `/connect/SERVER`",
                 TokenSlot::Server(_, None) => {
-                    "the gate is signed out; run `tollbook server connect-oauth`"
+                    "the gateway is signed out; run `tollbook server connect-oauth`"
                 }
             };
             self.warn(error, advice);
@@ -239,7 +237,7 @@ impl Renewal {
         });
         let missing = || OAuthError::Groups {
             claim: claim.to_owned(),
-            why: "a refresh does not bring it, so the user must sign in again",
+            why: "a token refresh does not return it, so the user must sign in again",
         };
         let unknown = match told.unwrap_or(Err(OAuthError::Late)) {
             Ok(GroupsNow::Listed {

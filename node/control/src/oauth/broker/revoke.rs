@@ -86,7 +86,7 @@ impl TokenBroker {
             left -= 1;
             let why = match answer {
                 Ok(true) => continue,
-                Ok(false) => "the issuer has no address for revoking".to_owned(),
+                Ok(false) => "the issuer has no revocation endpoint".to_owned(),
                 Err(error) => error.explained(),
             };
             *failed.entry(why).or_default() += 1;

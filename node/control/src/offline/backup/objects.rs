@@ -55,7 +55,7 @@ pub(super) fn check(
     let head = state.head().ok_or(BackupError::Short)?;
     if report.records < head.size() || last_frame_hash(root, head)? != head.chain() {
         let (counted, held) = (head.size(), report.records);
-        let what = format!("it counts {counted} records, the book has {held}");
+        let what = format!("the state's record count is {counted}, but the audit log's is {held}");
         return Err(BackupError::StateDiffers { what });
     }
     let signed = signed(report);
@@ -147,7 +147,7 @@ impl BookObjects {
                 let all = former.iter();
                 let all = all.map(|((kind, id), digest)| [&**kind, &**id, &**digest]);
                 let is_told = hex(&digest_of_objects(all)) == *told;
-                (!is_told).then(|| "a grant, policy or server that no record is left of".to_owned())
+                (!is_told).then(|| "a grant, policy or server whose records were pruned".to_owned())
             }
         }
     }
