@@ -1,7 +1,7 @@
-//! The admin plane: `/api/v1/…`, `/healthz`, `/readyz`, `/metrics`, on a listener and with a token
-//! class of its own.
+//! The admin API: `/api/v1/…`, `/healthz`, `/readyz` and `/metrics`. It has its own listener and
+//! its own class of tokens.
 //!
-//! Every change is answered once it is on a quorum's disks and applied here.
+//! A change is acknowledged once it is on the disks of a quorum and has been applied on this node.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

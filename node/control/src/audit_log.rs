@@ -1,4 +1,4 @@
-//! The audit log of this node, as those see it who seal, sign and prune it.
+//! The handle to this node's audit log that the checkpoint and pruning tasks share.
 
 pub(crate) mod checkpoint;
 pub(crate) mod pruning;

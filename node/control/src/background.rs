@@ -1,4 +1,4 @@
-//! Work that gives way to calls.
+//! Runs background work at low priority, so that it does not delay calls.
 
 use std::io;
 

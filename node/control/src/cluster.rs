@@ -1,4 +1,4 @@
-//! This node among others: how it joins, what it shows them, and how they ask each other.
+//! Cluster management: joining, membership, status reports and requests between nodes.
 
 pub mod bootstrap;
 pub(crate) mod ca_rotation;

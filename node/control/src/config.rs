@@ -1,7 +1,8 @@
-//! `tollbook.toml`: one table of keys, which the file and the environment are both read by.
+//! The node's configuration (`tollbook.toml`). One table of keys drives the parsing of both files
+//! and environment variables.
 //!
-//! Precedence: the environment (`TOLLBOOK_<SECTION>_<KEY>`), then the file of `--config`, then the
-//! file in the data directory, then the default. An unknown key is refused.
+//! Precedence: the environment (`TOLLBOOK_<SECTION>_<KEY>`), then the `--config` file, then the
+//! file in the data directory, then the default. An unknown key is an error.
 
 use std::ffi::OsString;
 use std::fmt;

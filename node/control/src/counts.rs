@@ -1,5 +1,5 @@
-//! Counts of calls, made from the book in the background. This is also the one reader that all
-//! live views share. Their file is a cache: without it they are made again.
+//! Call statistics, computed from the audit log in the background. This is also the single reader
+//! that all live views share. The statistics file is a cache, and is rebuilt if it is missing.
 
 pub(crate) mod table;
 

@@ -1,7 +1,8 @@
-//! A node's directory: `tollbook.toml  admin.token  trust.policy  keys/  db/  log/`, and `run`
-//! while it serves.
+//! A node's data directory: `tollbook.toml`, `admin.token`, `trust.policy`, `keys/`, `db/`, `log/`,
+//! and `run` while the node is running.
 //!
-//! Every file is written whole: to a temporary beside it, synced, renamed, the directory synced.
+//! Every file is written atomically: write a temporary file next to it, sync, rename, and sync the
+//! directory.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};

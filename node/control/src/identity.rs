@@ -1,4 +1,4 @@
-//! Who this node is: its directory with its keys, how it was configured, what it shows its peers.
+//! This node's identity: its data directory and keys, its configuration, and its peer certificate.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

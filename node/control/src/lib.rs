@@ -1,5 +1,5 @@
-//! A running node around its gate: configuration, directory, members, the signed log, the admin
-//! API. Knows neither how a call is judged nor how it is sent.
+//! The control plane of a node: configuration, data directory, cluster membership, audit log
+//! signing and the admin API. Policy evaluation and call forwarding are in other crates.
 //!
 //! Start with `node.rs`.
 

@@ -1,4 +1,5 @@
-//! Characters that cannot be seen: kept out of new user names, and escaped wherever text is shown.
+//! Invisible Unicode characters, which are rejected in new user names and escaped in displayed
+//! text.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,5 @@
-//! A running node, from start to orderly stop. Only this file knows all parts, and puts them
-//! together.
+//! A node's lifecycle, from start to graceful shutdown. Only this module knows all components and
+//! wires them together.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! The gate as a client of OAuth: of the company's provider, and of the issuers of servers.
+//! The gateway as an OAuth client, of the identity provider and of upstream servers' issuers.
 //!
-//! `fetch`, `discovery` and `client` speak the protocol and know no node. `store` keeps tokens as
-//! sealed credentials, and `broker` renews them and lends them to calls.
+//! `fetch`, `discovery` and `client` implement the protocol and do not depend on the node. `store`
+//! holds tokens as encrypted credentials, and `broker` renews them and supplies them to calls.
 
 pub(crate) mod broker;
 mod claims;

@@ -1,4 +1,4 @@
-//! For when nodes are lost: work on a directory that no node serves.
+//! Backup and disaster recovery: operations on a directory that no running node uses.
 
 pub mod backup;
 pub mod local_store;

@@ -1,6 +1,6 @@
-//! One rehearsal: reads the book, gets each call's sealed arguments from the node that judged it,
-//! and lets the gate's code judge it again. Limits need all calls in their order, so one node does
-//! that.
+//! Policy replay (a dry run on past calls). Reads the audit log, fetches each call's encrypted
+//! arguments from the node that evaluated it, and evaluates the call again with the gateway's code.
+//! Rate limits depend on all calls in order, so one node runs the whole replay.
 
 pub(crate) mod arguments;
 mod files;

@@ -1,8 +1,9 @@
-//! The authorization server at which people's MCP clients sign in: its routes and its metadata.
+//! The OAuth authorization server where users' MCP clients sign in: its routes and metadata.
 //!
-//! A sign-in goes through `authorize` (the request, and consent), `answers` (back from the
-//! provider) and `token`. Until the provider has confirmed somebody nothing is stored: client ids
-//! and cookies carry all there is, under keys that every member has. So any node answers any step.
+//! A sign-in goes through `authorize` (request and consent), `callback` (return from the identity
+//! provider) and `token`. Nothing is stored until the provider has authenticated the user: client
+//! IDs and cookies carry all state, under keys that every member has. So any node can handle any
+//! step.
 
 mod authorize;
 mod builtin_clients;

@@ -1,4 +1,4 @@
-//! "Did you mean": the known word that is nearest to a misspelt one.
+//! "Did you mean" suggestions: finds the known word nearest to a misspelt one.
 
 use strsim::osa_distance;
 

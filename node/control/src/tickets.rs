@@ -1,4 +1,5 @@
-//! The secrets of links, codes and cookies, and what the state knows them by.
+//! The secrets in one-time links, codes and cookies, and the digests that identify them in the
+//! state.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Times as people and programs read them.
+//! Formats timestamps for display and for the API.
 
 use jiff::Timestamp;
 

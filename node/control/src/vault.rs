@@ -1,7 +1,8 @@
-//! The credentials that the cluster keeps: opened here, for calls, and sealed here, for the log.
+//! The credential store: decrypts credentials for calls, and encrypts them for the Raft log.
 //!
-//! The state holds values that a data key seals, and data keys that the sealing key wraps. That one
-//! is in each node's directory and nowhere else.
+//! It uses envelope encryption. The replicated state holds values encrypted with a data key, and
+//! data keys wrapped with the key-encryption key. That key is only on each node, never in the
+//! state.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Small tasks that look after the node's place in its cluster, its clock and its disk until it
-//! stops.
+//! Background tasks that watch the node's cluster membership, clock and disk until it stops.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The witness of C2SP `tlog-witness` over HTTP. It needs no node: it signs for the log of somebody
-//! else.
+//! A C2SP `tlog-witness` server over HTTP. It runs without a node, and cosigns the checkpoints of
+//! another operator's log.
 
 use std::error::Error as _;
 use std::path::PathBuf;

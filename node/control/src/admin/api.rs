@@ -1,4 +1,4 @@
-//! The JSON of the admin API, as both sides of it know it.
+//! The JSON request and response types of the admin API, shared by the server and its clients.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! `/api/v1/approvals` and `/api/v1/owners/{name}/review`: what approvers decide.
+//! `/api/v1/approvals` and `/api/v1/owners/{name}/review`: approving or rejecting requests, and
+//! resetting a user's label counter.
 
 mod canonical;
 

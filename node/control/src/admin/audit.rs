@@ -1,4 +1,5 @@
-//! `/api/v1/audit/records`: the book's records as lines of JSON, filtered, and followed on request.
+//! `/api/v1/audit/records`: streams audit records as JSON lines, with filters, and optionally
+//! follows new records.
 
 mod pages;
 

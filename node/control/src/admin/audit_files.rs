@@ -1,4 +1,5 @@
-//! The book as files, for a check in the browser; a record's proof; the report.
+//! Serves the audit log's files (for verification in the browser), inclusion proofs and the audit
+//! report.
 
 use std::collections::HashMap;
 use std::fs::{self, File};

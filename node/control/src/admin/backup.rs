@@ -1,5 +1,5 @@
-//! `/api/v1/backup…`: the state, and the book's files as they lie. `crate::offline::backup` puts
-//! them together.
+//! `/api/v1/backup…`: serves the replicated state and the audit log's files as they are stored.
+//! `crate::offline::backup` assembles them into a backup.
 
 use std::fs::File;
 use std::io::{self, Read as _};

@@ -1,4 +1,4 @@
-//! `/api/v1/second-person`, and changes as a second kind of approval.
+//! `/api/v1/second-person`: the two-person approval setting, and approval requests for changes.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! `/api/v1/cluster`: who belongs to it, how each does, and changes of that.
+//! `/api/v1/cluster`: the cluster's members, their status, and membership changes.
 //!
-//! Changes of members are Raft's: each is a `config` record, and returns when it is committed.
+//! Membership changes go through Raft: each is a `config` record, and returns once it is committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

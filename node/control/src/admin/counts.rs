@@ -1,4 +1,4 @@
-//! `/api/v1/counts` and `/api/v1/audit/live`: what has been counted of the book.
+//! `/api/v1/counts` and `/api/v1/audit/live`: call statistics derived from the audit log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! `/api/v1/credentials` and `/api/v1/owners`: what the gate keeps for servers, and for whom.
+//! `/api/v1/credentials` and `/api/v1/owners`: stored upstream credentials and the users who own
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

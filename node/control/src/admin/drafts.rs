@@ -1,4 +1,5 @@
-//! What a draft of a policy would change and would have done, and what a policy said before.
+//! Routes for policy drafts (comparison with the active policy, and replay of past calls) and for
+//! earlier policy revisions.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `/api/v1/audit/…` but for the records: what opens commitments, and what ends that.
+//! The `/api/v1/audit/…` routes for commitment keys, erasure (crypto-shredding) and pruning.
 
 use std::sync::Arc;
 use std::time::Duration;

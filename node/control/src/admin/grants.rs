@@ -1,4 +1,4 @@
-//! `/api/v1/grants`.
+//! `/api/v1/grants`: creates, lists, extends, rotates and revokes grants.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Who may ask: nobody without a token or session and the role that a route needs, no foreign page,
-//! nobody who thinks that this is another host.
+//! Authentication and authorization for the admin API. A request needs a token or session with the
+//! route's role, an allowed `Origin` if it has one, and an allowed `Host`.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `/healthz`, `/readyz`, `/metrics`, `/api/v1/status`.
+//! Health and monitoring routes: `/healthz`, `/readyz`, `/metrics` and `/api/v1/status`.
 
 use std::sync::Arc;
 

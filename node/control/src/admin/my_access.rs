@@ -1,5 +1,5 @@
-//! "My access", at the people's listener: what somebody may do with their own grants. It is done by
-//! the administrators' handlers, in that person's name.
+//! The "My access" API on the SSO listener: self-service for a user's own grants. It calls the
+//! admin handlers with that user as the actor.
 
 use std::sync::Arc;
 use std::time::Duration;

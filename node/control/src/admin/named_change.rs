@@ -1,5 +1,5 @@
-//! What the changes of a grant, a policy and a server have in common: who asks, for which name, and
-//! under which `If-Match`.
+//! The request data shared by changes to grants, policies and servers: the actor, the object's name
+//! and the `If-Match` precondition.
 
 use std::sync::Arc;
 

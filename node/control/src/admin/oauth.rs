@@ -1,7 +1,7 @@
-//! `/api/v1/servers/NAME/oauth`: connects a server that wants OAuth, and disconnects it.
+//! `/api/v1/servers/NAME/oauth`: connects and disconnects upstream OAuth for a server.
 //!
-//! The node speaks with the issuer. The administrator's machine sees an address and a code, which
-//! is worthless without the verifier that stays here.
+//! The node talks to the issuer. The administrator's machine sees only a URL and an authorization
+//! code, which is useless without the PKCE verifier that stays on the node.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `/api/v1/policies`.
+//! `/api/v1/policies`: applies, lists and removes policies.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

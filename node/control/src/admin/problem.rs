@@ -1,4 +1,4 @@
-//! Why an admin request is refused, and how that is told: RFC 9457 with a stable code.
+//! Admin API errors, and their rendering as RFC 9457 problem details with a stable code.
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;

@@ -1,4 +1,5 @@
-//! Reading bodies and preconditions, writing objects and times.
+//! Helpers for admin API handlers: parsing bodies and preconditions, and rendering objects and
+//! times.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `/api/v1/admins`: people with roles.
+//! `/api/v1/admins`: assigns admin roles to users (RBAC).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The least role of each route. One that is not named here is for administrators.
+//! The minimum role for each admin route. A route that is not listed requires an administrator.
 
 use http::Method;
 

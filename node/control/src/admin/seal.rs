@@ -1,4 +1,4 @@
-//! `/api/v1/seal`: the keys that seal credentials.
+//! `/api/v1/seal`: status, rotation and recovery of the keys that encrypt credentials.
 
 use std::sync::Arc;
 

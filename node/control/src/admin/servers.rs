@@ -1,4 +1,4 @@
-//! `/api/v1/servers`.
+//! `/api/v1/servers`: adds, lists, updates and removes upstream servers.
 
 use std::sync::Arc;
 use std::time::Duration;

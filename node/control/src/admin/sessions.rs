@@ -1,5 +1,5 @@
-//! Sessions of the console, and the one-time codes of `tollbook console`. They are in this node's
-//! memory alone, so the console also opens without a quorum, when it is needed most.
+//! Console sessions and the one-time codes of `tollbook console`. They are held only in this node's
+//! memory, so the console also opens without a quorum, when it is needed most.
 
 use std::collections::HashMap;
 use std::time::Duration;

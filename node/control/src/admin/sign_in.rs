@@ -1,4 +1,4 @@
-//! `/api/v1/sign-in` and `/api/v1/sign-ins`: the rules, and who has signed in.
+//! `/api/v1/sign-in` and `/api/v1/sign-ins`: the SSO rules and users' sign-ins.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The console's files, embedded as they stand in `node/control/console`.
+//! Serves the console's static files, embedded unchanged from `node/control/console`.
 
 use axum::Router;
 use axum::extract::Path;

@@ -1,4 +1,4 @@
-//! `/api/v1/servers/{name}/tools`: a server's inventory.
+//! `/api/v1/servers/{name}/tools`: a server's pinned and quarantined tool definitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! `/api/v1/usage`: grants by page, with their last use and what their limits have left.
+//! `/api/v1/usage`: paginated grants, with their last use and the usage of their rate limits and
+//! quotas.
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
-//! Signed checkpoints: the leader seals what is new in the book, and the cosigner signs it with a
-//! majority of the voters. How they agree, and what a crash leaves, `tollbook_raft::cosigner` says;
-//! here are its files, its way to the others, and who is told.
+//! Creates signed checkpoints. The leader commits a `seal` record over new audit records, and the
+//! cosigner signs the checkpoint with a majority of the voters. `tollbook_raft::cosigner` describes
+//! the protocol and crash recovery; this module provides its files, its transport and its
+//! notifications.
 
 use std::io;
 use std::path::Path;

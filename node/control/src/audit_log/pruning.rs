@@ -1,5 +1,5 @@
-//! Lets go of what the book no longer needs, while the node serves: records that the cluster has
-//! pruned, most checkpoints of the days before, and tiles that nobody reads.
+//! Background deletion of audit log files while the node runs: records that the cluster has pruned,
+//! most checkpoints of earlier days, and unused tiles.
 
 use std::io;
 use std::sync::Arc;

@@ -1,10 +1,9 @@
-//! Another authority for the nodes' certificates, without a restart: first every member trusts it
-//! beside the one in use, then every member has a certificate of it, then every member forgets the
-//! one before.
+//! Rotates the cluster CA without a restart, in three steps: every member trusts the new CA as well
+//! as the old one; every member gets a certificate from the new CA; every member drops the old CA.
 //!
-//! No step begins before all members have done the one before it, so at any moment each is believed
-//! by all. Each step may be repeated. What breaks off leaves `keys/ca.next.pem`, and the next
-//! attempt goes on with that authority.
+//! No step begins before all members have completed the previous one, so all members trust each
+//! other at all times. Each step is idempotent. An interrupted rotation leaves `keys/ca.next.pem`,
+//! and the next attempt continues with that CA.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
-//! What `tollbook cluster token` prints: a join token and the fingerprint of the cluster's
-//! authority, joined by a dot. The token opens the cluster once; the fingerprint lets the new node
-//! know whom it speaks to before it sends the token.
+//! The text that `tollbook cluster token` prints: a join token and the fingerprint of the cluster
+//! CA, separated by a dot. The token admits one node. The fingerprint lets that node authenticate
+//! the cluster before it sends the token.
 
 use thiserror::Error;
 

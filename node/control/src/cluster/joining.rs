@@ -1,13 +1,13 @@
-//! How a node becomes a member: `tollbook join` asks, any node of the cluster answers.
+//! The join protocol: `tollbook join` sends a request, which any member can handle.
 //!
-//! 1. The joiner has made its keys. It speaks to nobody whose certificate the invitation's
-//!    fingerprint does not cover, then sends the token, its public keys and where it is reached.
-//! 2. The node that is asked commits `Join`: the token is used up, and a number given, in one
-//!    entry. Then the leader takes the number in as a learner.
-//! 3. The answer holds a certificate, and the keys that all members share.
+//! 1. The joining node generates its keys and verifies the member's certificate against the CA
+//!    fingerprint in the invitation. It then sends the token, its public keys and its addresses.
+//! 2. The member commits `Join`, which consumes the token and assigns a node ID in one entry. The
+//!    leader then adds that ID as a learner.
+//! 3. The response holds a certificate and the keys that all members share.
 //!
-//! A lost answer leaves a member that never comes: it is removed, and another token asked for,
-//! since `tollbook join` makes other keys each time. The same request again gets the same number.
+//! Repeating the same request returns the same ID. But `tollbook join` generates new keys each
+//! time, so a lost response leaves a member that never starts: remove it and create another token.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

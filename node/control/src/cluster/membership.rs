@@ -1,4 +1,5 @@
-//! This node as a member: what the others know of it, and what it does for the cluster's sake.
+//! This node's membership tasks: publishing its addresses, becoming a voter, renewing its peer
+//! certificate and transferring leadership.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! What nodes ask of each other beside consensus. The first byte of a message says whose it is. The
-//! cluster hears its peers before the parts are there that answer: each is bound as soon as it is.
+//! Dispatches requests between nodes that are not part of consensus. A message's first byte selects
+//! its handler. Peers can connect before the handlers exist, so each is registered once it does.
 
 use std::collections::BTreeMap;
 use std::future::ready;

@@ -1,8 +1,7 @@
-//! What only a node itself knows of itself, and how the others ask for it.
+//! Node status reports, and the peer requests that fetch them.
 //!
-//! A question is the byte [`ASK`] and a JSON object, its answer a JSON object. Both say their
-//! version; fields that a reader does not know are passed over, so that nodes of neighbouring
-//! versions understand each other.
+//! A request is the byte [`ASK`] followed by a JSON object, and its response is a JSON object. Both
+//! carry a version. Readers ignore unknown fields, so that nodes of adjacent versions interoperate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

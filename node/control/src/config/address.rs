@@ -1,4 +1,4 @@
-//! Where a listener listens, as the configuration writes it.
+//! A `HOST:PORT` address in the configuration.
 
 use std::fmt;
 

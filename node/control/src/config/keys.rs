@@ -1,4 +1,4 @@
-//! Every key of `tollbook.toml`: its section, its kind, where its value lives.
+//! The table of all settings: each one's section, name, type and field in [`Config`].
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `[rehearsal]`: arguments that are kept so that calls can be judged again.
+//! `[replay]`: retention of call arguments, so that calls can be replayed against a draft policy.
 
 use std::time::Duration;
 

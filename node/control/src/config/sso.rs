@@ -1,4 +1,4 @@
-//! `[people]`: the listener at which people sign in.
+//! `[sso]`: settings of the SSO listener, where users sign in.
 
 use std::time::Duration;
 

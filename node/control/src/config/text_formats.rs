@@ -1,4 +1,4 @@
-//! What the text of a setting may be, and what people are told when it is something else.
+//! Validators for string settings, each with the hint that is shown for an invalid value.
 
 use tollbook_upstream::Target;
 use tollbook_upstream::secret::Reference;

@@ -1,5 +1,5 @@
-//! Calls by minute, and after a day by hour. Clients choose the names of tools, so the rows are
-//! bounded: where they run out, further calls are counted without their names.
+//! Call counts by minute, and by hour after a day. Clients choose tool names, so the number of rows
+//! is limited; beyond the limit, calls are counted without their names.
 
 use std::collections::BTreeMap;
 

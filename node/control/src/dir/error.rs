@@ -1,4 +1,4 @@
-//! Why a directory, or a file of it, cannot be used.
+//! Errors of the data directory and its files.
 
 use std::io;
 use std::path::PathBuf;

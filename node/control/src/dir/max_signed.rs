@@ -1,7 +1,8 @@
-//! The largest checkpoint that this node has signed, so that no crash, restore or copied disk makes
-//! it sign two histories. Stands outside snapshots and backups of state.
+//! Records the largest checkpoint that this node has signed, so that no crash, restore or copied
+//! disk makes it sign two histories. The file is not part of snapshots or backups of the state.
 //!
-//! Four lines: `tollbook max_signed 1`, the size, the root in hex, CRC32 of what is before in hex.
+//! It has four lines: `tollbook max_signed 1`, the size, the root in hex, and the CRC32 of the
+//! preceding bytes in hex.
 
 use std::io;
 use std::path::PathBuf;

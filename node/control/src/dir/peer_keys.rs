@@ -1,9 +1,10 @@
-//! What a node shows its peers, and how often its directory has started.
+//! The node's peer keys and certificates, and its start counter.
 //!
-//! `keys/ca.pem`: the cluster's own authority, which every member holds, so that any of them can
-//! let a node in or renew a certificate. `keys/peer.pem`: the node's own key and certificate; the
-//! key never leaves the machine. `keys/node.key`: what the node cosigns checkpoints with.
-//! `keys/starts`: a number.
+//! - `keys/ca.pem`: the cluster CA. Every member holds it, so any member can admit a node or renew
+//!   a certificate.
+//! - `keys/peer.pem`: the node's own key and certificate. The key never leaves the machine.
+//! - `keys/node.key`: the key that the node cosigns checkpoints with.
+//! - `keys/starts`: the number of starts of this data directory.
 
 use std::io;
 

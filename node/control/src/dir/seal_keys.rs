@@ -1,5 +1,5 @@
-//! `keys/seal.key`: what opens the cluster's credentials. One line, or two while keys change, the
-//! new one first.
+//! `keys/seal.key`: the key-encryption key for the cluster's credentials. The file has one line, or
+//! two during a rotation, with the new key first.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Why a node does not start.
+//! Errors that prevent a node from starting.
 
 use std::net::SocketAddr;
 

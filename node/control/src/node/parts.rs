@@ -1,4 +1,4 @@
-//! What a node is put together from: the way to peers, consensus on its disk, the gateway.
+//! Constructs a node's components: the peer transport, Raft with its storage, and the gateway.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;

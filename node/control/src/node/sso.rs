@@ -1,4 +1,4 @@
-//! The people's listener of a node that starts.
+//! Binds the SSO listener at startup.
 
 use tokio::net::TcpListener;
 use url::Url;

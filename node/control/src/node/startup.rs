@@ -1,4 +1,5 @@
-//! What a node commits before it serves: the log's beginning where there is none, and its start.
+//! The Raft entries that a node commits before it serves: the audit log's first entry if there is
+//! none, and the record of its start.
 
 use std::time::Duration;
 

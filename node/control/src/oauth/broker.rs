@@ -1,4 +1,4 @@
-//! A node's dealings with issuers: it knows their clients, and lends their tokens to calls.
+//! The token broker: holds the node's OAuth clients and supplies their tokens to calls.
 
 mod access_tokens;
 mod account;

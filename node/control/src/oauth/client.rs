@@ -1,4 +1,4 @@
-//! One client at one issuer: the address for the browser, and the requests for tokens.
+//! An OAuth client of one issuer: builds authorization URLs and sends token requests.
 
 use std::collections::BTreeMap;
 use std::fmt;

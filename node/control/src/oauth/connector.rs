@@ -1,4 +1,4 @@
-//! From a server's address to a client of its issuer: discovery, scopes, and the client's identity.
+//! Sets up an OAuth client from a server's URL: discovery, scopes and client registration.
 
 use std::collections::BTreeMap;
 use std::fmt;

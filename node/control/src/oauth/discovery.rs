@@ -1,4 +1,4 @@
-//! Who issues a server's tokens (RFC 9728), and what that issuer says of itself (RFC 8414, and
+//! OAuth discovery: protected resource metadata (RFC 9728) and issuer metadata (RFC 8414 and
 //! `OpenID` Connect Discovery).
 
 use http::header::{ACCEPT, HeaderValue, WWW_AUTHENTICATE};

@@ -1,5 +1,5 @@
-//! Why something that needs an issuer did not happen. No text here holds a token. An issuer's own
-//! description is the source of an error, which only the process log and administrators get.
+//! OAuth errors. No message here contains a token. An issuer's own error description is kept as the
+//! error's source, which only the process log and administrators see.
 
 use std::error::Error as _;
 

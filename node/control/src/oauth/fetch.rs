@@ -1,5 +1,5 @@
-//! Requests to issuers. Their addresses come from outside, so each request goes by `https` to a
-//! public address or a named network, follows no redirect, and has bounds of size and time.
+//! The HTTP client for issuers. Their URLs are untrusted input, so each request uses `https`, goes
+//! only to a public address or a listed network, follows no redirect, and has size and time limits.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The parameters of a query or a form, as OAuth reads them (RFC 6749, section 3.1).
+//! Parses query and form parameters by OAuth's rules (RFC 6749, section 3.1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,5 +1,5 @@
-//! Checks an ID token (`OpenID` Connect Core, section 3.1.3.7). Signatures are checked by ring,
-//! which TLS has brought already.
+//! Validates an ID token (`OpenID` Connect Core, section 3.1.3.7). Signatures are verified with
+//! ring, which is already a dependency for TLS.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{Error, ErrorKind};

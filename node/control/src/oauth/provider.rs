@@ -1,4 +1,4 @@
-//! The company's `OpenID` Connect provider: its metadata and keys, and what it says of a person.
+//! The `OpenID` Connect identity provider: its metadata, its keys and its claims about a user.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The document of `sign-in apply`: the company's provider, and who gets which policy where.
+//! The SSO rules that `tollbook sso apply` takes: the identity provider, and which users get which
+//! policy on which server.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

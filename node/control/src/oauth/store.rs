@@ -1,5 +1,5 @@
-//! Tokens of issuers as sealed credentials of the cluster, and the way of OAuth's commands into the
-//! log.
+//! Stores OAuth tokens as encrypted credentials of the cluster, and commits OAuth commands to the
+//! Raft log.
 
 use std::sync::Arc;
 use std::time::Duration;

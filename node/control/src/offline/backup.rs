@@ -1,20 +1,21 @@
-//! A backup: the book as it lies, and the state that goes with it. It holds no key: a restore makes
-//! new ones.
+//! Creates and verifies backups: the audit log's files and the matching replicated state. A backup
+//! holds none of the files in `keys/`; a restore generates new ones.
 //!
 //! ```text
-//! state          grants, policies, servers, counters, then SHA-256 of them; written last, so what
-//!                lacks it is not whole
-//! trust.policy   whose signatures the book has
-//! log/           seg/*.tbs, checkpoint, checkpoints/<size>.note, tile/, as in a node's directory
+//! state          grants, policies, servers, counters, then their SHA-256; written last, so a
+//!                backup without it is incomplete
+//! trust.policy   the keys that signed the audit log
+//! log/           seg/*.tbs, checkpoint, checkpoints/<size>.note, tile/, as in a data directory
 //! ```
 //!
-//! An earlier backup is brought up to date in its place. Until the new state is there, the book
-//! goes on past the state that is: what comes later is then not looked at.
+//! An earlier backup is updated in place. Until the new state is written, the audit log extends
+//! past the existing state, and those later records are ignored.
 //!
 //! From cluster version 13 on, a node records the SHA-256 of each state that it hands out, and the
-//! backup's log reaches to a signed checkpoint over that record. This covers every row. Older
-//! backups have no such record, and [`objects`] checks what it can of them. Which of the two a
-//! backup is, the signed part of its log says: the state's own word counts only against it.
+//! backup's audit log extends to a signed checkpoint over that record. This covers every row. Older
+//! backups have no such record, and [`objects`] checks what it can of them. The signed part of the
+//! audit log determines which kind a backup is; the state's own claim can only make the check
+//! stricter.
 
 use std::fs;
 use std::io;

@@ -1,4 +1,4 @@
-//! A directory's log and state while no node serves it: for commands that put it in order.
+//! Opens a data directory's Raft log and state without a running node, for recovery commands.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

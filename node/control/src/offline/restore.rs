@@ -1,9 +1,8 @@
-//! Begins a new log with what a backup holds.
+//! Restores a backup into a new audit log.
 //!
-//! Not the old log again: its lost nodes may have signed more than the backup has, and two
-//! histories under one name are what no auditor accepts. The new log has a name and keys of its
-//! own, names the old one's last checkpoint in its first record, and has a record for each object
-//! that it takes over.
+//! The old log is never continued: its lost nodes may have signed more than the backup holds, and
+//! no auditor accepts two histories under one log ID. The new log has its own ID and keys, names
+//! the old log's last checkpoint in its first record, and has a record for each restored object.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

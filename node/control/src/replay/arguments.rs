@@ -1,5 +1,5 @@
-//! The arguments of the calls that this node has judged. They are sealed by a key that is derived
-//! from the grant's day key, so nobody opens them once that is erased.
+//! Stores the arguments of the calls that this node has evaluated, for replay. They are encrypted
+//! with a key derived from the grant's day key, so they cannot be read once that key is erased.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
-//! The files of kept arguments, each named by the time at which it was begun. They are never
-//! synced: what a crash loses cannot be said. A row is the index of an intent (u64), a length
-//! (u32), both little endian, and the sealed arguments.
+//! The files of stored arguments, each named by its creation time. They are never synced: calls
+//! whose arguments are lost in a crash are inconclusive in a replay. A row is the index of an
+//! intent (u64) and a length (u32), both little endian, followed by the encrypted arguments.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, DirBuilder, File};

@@ -1,4 +1,4 @@
-//! What a rehearsal has found, as the admin API shows it.
+//! The result of a policy replay, as the admin API returns it.
 
 use std::collections::VecDeque;
 

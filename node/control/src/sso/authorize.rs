@@ -1,7 +1,7 @@
-//! The beginning of a sign-in: a client's request, and the person's consent.
+//! The authorization endpoint: validates a client's request and asks for the user's consent.
 //!
-//! The provider knows the gate alone and would remember a consent for all clients at once. So the
-//! gate asks first, every time.
+//! The identity provider sees only the gateway as its client, and would remember one consent for
+//! all MCP clients. So the gateway asks first, every time.
 
 use std::collections::BTreeSet;
 

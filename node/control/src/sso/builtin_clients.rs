@@ -1,5 +1,5 @@
-//! The gate's own pages as clients of its authorization server: the console, and "My access". Such
-//! a sign-in makes no grant. Its code is exchanged for a cookie by the page that asked.
+//! The built-in clients of the authorization server: the console and "My access". Their sign-ins
+//! create no grant. The page that began the sign-in exchanges the code for a cookie.
 
 use std::time::Duration;
 

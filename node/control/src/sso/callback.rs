@@ -1,4 +1,4 @@
-//! The browser comes back: from the company's provider, and then perhaps from a server's issuer.
+//! Redirect callbacks: from the identity provider, and then optionally from a server's issuer.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Who a client is, and where its codes may be sent.
+//! OAuth client registration, identification and redirect URI checks.
 //!
-//! Registration stores nothing (RFC 7591, A.5.2): the id holds name and addresses under a MAC. An
-//! id that is an address names a client metadata document.
+//! Registration is stateless (RFC 7591, A.5.2): the client ID holds the name and redirect URIs
+//! under a MAC. An ID that is a URL names a client metadata document.
 
 use std::collections::HashMap;
 use std::time::Duration;

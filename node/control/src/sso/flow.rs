@@ -1,5 +1,5 @@
-//! A sign-in on its way through a browser: all of it stands sealed in a cookie, which is named by
-//! the `state` of its present step. So an answer counts only in the browser that began it.
+//! The state of a sign-in in progress. All of it is in an encrypted cookie named by the `state` of
+//! the current step, so a response is valid only in the browser that began the sign-in.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Client ids, cookies and tokens, each under a key of its own that every member derives from
-//! `keys/session.key`. Clients keep ids and tokens for months, so none of this may change.
+//! The keys for client IDs, cookies and tokens, one for each, which every member derives from
+//! `keys/session.key`. Clients keep IDs and tokens for months, so none of this may change.
 
 use base64ct::{Base64UrlUnpadded, Encoding as _};
 use chacha20poly1305::aead::{Aead as _, KeyInit as _};

@@ -1,4 +1,4 @@
-//! What a browser is shown. No page has a script, loads anything, or can be framed.
+//! The HTML pages of the sign-in flow. No page has a script, loads anything, or can be framed.
 
 use base64ct::{Base64, Encoding as _};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! So many requests a second, and as many at once.
+//! A rate limiter that allows a number of requests per second, and a burst of the same size.
 
 use std::time::Duration;
 

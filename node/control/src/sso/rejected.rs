@@ -1,4 +1,4 @@
-//! Why a step of signing in is refused, as a program or a person is told it.
+//! Sign-in errors, rendered as JSON for a client or as a page for a user.
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER};

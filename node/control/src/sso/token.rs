@@ -1,6 +1,7 @@
-//! `/token` and `/revoke`: a code or a refresh token becomes the next tokens, or a sign-in ends.
+//! `/token` and `/revoke`: exchanges a code or refresh token for new tokens, or ends a sign-in.
 //!
-//! A client throws its tokens away at `invalid_grant`, so that is said only of what is final.
+//! A client discards its tokens on `invalid_grant`, so that error is used only for permanent
+//! failures.
 
 use base64ct::{Base64, Base64UrlUnpadded, Encoding as _};
 use bytes::Bytes;

@@ -1,6 +1,7 @@
-//! What wraps data keys at this node: sealing keys, a program, or both.
+//! Wraps and unwraps data keys on this node, with key-encryption keys, a `[seal] program`, or both.
 //!
-//! Where there is a program it wraps, and the keys still open: so one moves from a file to an HSM.
+//! If a plugin is configured it does the wrapping, and the keys can still unwrap. This allows a
+//! migration from a key file to an HSM.
 
 use std::path::PathBuf;
 

@@ -1,7 +1,7 @@
-//! `[seal] program`: wraps data keys where no file may hold the key, as in an HSM, a KMS or another
-//! vault.
+//! The `[seal] program` plugin, which wraps data keys with a key that must not be in a file, such
+//! as one in an HSM, a KMS or another vault.
 //!
-//! It is started with `wrap` or `unwrap`, reads stdin to its end, and writes the result to stdout.
+//! It is started with `wrap` or `unwrap`, reads stdin to the end, and writes the result to stdout.
 
 use std::io;
 use std::path::PathBuf;

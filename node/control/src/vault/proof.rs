@@ -1,7 +1,7 @@
-//! Before a data key is put to use every member proves that it can open it.
+//! Checks that every member can decrypt a new data key before it is used.
 //!
-//! A question is the byte [`ASK`] and a JSON object, its answer a JSON object. It may bring the
-//! sealing key of a cluster that had none.
+//! A request is the byte [`ASK`] followed by a JSON object, and its response is a JSON object. The
+//! request may carry the key-encryption key for a cluster that had none.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The arguments of calls that wait for approval are sealed as credentials are.
+//! Encrypts the arguments of calls that are pending approval, in the same way as credentials.
 
 use tollbook_gate::decide::approvals::Sealer;
 use tollbook_state::command::{CallId, CredentialId, VaultId};

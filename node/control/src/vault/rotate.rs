@@ -1,6 +1,6 @@
-//! Another data key: first every member proves that it can open it, then it seals what is new, and
-//! then, entry by entry, what there was. A node may die at any moment: who leads goes on from the
-//! rows themselves.
+//! Data key rotation. Every member first proves that it can decrypt the new key. The key then
+//! encrypts new values, and existing values are re-encrypted entry by entry. A node may die at any
+//! point: the leader resumes from the stored rows.
 
 use std::collections::HashSet;
 use std::sync::Arc;

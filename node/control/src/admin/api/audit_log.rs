@@ -1,4 +1,5 @@
-//! Counts, pages and files of the book. Times are microseconds since the Unix epoch, as in records.
+//! Admin API types for the audit log: call counts, record pages and files. Times are microseconds
+//! since the Unix epoch, as in audit records.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

@@ -1,4 +1,4 @@
-//! The members of the cluster, as the admin API shows them.
+//! Admin API types for cluster members.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! Sessions, drafts, second persons, and what people see of their grants.
+//! Admin API types for console sessions, policy drafts, two-person approval and a user's view of
+//! their own grants.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Kept credentials, the people they belong to, and what seals them.
+//! Admin API types for stored credentials, their owners and their encryption keys.
 
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize as _;

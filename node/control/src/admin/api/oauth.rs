@@ -1,4 +1,4 @@
-//! Sign-ins of people, and connections to servers.
+//! Admin API types for SSO sign-ins and upstream OAuth connections.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The health of a node and its cluster, as the admin API shows it.
+//! Admin API types for the health of a node and its cluster.
 
 use serde::{Deserialize, Serialize};
 

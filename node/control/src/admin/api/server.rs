@@ -1,4 +1,4 @@
-//! A server, as the admin API shows it.
+//! Admin API types for upstream servers.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Inventories, roles, approvals and reviews, as the admin API shows them.
+//! Admin API types for tool inventories, roles, approvals and label resets.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! A call's arguments in the one spelling that approvers see, whichever the agent chose.
+//! Renders a call's arguments in canonical form, so that approvers see the same text however the
+//! agent encoded them.
 
 use tollbook_policy::json::{Kind, ProfileLimits, Value, parse_syntax};
 

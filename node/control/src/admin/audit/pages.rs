@@ -1,4 +1,4 @@
-//! `/api/v1/audit/pages`: records, the newest first.
+//! `/api/v1/audit/pages`: paginated audit records, newest first.
 
 use std::io;
 use std::path::Path;

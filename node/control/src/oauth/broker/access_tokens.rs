@@ -1,4 +1,4 @@
-//! What a call gets of the broker, and what its client is told where there is nothing.
+//! Supplies the access token for a call, or the message for its client if there is none.
 
 use std::time::Duration;
 

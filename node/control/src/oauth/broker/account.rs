@@ -1,4 +1,4 @@
-//! Whether a person's account is still open, and what the rules give them now.
+//! Checks that a user's account is still active, and what access the SSO rules now give it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Tokens of the company's provider for one person and one audience. They are kept in memory only.
+//! Token exchange: tokens from the identity provider for one user and one audience. They are cached
+//! in memory only.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! Renews tokens once in the whole cluster: many issuers take a refresh token only once.
+//! Refreshes tokens on one node at a time, because many issuers accept a refresh token only once.
 //!
-//! A node commits a lease, asks the issuer within a time that ends well before the lease does, and
-//! commits the answer before anybody uses it. If it dies, the next one begins when the lease ends.
+//! A node commits a lease, calls the issuer with a timeout that ends well before the lease does,
+//! and commits the response before any call uses it. If the node dies, another takes over when the
+//! lease expires.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Ends tokens at their issuers. They are read first and deleted here next, so that an issuer
-//! which does not answer keeps nobody's access alive.
+//! Revokes tokens at their issuers. Tokens are read and then deleted locally first, so an
+//! unresponsive issuer cannot prolong a user's access.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! A backup's credentials: opened by the lost cluster's keys, sealed by the new one's.
+//! Restores credentials: decrypts them with the lost cluster's keys and encrypts them with the new
+//! cluster's.
 
 use zeroize::Zeroizing;
 
