@@ -173,21 +173,6 @@ pub enum ConfigError {
         /// The earlier key.
         other: &'static str,
     },
-    /// One file, or the environment, gives a setting different values under its two names.
-    #[error(
-        "{place}: `{key}` and `{other}` ({other_place}) are two names for one setting, and their \
-         values differ; remove one of them"
-    )]
-    Conflict {
-        /// Where `key` is.
-        place: ValueOrigin,
-        /// One name.
-        key: String,
-        /// Where `other` is.
-        other_place: ValueOrigin,
-        /// The other name.
-        other: String,
-    },
     /// A required key is neither in the file nor in the environment.
     #[error("{place}: `{key}` is missing; see docs/reference/configuration.md")]
     Missing {
@@ -224,7 +209,7 @@ pub enum ConfigError {
         /// The nearest that exists, or all that do.
         advice: String,
     },
-    /// A key is known, its value is not of its kind.
+    /// A known key has an invalid value, or one that conflicts with its other name's.
     #[error("{place}: `{key}` cannot be `{found}`; give {wanted}")]
     Value {
         /// File and line, or the variable.
@@ -234,7 +219,7 @@ pub enum ConfigError {
         /// As it is written.
         found: String,
         /// What it may be, with an example.
-        wanted: &'static str,
+        wanted: String,
     },
 }
 
@@ -351,7 +336,7 @@ impl ConfigError {
             Self::Read { .. } => "TB-CONFIG-READ",
             Self::Syntax { .. } => "TB-CONFIG-SYNTAX",
             Self::Unknown { .. } => "TB-CONFIG-UNKNOWN",
-            Self::Conflict { .. } | Self::Value { .. } => "TB-CONFIG-VALUE",
+            Self::Value { .. } => "TB-CONFIG-VALUE",
         }
     }
 }

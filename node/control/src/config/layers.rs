@@ -135,21 +135,21 @@ impl ConfigLayers {
         found: String,
     ) -> Result<(), ConfigError> {
         let before = key.written(&mut self.config);
-        let Err(wanted) = self.config.set(key, given) else {
-            let earlier = layer.insert(key.to_string(), (spelling, place.clone()));
-            // Parsed values are compared, so `60s` agrees with `1m`.
-            if let Some((other, other_place)) = earlier
-                && before != key.written(&mut self.config)
-            {
-                return Err(ConfigError::Conflict {
-                    place,
-                    key: spelling.dotted(),
-                    other_place,
-                    other: other.dotted(),
-                });
+        let result = self.config.set(key, given);
+        let earlier = layer.insert(key.to_string(), (spelling, place.clone()));
+        // Parsed values are compared, so `60s` agrees with `1m`.
+        let conflict = earlier.filter(|_| before != key.written(&mut self.config));
+        let wanted = match (result, conflict) {
+            (Err(wanted), _) => wanted.to_owned(),
+            (Ok(()), Some((other, at))) => format!(
+                "the same value as `{}` ({at}), which is another name for this setting, or remove \
+                 one of the two",
+                other.dotted()
+            ),
+            (Ok(()), None) => {
+                self.sources.insert(key.to_string(), place);
+                return Ok(());
             }
-            self.sources.insert(key.to_string(), place);
-            return Ok(());
         };
         // These settings say where a secret is, so a wrong value is likely the secret itself.
         let names_secret = ["key", "secret_file", "join_token_file", "proxy_credentials"]
@@ -217,7 +217,7 @@ impl ConfigLayers {
                 place: self.place_of("bootstrap.nodes"),
                 key: "bootstrap.nodes".to_owned(),
                 found: entry.to_owned(),
-                wanted: "each name and each address once",
+                wanted: "each name and each address once".to_owned(),
             });
         }
         Ok(self)
