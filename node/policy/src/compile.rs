@@ -1,4 +1,4 @@
-//! From a checked document to tables that a call is decided by.
+//! Compiles a validated document into the tables that calls are evaluated against.
 
 use alloc::boxed::Box;
 use alloc::format;

@@ -1,4 +1,4 @@
-//! What a policy compares with: values of its own, owned and exact.
+//! The constants that conditions compare with, as owned, exact values.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -1,4 +1,5 @@
-//! Counters of one grant at one moment, for trying a policy out. The node's own are in its state.
+//! In-memory quota counters of one grant, for testing a policy offline. A node's real counters are
+//! in the replicated state.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

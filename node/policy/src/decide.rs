@@ -1,4 +1,4 @@
-//! The decision on one call: what an auditor reads.
+//! Policy evaluation: computes the decision on one tool call.
 
 use core::ops::ControlFlow;
 

@@ -1,4 +1,4 @@
-//! A tool's definition as its server lists it: when two are the same, and what is odd about one.
+//! Tool definitions as servers list them: hashing, comparison, and detection of suspicious content.
 
 mod meaning;
 mod names;

@@ -1,7 +1,8 @@
 //! Finds secrets, hidden characters, URLs and e-mail addresses in a text.
 //!
-//! `docs/tools.md` says what each detector finds. Searching for a pattern again after each match
-//! takes quadratic time on some texts, so each is matched by hand from bytes that it must contain.
+//! `docs/reference/detectors.md` says what each detector finds. Repeating a regex search after each
+//! match takes quadratic time on some texts, so each detector is hand-written and starts from bytes
+//! that a match must contain.
 
 mod emails;
 pub(crate) mod embedded;

@@ -1,5 +1,5 @@
-//! What one policy means that another does not. Two rules are the same when their canonical forms
-//! are, wherever they stand.
+//! Semantic diff of two policies. Two rules are equal if their canonical forms are, regardless of
+//! position.
 
 use alloc::borrow::Cow;
 use alloc::collections::BTreeSet;

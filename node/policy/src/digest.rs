@@ -1,10 +1,12 @@
-//! The digest that names a policy's revision. `FORMAT.md` says what the bytes are.
+//! The digest that identifies a policy revision. `FORMAT.md` specifies the hashed bytes.
 //!
-//! Canonical form: every value with a tag byte and, where it has parts, their count; members of
-//! objects sorted by key; strings without escapes; numbers by value. The whole document goes in,
-//! `description` too, and lists keep their order, also where it does not matter (`hide`): that no
-//! change of meaning can keep the digest is worth more than a few digests that differ needlessly.
-//! Only empty lists that say nothing stay out: programs write them, people do not.
+//! In the canonical form, every value has a tag byte and, if it has parts, their count. Object
+//! fields are sorted by key, strings are unescaped, and numbers are encoded by value. The whole
+//! document is hashed, including `description`, and lists keep their order even where it does not
+//! matter (`hide`): a change of meaning must always change the digest, even if some digests then
+//! differ needlessly. There are two exceptions. Empty lists without effect are omitted, because
+//! generated policies contain them and hand-written ones do not. A rule's `approvers` is hashed
+//! under its older name, `people`.
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;

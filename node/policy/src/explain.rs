@@ -1,4 +1,4 @@
-//! A denial in words: the same that the log says.
+//! Describes a denial in words, matching what the audit log records.
 
 use alloc::borrow::ToOwned as _;
 use alloc::format;

@@ -1,4 +1,4 @@
-//! What is wrong with a policy, and where.
+//! Policy errors and warnings, with their source locations.
 
 use alloc::format;
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! Keys that a careless server could take for one another.
+//! Unicode folding of keys, to detect keys that a lenient server could treat as equal.
 
 use alloc::string::String;
 

@@ -1,5 +1,5 @@
-//! The one layout of a policy's text. It moves white space and members, and rewrites nothing:
-//! strings and numbers stay as their author wrote them.
+//! The formatter behind `tollbook policy fmt`. It changes only white space and the order of fields:
+//! keys, strings and numbers stay as written.
 
 use alloc::borrow::ToOwned as _;
 use alloc::format;

@@ -1,7 +1,8 @@
-//! Decides calls by a policy. Knows no file, socket, clock or thread, and no JSON library.
+//! The policy engine: validates policies and evaluates calls. It uses no files, sockets, clocks,
+//! threads or JSON library.
 //!
-//! [`check`] reads a policy's text once, into a [`Policy`] in which nothing can be wrong.
-//! [`Policy::decide`] is pure: the same policy and call give the same [`Verdict`] on every node.
+//! [`check`] compiles a policy's text once into a valid [`Policy`]. [`Policy::decide`] is pure: the
+//! same policy and call give the same [`Verdict`] on every node.
 #![no_std]
 
 extern crate alloc;

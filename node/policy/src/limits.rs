@@ -1,4 +1,4 @@
-//! What a policy may be at most. Each limit has a finding of its own.
+//! Size limits of a policy. Exceeding one is reported with a specific finding.
 
 /// Bytes of a policy's text.
 pub const POLICY_BYTES: usize = 1 << 20;

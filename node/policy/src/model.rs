@@ -1,4 +1,4 @@
-//! A policy that was checked: nothing in it can be wrong any more.
+//! The data model of a validated policy.
 
 use alloc::boxed::Box;
 use alloc::string::String;

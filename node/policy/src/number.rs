@@ -1,4 +1,4 @@
-//! Numbers as what they are: exact decimals, never a float.
+//! Exact decimal numbers; floating point is never used.
 
 use core::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! Paths into a call's arguments: how they are written, and what reading one comes to.
+//! Paths into a call's arguments: parsing and lookup.
 
 use alloc::borrow::ToOwned as _;
 use alloc::boxed::Box;

@@ -1,4 +1,4 @@
-//! Judging a recorded call again whose arguments were not kept.
+//! Evaluates a recorded call again when its argument values were not stored.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

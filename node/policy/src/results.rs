@@ -1,4 +1,4 @@
-//! What a policy says of a server's message: what is removed from it, or that it is withheld.
+//! Response filtering: decides what to redact from a server's message, or whether to block it.
 
 mod describe;
 mod labels;

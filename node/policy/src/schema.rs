@@ -1,4 +1,4 @@
-//! JSON Schema 2020-12 and draft 7, judged on arguments as the policy has read them.
+//! Validates a call's parsed arguments against JSON Schema 2020-12 or draft 7.
 //!
 //! Schemas come from servers, so compiling and validating both have bounds. Unknown keywords are
 //! ignored, as the standard says. A part that cannot be checked is listed in [`Schema::unchecked`]

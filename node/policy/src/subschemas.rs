@@ -1,4 +1,4 @@
-//! The keywords under which a JSON Schema has further schemas.
+//! The JSON Schema keywords that contain subschemas.
 
 /// How a keyword holds schemas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,5 @@
-//! How a decision comes about: every step with all that it looks at, also past the one that
-//! decides. What is read and judged is read and judged by the code that decides; this only keeps
-//! what that code throws away.
+//! Decision traces: every evaluation step with its inputs, including the steps after the deciding
+//! one. Tracing uses the same code as the real decision, and only keeps what that code discards.
 
 use alloc::borrow::ToOwned as _;
 use alloc::format;

@@ -1,4 +1,4 @@
-//! What a decision comes to, on a call or on another message.
+//! The result of evaluating a call or another message.
 
 use alloc::string::String;
 use alloc::sync::Arc;

@@ -1,6 +1,6 @@
-//! Admission: what a decided call must still pass at apply, in this order: its grant is live, it
-//! was decided under the revisions in force, no rule that it left open stops it, its limits hold,
-//! and open calls are within their bounds.
+//! Admission control: the checks on an evaluated call when its Raft entry is applied. In order: its
+//! grant is active, it was evaluated under the active revisions, no deferred rule denies it, its
+//! rate limits and quotas hold, and the number of open calls is within the system limits.
 
 mod controls;
 

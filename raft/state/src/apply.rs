@@ -1,4 +1,4 @@
-//! One entry, from its place in the Raft log to its effects.
+//! Applies one Raft entry to the state and returns its effects.
 
 use alloc::vec::Vec;
 

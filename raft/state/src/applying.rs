@@ -1,4 +1,4 @@
-//! What commands share that are applied in several steps.
+//! Shared helpers for commands that are applied in several steps.
 
 use crate::State;
 use crate::audit_log::Entry;

@@ -1,4 +1,5 @@
-//! Records on their way into frames. Everything that one entry gathers before it is done.
+//! Collects the audit records and other changes of one Raft entry, and packs the records into
+//! frames.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

@@ -1,7 +1,7 @@
-//! The one encoding of batches and stored values: a version byte, then postcard.
+//! The encoding of batches and stored values: a version byte, then postcard.
 //!
-//! Decoding never panics. An unknown version is an error of its own: what a newer node wrote must
-//! not be guessed at.
+//! Decoding never panics. An unknown version is a distinct error: data from a newer node must not
+//! be guessed at.
 
 use alloc::vec::Vec;
 

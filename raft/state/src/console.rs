@@ -1,4 +1,4 @@
-//! Second persons, former texts of policies, and tickets: their tables and commands.
+//! Tables and command dispatch for two-person approval, policy history and tickets.
 
 mod changes;
 mod policy_history;

@@ -1,4 +1,5 @@
-//! Each batch once: per boot of a node the highest sequence number and the 64 below it.
+//! Deduplicates batches. For each boot of a node, it tracks the highest sequence number and the 64
+//! below it.
 
 use crate::State;
 use crate::audit_log::Entry;

@@ -1,4 +1,4 @@
-//! What one entry comes to: rows, frames, and what each command is told.
+//! The effects of applying one Raft entry: changed rows, audit frames, and each command's result.
 
 use alloc::boxed::Box;
 use alloc::string::String;

@@ -1,5 +1,6 @@
-//! What the book says beside calls and changes: who read it, what a server offers, how many records
-//! each grant has; and the keys by which arguments are committed to, which can be destroyed.
+//! Audit records other than calls and changes: reads of the audit log, server tool lists, and
+//! record counts per grant. Also the day keys for argument commitments, which can be
+//! crypto-shredded.
 
 use alloc::string::String;
 use alloc::vec::Vec;

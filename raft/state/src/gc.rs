@@ -1,5 +1,6 @@
-//! What nothing needs any more goes, some of it with each entry: so a state that has filled up for
-//! years shrinks without one long step. Every replica forgets the same with the same entry.
+//! Incremental garbage collection of expired state. Each applied Raft entry removes a small batch,
+//! which avoids long pauses. It is deterministic: all replicas remove the same rows at the same
+//! entry.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

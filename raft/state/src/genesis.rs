@@ -1,4 +1,4 @@
-//! The first command of a log.
+//! The genesis command, which initializes a cluster and its audit log.
 
 use alloc::vec::Vec;
 

@@ -1,4 +1,4 @@
-//! Grants: made, changed, given another token, revoked for good.
+//! Creates, updates, rotates and permanently revokes grants.
 
 use crate::State;
 use crate::audit_log::Entry;

@@ -1,4 +1,5 @@
-//! What servers gave to whom: a task is its grant's, and no other grant may ask for its result.
+//! Ownership of the handles that servers issue: a task belongs to one grant, and no other grant may
+//! fetch its result.
 
 use alloc::vec::Vec;
 

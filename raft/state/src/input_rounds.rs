@@ -1,5 +1,6 @@
-//! Calls that the server asked back about: the client sends the same again with the answer, and all
-//! rounds are one call to its quotas. What the first reserved is kept until the next takes it over.
+//! Calls for which the server asked for more input. The client repeats the call with the input, and
+//! all rounds count as one call for quotas: each round's reservation is kept until the next round
+//! takes it over.
 
 use alloc::vec::Vec;
 

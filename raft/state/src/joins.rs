@@ -1,4 +1,4 @@
-//! Nodes that join: a token is used once, and an id is given once.
+//! Join tokens and joining nodes. A token is single-use, and a node ID is never reused.
 
 use crate::State;
 use crate::audit_log::Entry;

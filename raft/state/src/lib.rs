@@ -1,6 +1,7 @@
-//! Grants, servers, policies, quotas, open calls and the audit head: `apply(entry) -> effects`.
-//! Knows no clock, randomness, file, socket, Raft library or policy language; every replica that
-//! applies the same entries holds the same state and makes the same records.
+//! The replicated state machine: grants, servers, policies, quotas, open calls and the audit log's
+//! head, changed by `apply(entry) -> effects`. It uses no clock, randomness, file, socket, Raft
+//! library or policy language, so every replica that applies the same entries has the same state
+//! and writes the same audit records.
 
 #![no_std]
 #![warn(clippy::arithmetic_side_effects)]

@@ -1,4 +1,5 @@
-//! Every bound of the state, by name. Reaching one is a refusal with its own variant.
+//! The system limits of the replicated state. Reaching one rejects the command with a specific
+//! variant.
 
 /// Commands that share one entry.
 pub const BATCH_COMMANDS: usize = 256;

@@ -1,4 +1,4 @@
-//! Rows back to a state, a state to rows, and the digest over them.
+//! Loads the state from stored rows, converts it back to rows, and computes its digest.
 
 mod kinds;
 

@@ -1,4 +1,5 @@
-//! Who belongs to the cluster, who leads it, which key signs its log: each change a record.
+//! Cluster membership, the leader and the audit log's signing key. Each change writes an audit
+//! record.
 
 use alloc::string::String;
 use alloc::vec::Vec;

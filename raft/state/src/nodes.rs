@@ -1,4 +1,4 @@
-//! Nodes that start and stop, and what all of them understand.
+//! Node starts and stops, and the cluster version that all nodes support.
 
 use alloc::format;
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! Sign-ins of people and connections to servers: their tables, and which command goes where.
+//! Tables and command dispatch for single sign-on and upstream OAuth.
 
 mod connections;
 mod sign_ins;

@@ -1,4 +1,5 @@
-//! How admitted calls end: at most one outcome each, and one late after `unknown` or `detached`.
+//! Records the outcomes of admitted calls: at most one each, plus one late outcome after `unknown`
+//! or `detached`.
 
 use alloc::string::String;
 use alloc::vec::Vec;

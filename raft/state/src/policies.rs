@@ -1,4 +1,4 @@
-//! Policies as plain tables: which revision is in force under which name.
+//! Stores the active revision of each policy, as plain tables.
 
 use alloc::string::String;
 

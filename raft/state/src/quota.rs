@@ -1,4 +1,5 @@
-//! Counters: reserved all together or not at all, never above a limit's `max`.
+//! Quota counters. A call's reservations succeed or fail together, and never exceed a limit's
+//! `max`.
 
 use alloc::collections::BTreeMap;
 use alloc::format;

@@ -1,15 +1,15 @@
-//! What is stored, and under which key. Each row is a version byte and postcard; a key is made
-//! from its value alone, so that `load` can check one against the other.
+//! The stored rows and their keys. Each row is a version byte and postcard. A key is derived from
+//! its value alone, so that `load` can check one against the other.
 //!
 //! | first byte | row | rest of the key |
 //! |---|---|---|
-//! | `a` | what a call holds that the server asked back about | grant id, hash |
+//! | `a` | reservation of a call that awaits more input | grant id, hash |
 //! | `c` | [`Counter`] | end of its window (8 bytes, big endian), postcard of the key |
 //! | `d` | key of a grant's day | grant id, day (4 bytes, big endian) |
-//! | `e` | how far the census is | |
+//! | `e` | progress of the census | |
 //! | `f` | a grant's `gs` at the last census | grant id |
 //! | `g` | [`BookOrigin`] of the log | |
-//! | `h` | what a server gave a grant to hand back | grant id, hash |
+//! | `h` | handle that a server issued to a grant | grant id, hash |
 //! | `i` | [`OpenCall`] | call id |
 //! | `j` | [`JoinToken`] | token id |
 //! | `k` | cluster: members, removed ids, version, leader, log key | |
@@ -23,24 +23,24 @@
 //! | `s` | [`Server`] | server id |
 //! | `t` | [`Grant`] | grant id |
 //! | `u` | [`SettledCall`] | call id |
-//! | `v` | which keys of days are being removed | |
+//! | `v` | which day keys are being removed | |
 //! | `x` | [`Credential`] | its id |
 //! | `y` | [`VaultRow`] | |
 //! | `w` | digest of all that was written, from [`DIGESTS`] on | |
 //! | `A` | request for approval | its id |
-//! | `B` | what an owner has seen | postcard of the account |
+//! | `B` | a user's label counters | postcard of the account |
 //! | `C` | authorization code | id of its sign-in |
-//! | `D` | change that needs a second person | its id |
-//! | `E` | which changes do | |
+//! | `D` | change pending two-person approval | its id |
+//! | `E` | two-person approval setting | |
 //! | `F` | former text of a policy | revision, name |
 //! | `H` | ticket | its hash |
-//! | `I` | how a server's tools are kept | server id |
-//! | `J` | what judges a task | grant id, hash |
-//! | `K` | text of a policy that judges tasks | its digest |
+//! | `I` | a server's tool pinning mode | server id |
+//! | `J` | tool and policy of a task | grant id, hash |
+//! | `K` | text of a policy that tasks still use | its digest |
 //! | `L` | [`RenewalLease`] | credential id |
-//! | `M` | person with a role | name |
+//! | `M` | user with a role | name |
 //! | `N` | connector | server id |
-//! | `P` | person | owner |
+//! | `P` | SSO user | owner |
 //! | `R` | [`SignInRules`] | |
 //! | `S` | [`SignIn`] | its id |
 //! | `T` | tool | server id, name |

@@ -1,4 +1,4 @@
-//! Servers: made, changed, removed when no live grant points at them.
+//! Creates, updates and removes servers. A server can be removed only if no active grant uses it.
 
 use crate::State;
 use crate::audit_log::Entry;

@@ -1,4 +1,4 @@
-//! Ids as records spell them.
+//! Formats IDs for audit records.
 
 use alloc::string::String;
 

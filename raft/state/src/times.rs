@@ -1,4 +1,4 @@
-//! Times as plain integers, for serde, which `tollbook-audit` does not know.
+//! Serializes times as plain integers, because `tollbook-audit` does not use serde.
 
 /// `Micros` as a plain integer.
 pub(crate) mod micros {

@@ -1,4 +1,5 @@
-//! Inventories, sums, requests, roles and tasks: their tables, and which command goes where.
+//! Tables and command dispatch for tool inventories, label counters, approval requests, roles and
+//! tasks.
 
 mod approval_terms;
 mod approvals;

@@ -1,4 +1,4 @@
-//! Credentials of servers, sealed, and the keys that seal them, wrapped: the state opens neither.
+//! Encrypted server credentials and their wrapped keys. The state can decrypt neither.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

@@ -1,4 +1,5 @@
-//! Calendar windows of the log's time, UTC, in integers: no clock, no zone table.
+//! Calendar windows for quotas, in UTC, computed from the audit log's time with integer arithmetic:
+//! no clock and no time zone table.
 
 use crate::command::{Micros, Window};
 

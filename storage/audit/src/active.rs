@@ -1,5 +1,5 @@
-//! Which grants, servers and policies are in force, by what `admin` records say. A call was decided
-//! under nothing else.
+//! Tracks the active grants, servers and policies from `admin` records, to verify that every call
+//! was decided under them.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

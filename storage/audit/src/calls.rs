@@ -1,5 +1,5 @@
-//! What the records of a log must say together: each grant's counter without a gap, and each
-//! outcome after its own intent.
+//! Checks across records: each grant's sequence numbers have no gap, and each outcome follows its
+//! own intent.
 //!
 //! The verifier's only memory that grows with the log: one number a grant, and what is known of
 //! each call that is open, or ended `unknown` or `detached`.

@@ -1,5 +1,6 @@
-//! Commitments to what a call said: the log shows none of it, and whoever is shown a value later
-//! can check that it is the one. Each has a key of its own, so that to open one opens no other.
+//! Commitments (keyed hashes) to a call's values. The audit log reveals none of the values, but a
+//! value that is disclosed later can be verified. Each commitment has its own key, so opening one
+//! opens no other.
 
 /// BLAKE3 `derive_key` context of an opening.
 const OPENING_CONTEXT: &str = "tollbook 2026 commitment opening v1";

@@ -1,4 +1,4 @@
-//! A log as files: the one module that reads directories.
+//! The audit log on disk. This is the only module that reads directories.
 
 mod boundary_hashes;
 mod check_proof;

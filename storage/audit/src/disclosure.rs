@@ -1,5 +1,5 @@
-//! Disclosures as files: one argument or the reply of one call, opened to somebody who is shown the
-//! value too. The rest of the call stays closed.
+//! Disclosure files: each opens the commitment to one argument or the response of one call, for a
+//! recipient who is also given the value. The rest of the call stays hidden.
 
 use alloc::borrow::ToOwned as _;
 use alloc::string::String;

@@ -1,12 +1,12 @@
-//! Evidence for people: who did what, by a log that is verified first.
+//! Evidence reports: who did what, according to an audit log that is verified first.
 //!
-//! What is shown is what records say. The verdict on the log stands on top, and a log that is not
-//! sound still gives its report, marked as such, since somebody has to look into it.
+//! A report shows only what the records say, with the verification result at the top. A log that
+//! fails verification still gets a report, marked accordingly, so that it can be investigated.
 //!
-//! The log is read again after the verification: once for the counts, which stand before the lines,
-//! and once each time the report is written. Each reading makes sure that it sees what the one
-//! before saw. Memory grows with the calls that are open and with the number of grants, as the
-//! verifier's does, and not with the log.
+//! After verification, the log is read once for the totals, which precede the entries, and once
+//! each time the report is written. Each pass checks that it sees the same data as the previous
+//! one. As in the verifier, memory grows with the number of open calls and grants, not with the
+//! log.
 
 mod basis;
 mod csv;

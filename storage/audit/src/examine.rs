@@ -1,5 +1,5 @@
-//! Frames by themselves: all that can be said of them without those before. It is most of the work
-//! of a verification, and can be done for many frames at once.
+//! The checks on a single frame that need no earlier frames. They are most of the work of a
+//! verification, and can run in parallel.
 
 use alloc::vec::Vec;
 

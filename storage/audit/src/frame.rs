@@ -1,5 +1,5 @@
-//! Frames: what a segment is made of. One writer, one reader, for the live node, its recovery and
-//! the verifier alike.
+//! Frames, the units of a segment. The running node, crash recovery and the verifier share this one
+//! writer and reader.
 
 use alloc::vec::Vec;
 use core::fmt;

@@ -1,5 +1,5 @@
-//! The book: records, frames, chain, tree, checkpoints and their verifier. Knows no cluster,
-//! socket, clock, database or policy, and trusts no byte that it reads back.
+//! The audit log: records, frames, hash chain, Merkle tree, checkpoints and the verifier. It uses
+//! no cluster, socket, clock, database or policy, and treats everything that it reads as untrusted.
 //!
 //! `FORMAT.md` beside this crate is the normative page. Everything but `dir` and
 //! `evidence` is `no_std`.

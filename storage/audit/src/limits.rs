@@ -1,4 +1,5 @@
-//! Every bound of the format, by name. `FORMAT.md` repeats them; a change is a new version.
+//! The size limits of the audit log format. `FORMAT.md` repeats them; changing one requires a new
+//! format version.
 
 /// Longest record. What one record's fields may take adds up to less, so the encoder cannot pass
 /// it.

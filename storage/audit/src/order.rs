@@ -1,6 +1,6 @@
-//! The order of a log's segments, which the node that writes them keeps in a file beside them. Who
-//! looks for a record, or starts, need not look into every segment. It is no evidence: a row that
-//! does not fit what is there counts for nothing, and all goes on without the file, only slower.
+//! The segment index: a file in which the writing node lists the segments in order, so that
+//! searches and startup need not open every segment. It is not evidence: a row that does not match
+//! the files is ignored, and everything works without the index, only more slowly.
 
 /// Name of the file in the folder of the segments.
 pub const ORDER: &str = "order";

@@ -1,5 +1,5 @@
-//! Proofs as files: that a record stands in a log (C2SP `tlog-proof`), and that a log goes on from
-//! a checkpoint that somebody kept (what C2SP `tlog-witness` asks for).
+//! Proof files: inclusion proofs (C2SP `tlog-proof`), and consistency proofs from a saved
+//! checkpoint (the request of C2SP `tlog-witness`).
 
 mod path;
 

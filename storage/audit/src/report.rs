@@ -1,5 +1,5 @@
-//! What a verification found, for people and as JSON. The same log and the same trust file give
-//! the same report, so two auditors can compare theirs.
+//! The verification report, as text and as JSON. The same log and trust file give the same report,
+//! so two auditors can compare theirs.
 
 use alloc::borrow::ToOwned;
 use alloc::boxed::Box;

@@ -1,5 +1,5 @@
-//! Files that people write, as their editors save them: with a byte order mark in front, in UTF-16,
-//! with other line ends and more of them. What such a file says is one text all the same.
+//! Normalizes text files that an editor has saved: byte order marks, UTF-16, and different or extra
+//! line endings all decode to the same text.
 
 use alloc::borrow::Cow;
 use alloc::string::String;

@@ -1,5 +1,5 @@
-//! The auditor's trust file, in C2SP `tlog-policy` syntax: which log keys count, and whose
-//! cosignatures a checkpoint needs. The verifier takes keys and origin from here only.
+//! The auditor's trust file, in C2SP `tlog-policy` syntax: the trusted log keys, and the
+//! cosignatures that a checkpoint needs. The verifier takes keys and the log ID only from here.
 
 use alloc::borrow::ToOwned;
 use alloc::format;

@@ -1,5 +1,5 @@
-//! The verifier: takes a log's bytes piece by piece, in order, and says what is wrong with them.
-//! Knows no file; `dir` feeds it. Its memory does not grow with the log but for what `calls` says.
+//! The streaming verifier: takes an audit log's bytes in order and reports the first fault. It does
+//! no I/O; `dir` feeds it. Its memory does not grow with the log, except as described in `calls`.
 
 mod checkpoints;
 mod pruning;

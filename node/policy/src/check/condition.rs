@@ -1,4 +1,4 @@
-//! One condition: its path, its operator, and whether the one can judge the other's value.
+//! Validates one condition: its path, its operator, and whether the operator accepts the value.
 
 use alloc::boxed::Box;
 use alloc::format;

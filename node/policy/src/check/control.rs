@@ -1,4 +1,4 @@
-//! The words of tool control: `schema`, `results`, `labels`, `seen`, `ask` and `has`.
+//! Validates the tool control fields: `schema`, `results`, `labels`, `seen`, `ask` and `has`.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! The top of a policy: everything but rules.
+//! Validates the top level of a policy: everything except the rules.
 
 use alloc::boxed::Box;
 use alloc::format;

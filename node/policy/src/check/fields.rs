@@ -1,4 +1,4 @@
-//! Reading members of objects: what is unknown, missing, `null` or of another type.
+//! Reads the fields of JSON objects, and reports unknown, missing, `null` and mistyped ones.
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;

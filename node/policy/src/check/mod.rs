@@ -1,4 +1,4 @@
-//! From a policy's text to a document in which nothing can be wrong, or to all that is wrong.
+//! Policy validation: turns a policy's text into a valid document, or into a list of all errors.
 
 mod condition;
 mod control;

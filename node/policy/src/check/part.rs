@@ -1,4 +1,4 @@
-//! Which part of a path or pattern a fault is about.
+//! Locates the part of a path or pattern that an error refers to.
 
 use core::ops::Range;
 

@@ -1,4 +1,4 @@
-//! A tool's rules and limits.
+//! Validates a tool's rules and limits.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;

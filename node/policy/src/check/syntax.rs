@@ -1,4 +1,4 @@
-//! What stops the reading of a text, said as exactly as its author can use it.
+//! Turns a JSON syntax error into a precise message with a suggested fix.
 
 use alloc::borrow::ToOwned as _;
 use alloc::format;

@@ -1,4 +1,4 @@
-//! A digest of what a definition means, whichever way a server happens to write it.
+//! A semantic digest of a tool definition, independent of how a server writes it.
 //!
 //! It is compared in memory and never stored, so these rules may change without touching any pin.
 

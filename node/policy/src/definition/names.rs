@@ -1,4 +1,4 @@
-//! Tool names that a reader could take for one another, after Unicode's UTS #39.
+//! Detects confusable tool names, following Unicode's UTS #39.
 
 use alloc::string::String;
 

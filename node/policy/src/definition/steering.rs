@@ -1,4 +1,5 @@
-//! Text in a definition that tells an agent how to use another server's tool.
+//! Detects tool shadowing: text in a definition that tells an agent how to use another server's
+//! tool.
 //!
 //! Honest descriptions are full of words that some other server has as a tool name: `search`,
 //! `type`, `update_issue`. So the less a word is sure to mean that tool, the more the sentence

@@ -1,4 +1,4 @@
-//! E-mail addresses, and not the versions, file names and remotes that look like them.
+//! Detects e-mail addresses, excluding versions, file names and git remotes that resemble them.
 
 use core::ops::Range;
 

@@ -1,4 +1,4 @@
-//! JSON that is written inside a text, and how to replace parts of the text so that it stays JSON.
+//! Finds JSON embedded in a text, so that redaction keeps it valid JSON.
 
 use alloc::string::String;
 use core::iter;

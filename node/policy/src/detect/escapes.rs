@@ -1,4 +1,4 @@
-//! A text as it reads once its escapes are resolved, and the way back to the text as written.
+//! Decodes the escapes in a text, and maps positions back to the original.
 //!
 //! Servers write JSON, HTML, URLs and terminal output into their texts. There a line break is
 //! `\n` and a quote is `&quot;`, so what stands next to them looks like part of a longer word.

@@ -1,4 +1,4 @@
-//! Tokens that say by a prefix or a marker who issued them.
+//! Detects tokens whose prefix or marker identifies their issuer.
 
 mod table;
 

@@ -1,4 +1,4 @@
-//! Characters that nobody sees, except where a script or a file format needs them.
+//! Detects invisible characters, except where a script or a file format needs them.
 
 use core::ops::Range;
 

@@ -1,4 +1,4 @@
-//! URLs, without the words and the punctuation around them.
+//! Detects URLs, excluding the surrounding words and punctuation.
 
 use core::ops::Range;
 

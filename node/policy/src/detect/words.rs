@@ -1,4 +1,4 @@
-//! Tells names that people write from strings that a generator made.
+//! Distinguishes human-written identifiers from randomly generated strings.
 
 use super::{part, run_end};
 

@@ -1,4 +1,4 @@
-//! The words of tool control, before and after.
+//! Compares the tool control fields of two policies.
 
 use alloc::format;
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! Rules and limits of one tool, before and after.
+//! Compares the rules and limits of one tool in two policies.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;

@@ -1,4 +1,4 @@
-//! Escapes and classes: everything that stands for one character.
+//! Parses escapes and character classes: everything that matches one character.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! A place in the pattern that only moves forward.
+//! A forward-only cursor over a pattern's text.
 
 /// The pattern and how much of it was read.
 #[derive(Clone, Copy, Debug)]

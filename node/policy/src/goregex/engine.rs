@@ -1,12 +1,12 @@
-//! Which automaton searches: a complete table of states, one that is made as it is needed, or the
-//! one that counts its steps. What is no part of any match is skipped first.
+//! Chooses the regex engine: a full DFA, a lazy DFA, or the step-counting VM. Text that cannot be
+//! part of any match is skipped first.
 //!
-//! Each of them either has the answer, which is a fact about the pattern and the text, or none: two
-//! that have one cannot differ. So that the same searches end without one on every node, what is
-//! kept from one search to the next is used only where the answer is sure in any case.
+//! Each engine either returns the correct answer or gives up, so two answers never differ. The same
+//! searches must give up on every node, so state cached between searches is used only where an
+//! answer is guaranteed anyway.
 //!
-//! Only forwards: whether there is a match is known where the first one ends, and an automaton
-//! that runs backwards to where it began would take most of the memory.
+//! Searches run forwards only: the end of the first match shows that there is one, and a reverse
+//! automaton to find its start would take most of the memory.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! What can be wrong with a pattern.
+//! Errors from compiling a pattern.
 
 use thiserror::Error;
 

@@ -1,5 +1,5 @@
-//! Where a pattern matches, as Go's `FindAll` says. Many searches share one budget of steps, so
-//! that many short texts cost no more than one long one.
+//! Finds all matches of a pattern, like Go's `FindAll`. Searches share one step budget, so many
+//! short texts cost no more than one long one.
 
 use alloc::vec::Vec;
 use core::mem;

@@ -4,7 +4,7 @@
 //!
 //! Beyond Go's own refusals, these are refused, all when the pattern is compiled: what goes over
 //! [`PatternLimits`], and half a surrogate pair after `^` ([`GoRegexErrorKind::SurrogateAlone`]).
-//! What is accepted has Go's verdict on every text. Texts are `str`, so that bytes which are not
+//! An accepted pattern matches exactly as in Go. Texts are `str`, so that bytes which are not
 //! UTF-8, where Go has rules of its own, cannot occur.
 //!
 //! The patterns of JSON Schema have a grammar of their own, in `ecma.rs`, and share the engines.

@@ -1,4 +1,4 @@
-//! Parts of a pattern that were read, with what Go's limits count in them.
+//! Parsed fragments of a pattern, with the sizes that Go's limits apply to.
 
 use alloc::vec::Vec;
 use core::mem;

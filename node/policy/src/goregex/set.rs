@@ -1,4 +1,5 @@
-//! Sets of code points, surrogates among them: Go's classes can name those, texts cannot hold them.
+//! Sets of code points, including surrogates: Go's classes can name them, but no text contains
+//! them.
 
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;

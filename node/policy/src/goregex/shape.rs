@@ -1,6 +1,6 @@
-//! What a pattern lets through, for those who look over policies: whether it is anchored, the
-//! texts that it stands for, and the places in it where much may stand. Nothing here decides a
-//! call, and what is built is to be tried on the compiled pattern before it is believed.
+//! Static analysis of a pattern for lints: whether it is anchored, which strings it matches, and
+//! where it accepts almost anything. Nothing here decides a call, and generated examples must be
+//! tested against the compiled pattern before use.
 
 use alloc::borrow::ToOwned as _;
 use alloc::string::String;

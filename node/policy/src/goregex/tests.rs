@@ -1,5 +1,5 @@
-//! What cannot be seen from outside: every class and letter against Go's, what the vectors notice,
-//! where Unicode's tables differ, and what the threads count.
+//! Unit tests of internals: every class and letter compared with Go's, the sensitivity of the test
+//! vectors, differences between Unicode tables, and the VM's step counts.
 
 extern crate std;
 

@@ -1,4 +1,4 @@
-//! The classes that have names: Perl's, POSIX's, Unicode's; and which letters are the same.
+//! Named character classes (Perl, POSIX and Unicode) and case folding.
 //!
 //! The tables are Go 1.27's own version of Unicode and not `regex-syntax`'s, which is a year
 //! older: a policy must not change its meaning when a library is updated.

@@ -1,4 +1,4 @@
-//! The automaton that stands in last: it follows every thread of a pattern at once, and counts.
+//! The fallback engine: an NFA simulation that runs all threads at once and counts its steps.
 //!
 //! What it counts depends on the pattern and the text alone, never on time, memory or what was
 //! searched before, so that every node stops at the same step.

@@ -1,4 +1,4 @@
-//! Making a tape, node by node in document order.
+//! Builds a JSON tape, node by node in document order.
 
 use alloc::string::String;
 use alloc::vec::Vec;

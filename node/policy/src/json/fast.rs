@@ -1,9 +1,8 @@
-//! Reading a document of the strict profile in one pass: the way of calls.
+//! The single-pass parser of the strict JSON profile, used for calls.
 //!
-//! Grammar, escapes, numbers, keys and limits are checked while the tape is made, and a document
-//! that is not right in every respect is refused without a word: [`super::parse`] says what is
-//! wrong and where, and is the other opinion that tests hold this one against. Many bytes of a
-//! string are looked at together.
+//! It checks grammar, escapes, numbers, keys and limits while it builds the tape, and scans strings
+//! many bytes at a time. It rejects an invalid document without a reason: [`super::parse`] reports
+//! the error and its position, and tests compare the two parsers.
 
 use alloc::borrow::Cow;
 use alloc::string::String;

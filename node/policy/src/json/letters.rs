@@ -1,4 +1,4 @@
-//! What letters stand in a string, eight bytes at a time.
+//! Classifies the characters of a JSON string, eight bytes at a time.
 
 const ONES: u64 = 0x0101_0101_0101_0101;
 const HIGH_BITS: u64 = 0x80 * ONES;

@@ -1,4 +1,4 @@
-//! The strict profile: what could be read in more than one way is refused.
+//! The strict JSON profile: rejects anything that parsers could read in different ways.
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! What a JSON string means: its characters once the escapes are resolved.
+//! Decodes the escapes of a JSON string.
 
 use alloc::string::String;
 use core::str::Chars;

@@ -1,4 +1,4 @@
-//! Reading a finished document.
+//! Read access to the values of a parsed JSON document.
 
 use alloc::borrow::Cow;
 use core::ops::Range;

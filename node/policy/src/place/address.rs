@@ -1,4 +1,4 @@
-//! `url_in`: addresses at or below listed ones.
+//! The `url_in` operator: matches URLs at or below the listed ones.
 
 use alloc::boxed::Box;
 use alloc::format;

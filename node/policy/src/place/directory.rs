@@ -1,4 +1,4 @@
-//! `path_in`: paths at or below listed directories.
+//! The `path_in` operator: matches paths at or below the listed directories.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -1,4 +1,5 @@
-//! Dots, slashes and control characters that a path has only for some of its readers.
+//! Detects encoded or disguised dots, slashes and control characters, which only some parsers see
+//! in a path.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,7 +1,7 @@
-//! Addresses and directories: what `url_in` and `path_in` mean.
+//! URL and directory matching for `url_in` and `path_in`.
 //!
-//! A text that two ordinary readers take for different places is in none of them: the server will
-//! read it with a parser of its own, and the check is worth only what that one sees.
+//! A value that two common parsers would read as different locations never matches, because the
+//! server uses its own parser and the check must hold for that one.
 
 mod address;
 mod directory;

@@ -1,9 +1,9 @@
-//! What a server says about itself: its handshake, its tool definitions, and its responses to
-//! other requests that are not recorded.
+//! Filters a server's descriptions of itself: its handshake, its tool definitions, and its
+//! responses to other requests that are not recorded.
 //!
-//! A client cannot start without these, so they are never withheld, and a rule of either kind
-//! redacts what it finds. Rules for addresses and patterns see only prose: `$schema` and a
-//! protocol version have to stay as they are.
+//! A client cannot start without these, so they are never blocked: both `redact` and `withhold`
+//! rules redact their matches. URL and pattern rules apply only to prose, because `$schema` and the
+//! protocol version must stay intact.
 
 use alloc::format;
 use alloc::string::String;

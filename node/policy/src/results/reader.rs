@@ -1,4 +1,4 @@
-//! Reads servers' messages in memory that serves one after the other.
+//! Parses server messages, reusing memory from one message to the next.
 
 use alloc::string::String;
 

@@ -1,4 +1,4 @@
-//! What one rule of `results` finds in the texts of one message.
+//! Finds the matches of one `results` rule in the texts of one message.
 
 use alloc::boxed::Box;
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! How many bytes a server's message counts for, in `size` rules and in the sums of labels.
+//! Measures a server's message in bytes, for `size` rules and label counters.
 //!
 //! A text counts its bytes, without the protocol's fields around it. Everything else counts as
 //! compact JSON, so data has the same size as a map, as a list, or written into a text.

@@ -1,4 +1,4 @@
-//! Which parts of a message the rules of `results` search.
+//! Selects the parts of a message that `results` rules search.
 
 use alloc::borrow::Cow;
 use alloc::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! From a schema's text to its checks.
+//! Compiles a JSON Schema into checks.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

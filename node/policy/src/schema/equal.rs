@@ -1,5 +1,5 @@
-//! Equality as JSON Schema has it: numbers by value, members in any order. Each function gives none
-//! where servers could differ, or where the steps are used up.
+//! JSON Schema equality: numbers by value, object fields in any order. Each function returns `None`
+//! if servers could disagree, or if the step budget is exhausted.
 
 use alloc::collections::BTreeSet;
 

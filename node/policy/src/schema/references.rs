@@ -1,4 +1,4 @@
-//! Which schema a `$ref` means. Nothing is ever fetched.
+//! Resolves `$ref` within a schema. Nothing is ever fetched.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

@@ -1,5 +1,5 @@
-//! Whether a value fits a schema. Doubt ends the whole judgement, so no `not` or `anyOf` can turn
-//! it into a pass.
+//! Validates a value against a compiled schema. An ambiguous value aborts the whole validation, so
+//! that `not` or `anyOf` cannot turn it into a pass.
 //!
 //! A part of the schema that is not checked is different: it may or may not fit, and the value
 //! fails only if it would fail either way.

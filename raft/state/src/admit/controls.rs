@@ -1,4 +1,4 @@
-//! What admission decides before limits: the pin, rules that read `seen`, and rules that ask.
+//! The admission checks that precede quotas: tool pinning, `seen` rules, and approval rules.
 
 use alloc::boxed::Box;
 use alloc::string::String;

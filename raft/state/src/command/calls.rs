@@ -1,4 +1,4 @@
-//! What is said of calls: before them, after them, and of those that were refused.
+//! Commands about calls: intents, outcomes and rejected requests.
 
 use alloc::string::String;
 use alloc::vec::Vec;

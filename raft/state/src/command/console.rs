@@ -1,4 +1,4 @@
-//! What is said of changes that need a second person, and of one-time links.
+//! Commands for two-person approval and one-time links.
 
 use alloc::string::String;
 

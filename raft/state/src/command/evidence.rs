@@ -1,4 +1,4 @@
-//! What is said of the log's past.
+//! Commands about the audit log's history.
 
 use alloc::vec::Vec;
 

@@ -1,4 +1,4 @@
-//! What is said of a grant and its tokens.
+//! Commands for grants and their tokens.
 
 use alloc::string::String;
 

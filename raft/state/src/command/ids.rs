@@ -1,4 +1,4 @@
-//! What commands name things by.
+//! The identifier types used in commands.
 
 use core::fmt;
 

@@ -1,4 +1,4 @@
-//! What is said of nodes: those that begin the cluster, and those that join it.
+//! Commands for cluster membership: founding nodes and joining nodes.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,7 +1,7 @@
-//! What is said of people who sign in at the gate, and of servers at which the gate signs in.
+//! Commands for single sign-on and upstream OAuth.
 //!
-//! Tokens of the gate stand here as hashes. Tokens of others are sealed credentials, whose names
-//! have a colon, as no name has that somebody chose.
+//! The gateway's own tokens appear only as hashes. Tokens from other issuers are encrypted
+//! credentials whose names contain a colon, which user-chosen names cannot.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

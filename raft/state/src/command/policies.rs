@@ -1,4 +1,4 @@
-//! What is said of a policy: its tables, as far as the state counts by them.
+//! Commands for policies, with the policy tables that the state needs for counting.
 
 use alloc::string::String;
 use alloc::vec::Vec;

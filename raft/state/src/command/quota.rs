@@ -1,4 +1,4 @@
-//! What is said of counters: which there are, and what was used of each.
+//! Command types for quota counters: their keys and used amounts.
 
 use alloc::string::String;
 

@@ -1,4 +1,4 @@
-//! What is said of a server.
+//! Commands for upstream servers.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! What is said of accepted tools, inspected results, approvals, and the people who decide.
+//! Commands for tool pinning, response filtering, approvals and roles.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

@@ -1,5 +1,5 @@
-//! What is said of credentials, and of the keys that seal them. Nothing here can be read without a
-//! key that no command holds.
+//! Commands for credentials and their encryption keys. Decrypting any of them needs a key that no
+//! command contains.
 
 use alloc::string::String;
 use alloc::vec::Vec;

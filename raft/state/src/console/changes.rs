@@ -1,5 +1,5 @@
-//! Changes that need a second person. The actions of their records do not begin with `policy_`,
-//! which verifiers take for a new revision.
+//! Changes pending two-person approval. Their audit actions must not begin with `policy_`, which
+//! verifiers interpret as a new revision.
 
 use alloc::format;
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! The texts of policies' former revisions, so that a denial can be shown beside its rule.
+//! Stores the text of earlier policy revisions, so that a denial can be shown with its rule.
 
 use alloc::string::String;
 

@@ -1,4 +1,4 @@
-//! The kinds of rows, for a restore, which must decide about each of them.
+//! The kinds of stored rows. A restore must handle each kind explicitly.
 
 use alloc::collections::BTreeSet;
 

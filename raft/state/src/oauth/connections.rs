@@ -1,4 +1,4 @@
-//! How the gate signs in at servers, and the lease by which one node at a time renews tokens.
+//! Upstream OAuth connections, and the lease that lets one node at a time refresh their tokens.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! A sign-in from its code over its refreshes to its end.
+//! The life cycle of an SSO sign-in: authorization code, token refreshes and end.
 
 use alloc::format;
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! The rules of signing in, and who has signed in, was removed, or is allowed again.
+//! SSO rules, and the users who have signed in, were removed, or were allowed again.
 
 use alloc::string::String;
 use alloc::vec::Vec;

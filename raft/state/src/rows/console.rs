@@ -1,4 +1,4 @@
-//! The rows of second persons and of former policies, and their keys.
+//! Rows and keys for two-person approval and policy history.
 
 use alloc::string::String;
 use alloc::vec::Vec;

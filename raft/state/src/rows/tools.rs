@@ -1,4 +1,4 @@
-//! The rows of tool control that no command carries whole, and the keys of all its rows.
+//! The tool control rows that no single command carries, and the keys of all tool control rows.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,5 +1,5 @@
-//! What an approval rests on besides its call, its policy and its tool: the server's definition,
-//! the credentials that go with the call, the grant's owner, and the approvers' roles.
+//! What an approval depends on besides its call, policy and tool: the server's definition, the
+//! credentials sent with the call, the grant's owner, and the approvers' roles.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! Requests for approval: how they are kept, decided, made void and forgotten.
+//! Approval requests: how they are stored, decided, invalidated and removed.
 
 use alloc::string::String;
 use alloc::vec::Vec;

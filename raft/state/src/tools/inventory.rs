@@ -1,4 +1,4 @@
-//! Each server's tools as somebody accepted them, and as the server lists them now.
+//! Tool pinning: each server's accepted tool definitions, and the ones that it currently lists.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! How much text each owner has received under each label, by the hour.
+//! Label counters: the bytes that each user has received under each data label, per hour.
 
 mod in_place;
 

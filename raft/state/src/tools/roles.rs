@@ -1,4 +1,4 @@
-//! People who have a role on the admin plane.
+//! Admin roles (RBAC) and the users who have them.
 
 use super::ToolTables;
 use crate::applying::{Applying, within};

@@ -1,4 +1,5 @@
-//! Which tool began a task, under which policy: its result may be fetched days later, at any node.
+//! Records which tool started a task, and under which policy, because its result may be fetched
+//! days later from any node.
 
 use alloc::string::String;
 

@@ -1,7 +1,8 @@
-//! One tool with all its definitions: what a list changes about them, and what accepting does.
+//! The definitions of one tool, and how listing and accepting change them.
 //!
-//! A server may list a tool differently to different callers. Each caller is held to the definition
-//! that it was last listed. Only callers whose definition is not the common one are remembered.
+//! A server may list a tool differently for different callers. Each caller is checked against the
+//! definition last listed for it. Only callers whose definition differs from the common one are
+//! stored.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

@@ -1,4 +1,5 @@
-//! Verifies a log without a cluster, a network or a database. See `FORMAT.md`.
+//! The offline verifier: checks an audit log without a cluster, a network or a database. See
+//! `FORMAT.md`.
 
 use std::error::Error;
 use std::ffi::OsStr;

@@ -1,5 +1,5 @@
-//! What stays of the lowest tiles where records are gone: the hashes on both sides of each seal. So
-//! a checkpoint that somebody kept of that time can still be held against a newer one.
+//! The level-0 hashes that are retained after pruning: those on both sides of each seal. They let a
+//! saved checkpoint from the pruned range be checked against a newer one.
 //!
 //! A file holds those of 2^24 records, a row for each size, ascending: the size (u64, big endian),
 //! then up to 9 hashes, the rest zero. They are the roots of the largest parts of the tile of 256

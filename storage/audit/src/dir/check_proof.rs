@@ -1,4 +1,4 @@
-//! Proofs and disclosures checked from files, without the log that they are of.
+//! Verifies proof and disclosure files without access to the audit log.
 
 use core::fmt;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! Lets go of files that a log no longer needs, while a node writes it.
+//! Deletes files that the audit log no longer needs, while a node is writing to it.
 
 use std::borrow::ToOwned as _;
 use std::collections::BTreeMap;

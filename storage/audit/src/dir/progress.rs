@@ -1,4 +1,4 @@
-//! How far a verification has come, for who waits.
+//! The progress bar of a verification.
 
 use std::format;
 use std::io::{self, IsTerminal as _, Write as _};

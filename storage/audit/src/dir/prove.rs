@@ -1,4 +1,5 @@
-//! Proofs from a log's files. Each leaf is hashed once and no tree is held.
+//! Builds proofs from the audit log's files. Each leaf is hashed once, and no tree is kept in
+//! memory.
 
 use core::fmt;
 use std::io;

@@ -1,5 +1,5 @@
-//! Logs whose oldest records are gone. What stands for them stays, so all that is left verifies as
-//! before, and so does a checkpoint that somebody kept of the time that is gone.
+//! Pruning: deletes the oldest records but retains their hashes, so the remaining log still
+//! verifies, as does a saved checkpoint from the pruned range.
 
 use core::fmt;
 use std::format;

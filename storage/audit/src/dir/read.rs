@@ -1,5 +1,5 @@
-//! Reads a log's segments for the verifier. Whoever reads a piece examines its frames by itself;
-//! what frames say together is looked at in turn. So as many threads help as are asked for.
+//! Reads segments for the verifier, on as many threads as requested. Each thread checks the frames
+//! of its own chunk; checks across frames then run in order.
 
 use std::borrow::ToOwned;
 use std::fs::File;

@@ -1,5 +1,5 @@
-//! The records of a log in order, for searching and following it. Checks each frame by itself, not
-//! the log: that is the verifier's.
+//! Iterates over the records in order, for searching and following the audit log. It checks each
+//! frame on its own; verifying the whole log is the verifier's job.
 
 use core::fmt;
 use std::collections::VecDeque;

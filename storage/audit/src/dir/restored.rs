@@ -1,5 +1,5 @@
-//! A restore begins a new log with new keys. An auditor who brings the trust file or a checkpoint
-//! of the old one is told so.
+//! Explains the failure when an auditor verifies a restored log with the old log's trust file or
+//! checkpoint. A restore begins a new log with new keys.
 
 use std::format;
 use std::path::Path;

@@ -1,6 +1,6 @@
-//! Tiles as files. They are made from the records and are no evidence: whoever reads them compares
-//! what they come to with a signed root. The lowest, one for 256 records, are files only where the
-//! records are gone: they are made from a few frames as quickly as a file is read.
+//! Tile files. Tiles are derived from the records and are not evidence: a reader compares the root
+//! computed from them with a signed root. Level-0 tiles (256 records each) are stored only for
+//! pruned records, because computing one from a few frames is as fast as reading a file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

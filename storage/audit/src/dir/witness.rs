@@ -1,5 +1,5 @@
-//! A witness: vouches for a log's newest checkpoint to others, after seeing that the log only grew.
-//! C2SP `tlog-witness` by files, for who has no connection to the log's machine.
+//! A witness: cosigns a log's newest checkpoint after verifying that the log was only appended to.
+//! It implements C2SP `tlog-witness` with files, so it needs no connection to the log's machine.
 
 use core::fmt;
 use std::borrow::ToOwned as _;

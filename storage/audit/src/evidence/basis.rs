@@ -1,4 +1,5 @@
-//! What a verdict rests on, and what it does not say: for whoever signs a report.
+//! The facts that a verification result depends on, and its limits, for the auditor who signs the
+//! report.
 
 use std::borrow::ToOwned;
 use std::format;

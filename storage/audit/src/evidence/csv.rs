@@ -1,4 +1,5 @@
-//! A report as a table, RFC 4180: every line has every column, the verdict and the counts too.
+//! The CSV report (RFC 4180). Every row has every column, including the rows for the verification
+//! result and the totals.
 //!
 //! Spreadsheets take cells for formulas, so a text that could be one begins with an apostrophe.
 

@@ -1,4 +1,5 @@
-//! A folder with all that somebody needs to verify the log elsewhere, and how.
+//! The evidence export: a directory with everything needed to verify the audit log elsewhere, and
+//! instructions.
 
 use core::fmt;
 use std::borrow::ToOwned;

@@ -1,7 +1,7 @@
-//! Fields of a record that the verifier has no use for and people do.
+//! Extracts the record fields that reports show but the verifier does not need.
 //!
-//! No second reader of the format: only records that `RecordView::parse` has accepted come here, so
-//! there is nothing to check, only something to find.
+//! This is not a second parser: it only receives records that `RecordView::parse` has accepted, so
+//! it validates nothing.
 
 use std::vec::Vec;
 

@@ -1,5 +1,5 @@
-//! A report as one page: no script, nothing from elsewhere, and every text escaped. What an auditor
-//! signs stands before the entries, which may be many.
+//! The HTML report: one page without scripts or external resources, with all text escaped. The
+//! summary that an auditor signs precedes the entries, which may be many.
 
 mod chart;
 

@@ -1,4 +1,5 @@
-//! The second reading: lines in the order of their first record, each call with its outcome.
+//! The second pass: yields report rows in the order of their first record, each call with its
+//! outcome.
 //!
 //! A call waits for its outcome, and what follows waits behind it, up to
 //! [`WAITING_BYTES_MAX`](super::tally::WAITING_BYTES_MAX) of records. An outcome that is further

@@ -1,4 +1,4 @@
-//! Which records a report is about.
+//! Selects the records that a report covers.
 
 use std::collections::BTreeSet;
 use std::path::Path;

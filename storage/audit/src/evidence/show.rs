@@ -1,5 +1,5 @@
-//! Texts and figures as people read them. Texts come from clients and servers: nothing in them may
-//! steer a terminal, a spreadsheet or a browser.
+//! Formats text and numbers for display. Text comes from clients and servers, so it must not be
+//! able to control a terminal, a spreadsheet or a browser.
 
 use core::fmt::Write as _;
 use std::borrow::Cow;

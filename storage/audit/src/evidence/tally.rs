@@ -1,4 +1,4 @@
-//! The first reading: counts what a report sums up, and learns which calls end late.
+//! The first pass: computes a report's totals and finds the calls whose outcome comes late.
 
 use core::ops::Range;
 use std::borrow::Cow;

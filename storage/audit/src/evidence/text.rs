@@ -1,4 +1,4 @@
-//! A report as lines for a terminal.
+//! The plain text report.
 
 use std::io::{self, Write};
 use std::vec::Vec;

@@ -1,4 +1,4 @@
-//! Times as people read them: RFC 3339 in UTC.
+//! Formats times as RFC 3339 in UTC.
 
 use std::format;
 use std::string::String;

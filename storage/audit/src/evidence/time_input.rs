@@ -1,4 +1,4 @@
-//! Times as people type them: how long ago, a day, or an instant in any zone.
+//! Parses times that users type: a duration ago, a day, or an instant in any time zone.
 
 use core::fmt;
 use std::borrow::ToOwned;

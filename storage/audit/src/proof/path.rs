@@ -1,4 +1,4 @@
-//! Paths through the tree: how hashes beside a leaf or below an older root lead to a root.
+//! Merkle paths: computes a root from the hashes of an inclusion or consistency proof.
 
 use alloc::vec::Vec;
 use core::ops::Range;

@@ -1,4 +1,4 @@
-//! The characters of a record: literals, texts and integers, each in its one spelling.
+//! Reads the tokens of a record: literals, strings and integers, each in its only valid encoding.
 
 use crate::encode::{is_escaped, plain_prefix};
 use crate::limits::INTEGER_MAX;

@@ -1,5 +1,5 @@
-//! What a newer program has written into a record of version 2: members that this reader does not
-//! know are passed over and counted. The hashes cover them like all others.
+//! Forward compatibility for records of version 2: fields that this reader does not know are
+//! skipped and counted. The hashes cover them like all other fields.
 
 use super::RecordKind;
 use super::cursor::RecordCursor;

@@ -1,4 +1,4 @@
-//! Signed checkpoints: as files, and held against the log when it has reached their size.
+//! Reads signed checkpoints, and compares each with the log when verification reaches its size.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,4 +1,5 @@
-//! Whether the records before a log's first may be gone, and what stands for them.
+//! Verifies that a log's missing oldest records were pruned with permission, and handles the hashes
+//! that replace them.
 
 use alloc::borrow::ToOwned;
 use alloc::format;

@@ -1,4 +1,4 @@
-//! What a client can hold a log to.
+//! The record position reported to a client (`--seen`), which the audit log must match.
 
 use alloc::string::String;
 use core::str::FromStr;

@@ -1,4 +1,4 @@
-//! Rules of tool control that can never have an effect.
+//! Warns about tool control rules that can never have an effect.
 
 use alloc::collections::BTreeSet;
 use alloc::format;

@@ -1,5 +1,6 @@
-//! What conditions on one path leave of its values: a model that knows single values, bounds of
-//! numbers, and types. Where it does not know, it says so, and nothing is warned of.
+//! Computes which values satisfy the conditions on one path. The model covers single values,
+//! numeric bounds and types. For anything else the result is "unknown", which never causes a
+//! warning.
 
 use alloc::vec::Vec;
 

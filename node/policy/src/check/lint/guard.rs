@@ -1,4 +1,4 @@
-//! What the rules of a tool, all together, make of one text.
+//! Evaluates all rules of a tool on a sample string, for the pattern warnings.
 
 use alloc::borrow::ToOwned as _;
 use alloc::string::String;

@@ -1,4 +1,4 @@
-//! Limits that let nothing pass, or that another one makes needless.
+//! Warns about limits that deny every call, or that another limit makes redundant.
 
 use alloc::borrow::ToOwned as _;
 use alloc::collections::{BTreeMap, BTreeSet};

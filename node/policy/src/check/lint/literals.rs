@@ -1,5 +1,5 @@
-//! Names, values and patterns that are taken literally, and so hardly match what was meant: a
-//! wildcard where there are none, or what came along when a text was pasted.
+//! Warns about names, values and patterns that probably do not match what was intended: wildcards
+//! where comparison is literal, and stray characters from pasting.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

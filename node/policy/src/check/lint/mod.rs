@@ -1,7 +1,7 @@
-//! Warnings: what loads and means something, but perhaps not what was meant.
+//! Policy lints: warnings about valid policies that may not do what was intended.
 //!
-//! They look at a document without errors, beside the text that it came from. What a warning says
-//! that a text or value does was tried on the rules themselves.
+//! Lints run on an error-free document and its source text. Every example value in a warning has
+//! been tested against the actual rules.
 
 mod control;
 mod domain;

@@ -1,4 +1,4 @@
-//! Patterns that let more through, or stop less, than they seem to.
+//! Warns about patterns that allow more, or deny less, than they appear to.
 
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet};

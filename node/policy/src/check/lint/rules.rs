@@ -1,4 +1,4 @@
-//! Rules that never decide, that always do, or that a call walks past by leaving something out.
+//! Warns about rules that never apply, always apply, or can be bypassed by omitting an argument.
 
 use alloc::borrow::ToOwned as _;
 use alloc::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! What a pattern is about: an address, a file, a command, or any text.
+//! Guesses what a pattern is meant to match: a URL, a file path, a command, or any text.
 
 use crate::path::{Path, PathStep};
 

@@ -1,4 +1,4 @@
-//! What is read off texts: messages that promise too much, and parts of patterns.
+//! Text helpers for lints: placeholders in denial messages, and parts of patterns.
 
 use alloc::collections::BTreeSet;
 use alloc::format;

@@ -1,5 +1,5 @@
-//! What the policy as a whole lets through: tools and arguments that it does not speak of, and
-//! names that are easily taken for one another.
+//! Warnings about the policy as a whole: tools and arguments that no rule covers, and confusable
+//! tool names.
 
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet};

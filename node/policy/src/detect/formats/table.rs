@@ -1,4 +1,5 @@
-//! The formats of tokens. Policies rest on these lists: further services get a new detector name.
+//! The table of token formats. Policies depend on these lists, so new formats need a new detector
+//! name.
 
 use super::Alphabet::{self, Alnum, Base64, Digits, Dotted, Hex, Path, Upper, Url, Word};
 use super::Prefixed;

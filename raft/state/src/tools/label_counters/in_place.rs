@@ -1,5 +1,5 @@
-//! Reads an owner's sums, and adds to them, in the bytes that they are stored as. Each labelled
-//! call does that several times on the thread of consensus, so a usual one allocates nothing.
+//! Reads and updates a user's label counters directly in their encoded form. Each labelled call
+//! does this several times on the consensus thread, so the usual case allocates nothing.
 //!
 //! The bytes are postcard's of a list of sums: their number, then for each its label, `since`, its
 //! hour, the number of its amounts, and those. All numbers are varints.

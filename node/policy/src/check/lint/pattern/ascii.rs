@@ -1,4 +1,4 @@
-//! Classes that are ASCII in Go, and more in other engines.
+//! Warns about character classes that are ASCII-only in Go but not in other regex engines.
 
 use alloc::borrow::ToOwned as _;
 use alloc::collections::BTreeSet;
