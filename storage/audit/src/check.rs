@@ -176,97 +176,61 @@ impl Check {
 
 impl fmt::Display for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::CallMissing => f.write_str("an intent or outcome has no call ID"),
-            Self::CallTwice => f.write_str("an intent for a call that is already open"),
-            Self::Census => f.write_str("a census record does not match the number of records"),
-            Self::Chain => f.write_str("the frame is not chained to the previous frame"),
+        let text = match self {
+            Self::CallMissing => "an intent or outcome has no call ID",
+            Self::CallTwice => "an intent for a call that is already open",
+            Self::Census => "a census record does not match the number of records",
+            Self::Chain => "the frame is not chained to the previous frame",
             Self::CheckpointName { size } => {
-                write!(
-                    f,
-                    "the checkpoint has size {size}, but its file name gives another size"
-                )
+                return write!(f, "a checkpoint of size {size} has the wrong file name");
             }
-            Self::CheckpointSeal => f.write_str("a checkpoint whose last record is not a seal"),
-            Self::ConfigEpoch => f.write_str("the epoch went back or skipped a number"),
-            Self::FirstIndex => {
-                f.write_str("the first index does not match the number of preceding records")
-            }
-            Self::Frame(error) => error.fmt(f),
-            Self::FrameNumber => {
-                f.write_str("the frame number does not match the number of preceding frames")
-            }
-            Self::Genesis => {
-                f.write_str("the first record, and no other, must be the genesis record")
-            }
+            Self::CheckpointSeal => "a checkpoint whose last record is not a seal",
+            Self::ConfigEpoch => "the epoch went back or skipped a number",
+            Self::FirstIndex => "the first index does not match the number of preceding records",
+            Self::Frame(error) => return error.fmt(f),
+            Self::FrameNumber => "the frame number does not match the number of preceding frames",
+            Self::Genesis => "the first record, and no other, must be the genesis record",
             Self::GrantSequence { expected, found } => {
-                write!(
-                    f,
-                    "the grant's sequence number should be {expected} but is {found}"
-                )
+                return write!(f, "the grant's sequence number is {found}, not {expected}");
             }
-            Self::KeyFormer => {
-                f.write_str("a key change that does not start from the active log key")
-            }
-            Self::LogId => f.write_str("the frame belongs to another log"),
-            Self::LogIndex => f.write_str("the Raft index went back"),
-            Self::NoCheckpoint => {
-                f.write_str("there is no signed checkpoint, so no record is authenticated")
-            }
-            Self::NoQuorum => f.write_str(
-                "no checkpoint meets the trust file's quorum; check that the trust file is \
-                 current",
-            ),
-            Self::NotInForce => {
-                f.write_str("decided under a grant, server or policy that was not active")
-            }
-            Self::Note(error) => error.fmt(f),
-            Self::Origin => f.write_str("it belongs to another log: the log IDs differ"),
-            Self::OtherLog => f.write_str("the trust file belongs to another log"),
-            Self::OutdatedTrust => f.write_str(OUTDATED),
-            Self::OutcomeGrant => f.write_str("an outcome has a different grant than its intent"),
-            Self::OutcomeLate => {
-                f.write_str("a late outcome for a call whose outcome is already known")
-            }
-            Self::OutcomeWithoutIntent => f.write_str("an outcome without an open intent"),
-            Self::Part => f.write_str("no fault was found, but only part of the log was verified"),
-            Self::Read => f.write_str("cannot be read"),
-            Self::Record(error) => error.fmt(f),
-            Self::RecordEpoch => {
-                f.write_str("the frame's epoch does not match the records that begin an epoch")
-            }
-            Self::RecordNode => f.write_str("the record's node does not match the frame's"),
-            Self::RecordTerm => f.write_str("a leader record is out of order or in the wrong term"),
-            Self::RecordTime => f.write_str("the record's time does not match the frame's"),
+            Self::KeyFormer => "a key change that does not start from the active log key",
+            Self::LogId => "the frame belongs to another log",
+            Self::LogIndex => "the Raft index went back",
+            Self::NoCheckpoint => "there is no signed checkpoint, so no record is authenticated",
+            Self::NoQuorum => "no checkpoint meets the quorum; is the trust file current?",
+            Self::NotInForce => "decided under a grant, server or policy that was not active",
+            Self::Note(error) => return error.fmt(f),
+            Self::Origin => "it belongs to another log: the log IDs differ",
+            Self::OtherLog => "the trust file belongs to another log",
+            Self::OutdatedTrust => OUTDATED,
+            Self::OutcomeGrant => "an outcome has a different grant than its intent",
+            Self::OutcomeLate => "a late outcome for a call whose outcome is already known",
+            Self::OutcomeWithoutIntent => "an outcome without an open intent",
+            Self::Part => "no fault was found, but only part of the log was verified",
+            Self::Read => "cannot be read",
+            Self::Record(error) => return error.fmt(f),
+            Self::RecordEpoch => "the frame's epoch does not match the records that begin an epoch",
+            Self::RecordNode => "the record's node does not match the frame's",
+            Self::RecordTerm => "a leader record is out of order or in the wrong term",
+            Self::RecordTime => "the record's time does not match the frame's",
             Self::Root { size } => {
-                write!(
-                    f,
-                    "the records up to size {size} do not have the root that was signed"
-                )
+                return write!(f, "the root at size {size} is not the root that was signed");
             }
-            Self::SealAlone => f.write_str("a seal that is not alone in its frame"),
-            Self::SealHeader => f.write_str("a seal that contradicts its frame's header"),
-            Self::SealPrevious => {
-                f.write_str("a seal that does not refer to the previous checkpoint")
-            }
-            Self::Seen => {
-                f.write_str("the record is not in the frame that was reported to the client")
-            }
-            Self::SeenLater => f.write_str(
-                "the log ends before the record that was reported to the client; ask for a newer \
-                 copy",
-            ),
-            Self::SegmentName => f.write_str("the segment's name is not its first index"),
+            Self::SealAlone => "a seal that is not alone in its frame",
+            Self::SealHeader => "a seal that contradicts its frame's header",
+            Self::SealPrevious => "a seal that does not refer to the previous checkpoint",
+            Self::Seen => "the record is not in the frame that was reported to the client",
+            Self::SeenLater => "the log ends before the client's record; ask for a newer copy",
+            Self::SegmentName => "the segment's name is not its first index",
             Self::Short { size } => {
-                write!(f, "records are missing: a signed checkpoint covers {size}")
+                return write!(f, "records are missing: a signed checkpoint covers {size}");
             }
-            Self::Term => f.write_str("the Raft term went back"),
-            Self::Torn => f.write_str("the segment ends within a frame"),
-            Self::Trust(error) => error.fmt(f),
-            Self::Unsupported => {
-                f.write_str("written by a newer version of Tollbook; use a newer verifier")
-            }
-            Self::Wall => f.write_str("the clock went back"),
-        }
+            Self::Term => "the Raft term went back",
+            Self::Torn => "the segment ends within a frame",
+            Self::Trust(error) => return error.fmt(f),
+            Self::Unsupported => "written by a newer version of Tollbook; use a newer verifier",
+            Self::Wall => "the clock went back",
+        };
+        f.write_str(text)
     }
 }

@@ -1,4 +1,4 @@
-//! What somebody may do to a log afterwards, an attack a test: `docs/attacks.md` names each.
+//! Attacks on a written log, one test each. `docs/internals/attacks.md` lists them.
 //!
 //! Who forges holds the files and knows the format, but has no key, unless a test says so.
 
