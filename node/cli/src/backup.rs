@@ -181,7 +181,7 @@ fn fetch(
     }
     write_whole(&root.join(layout::TRUST), parts.trust.as_bytes(), 0o600)
         .map_err(BackupError::from)?;
-    tell("verifying it");
+    tell("verifying the backup");
     let first = parts.segments.first().copied().unwrap_or(0);
     write_tiles(root, &parts, &file.state, end)?;
     let backup = check(root, file, None, earlier)?;
@@ -314,7 +314,7 @@ fn fetch_segment(
     match placed.map_err(|source| io_error(&path, source))? {
         true => Ok(()),
         false => Err(BackupError::StateDiffers {
-            what: format!("segment {first} is another than the earlier backup has"),
+            what: format!("segment {first} differs from the one in the earlier backup"),
         }
         .into()),
     }

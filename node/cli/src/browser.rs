@@ -30,9 +30,9 @@ const CONNECTIONS_MAX: usize = 32;
 /// Why no answer came.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BrowserError {
-    #[error("no browser came back within 5 minutes; nothing was stored, so begin again")]
+    #[error("the sign-in was not completed within 5 minutes; nothing was stored, so try again")]
     Late,
-    #[error("cannot listen for the browser on this machine; is the port taken?")]
+    #[error("cannot listen for the browser's redirect; check that the port is free")]
     Listen(#[from] io::Error),
 }
 
@@ -77,12 +77,12 @@ async fn serve(stream: TcpStream, state: &str) -> Option<String> {
             *found.lock() = Some(query.to_owned());
             (
                 StatusCode::OK,
-                "Tollbook has the answer. You can close this page.",
+                "Tollbook has received the response. You can close this page.",
             )
         } else {
             (
                 StatusCode::BAD_REQUEST,
-                "This is not the answer that Tollbook waits for.",
+                "This is not the response that Tollbook is waiting for.",
             )
         };
         let mut response = Response::new(Full::new(Bytes::from(text)));

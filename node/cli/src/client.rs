@@ -50,19 +50,19 @@ pub struct AdminClient {
 #[derive(Debug, Error)]
 pub enum ClientError {
     /// Not an address of an admin listener.
-    #[error("`{found}` is no node's address; give one like `http://127.0.0.1:7301`")]
+    #[error("`{found}` is not a valid node address; use a URL such as `http://127.0.0.1:7301`")]
     Address {
         /// As it was given.
         found: String,
     },
     /// What came back is no answer of ours.
-    #[error("what answers at {url} is not a tollbook node of this version; check the address")]
+    #[error("the service at {url} is not a tollbook node of this version; check the address")]
     Answer {
         /// Where.
         url: Url,
     },
     /// The connection broke.
-    #[error("the connection to {url} broke; look at the node's log, then try again")]
+    #[error("the connection to {url} was lost; check the node's process log, then try again")]
     Broken {
         /// Where.
         url: Url,
@@ -70,7 +70,7 @@ pub enum ClientError {
         source: hyper::Error,
     },
     /// Nobody listens.
-    #[error("no node answers at {url}; start it with `tollbook serve --dir D`")]
+    #[error("cannot connect to a node at {url}; start it with `tollbook serve --dir DIR`")]
     Connect {
         /// Where.
         url: Url,
@@ -81,7 +81,7 @@ pub enum ClientError {
     #[error(transparent)]
     Dir(#[from] DirError),
     /// Neither directory nor address.
-    #[error("which node? give `--dir D`, or `--addr URL --token-file F`")]
+    #[error("no node specified; pass `--dir DIR`, or `--addr URL --token-file FILE`")]
     NoNode,
     /// The node's port is any free one, and it does not run.
     #[error("the node in `{dir}` is not running; start it with `tollbook serve --dir {dir}`")]
@@ -96,19 +96,19 @@ pub enum ClientError {
         dir: String,
     },
     /// An address but no token.
-    #[error("which token? give `--token-file F` with a file that holds an admin token")]
+    #[error("no token specified; pass `--token-file FILE` with an admin token or a role token")]
     NoToken,
     /// The node says no.
     #[error("{}", .0.detail)]
     Problem(Box<Problem>),
     /// The system gives no runtime.
-    #[error("cannot start")]
+    #[error("cannot start the async runtime")]
     Runtime(#[source] std::io::Error),
     /// The node shows no certificate that is known here, or speaks no TLS.
     #[error(
         "cannot connect to {} with TLS: {}",
         url.authority(),
-        explain_handshake(error, "give its CA with `--ca-file` or `TOLLBOOK_CA_FILE`")
+        explain_handshake(error, "pass its CA with `--ca-file` or `TOLLBOOK_CA_FILE`")
     )]
     Tls {
         /// Where.
@@ -120,7 +120,9 @@ pub enum ClientError {
     #[error(transparent)]
     TlsFile(#[from] TlsFileError),
     /// Too long without an answer.
-    #[error("{url} does not answer; look at the node's log; what was asked may still happen")]
+    #[error(
+        "the request to {url} timed out, but may still take effect; check the node's process log"
+    )]
     Timeout {
         /// Where.
         url: Url,

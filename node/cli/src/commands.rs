@@ -40,11 +40,22 @@ mod seal;
 mod server;
 mod sso;
 mod status;
+#[cfg(test)]
+mod tests;
+mod usage;
 
 pub use failure::{Exit, Failure};
 pub use out::{note, warn};
 
 /// An MCP gateway with a tamper-evident audit log
+///
+/// Commands that talk to a node find it through --dir, or --addr and --token-file. Without these
+/// they use /var/lib/tollbook if it exists, unless `TOLLBOOK_DIR` is set and empty. Any node of a
+/// cluster will do. Data goes to stdout and everything else to stderr.
+///
+/// A TIME is a duration (`1h`, `30d`), a date (`2026-06-30`, `yesterday`) or a timestamp
+/// (`2026-06-30T14:00:00+02:00`), in UTC unless it has a zone. Names that you choose have 1 to 64
+/// letters, digits, `.`, `-` or `_`.
 #[derive(Debug, Parser)]
 #[command(
     name = "tollbook",
@@ -55,21 +66,17 @@ pub use out::{note, warn};
 struct Cli {
     #[command(subcommand)]
     command: ProgramCommand,
-    /// How data is printed on stdout [default: table; of `policy eval`: jsonl]
-    #[arg(long, global = true, value_enum, value_name = "FORM")]
+    /// Output format [default: table]
+    #[arg(long, global = true, value_enum, value_name = "FORMAT")]
     output: Option<OutputForm>,
 }
 
 /// How data may be asked for. What only one command has is not in [`Output`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum OutputForm {
-    /// For people
     Table,
-    /// One JSON document
     Json,
-    /// One JSON document a line
     Jsonl,
-    /// SARIF 2.1.0, of `policy check` only
     #[value(hide = true)]
     Sarif,
 }
@@ -103,90 +110,91 @@ enum Output {
 
 #[derive(Debug, Subcommand)]
 enum ProgramCommand {
-    /// Try it: one node before the built-in sample server
-    Dev(run::Dev),
-    /// See it: an agent's calls, their verdicts, and the book verified
     Demo(run::Demo),
-    /// Make the directory of a new node
+    Dev(run::Dev),
     Init(init::Init),
     Join(join::JoinCluster),
-    /// Run the node of a directory
     Serve(run::ServeArgs),
     Status(status::StatusArgs),
     Doctor(doctor::DoctorArgs),
     /// Check, show and reload a node's configuration
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Open a node's console in the browser
+    /// Open the web console in a browser
+    ///
+    /// The link works once and expires after 10 minutes.
+    #[command(after_help = "Examples:\n  tollbook console\n  tollbook console --print")]
     Console(console::OpenConsole),
-    /// Upstream MCP servers
+    /// Manage upstream MCP servers and their pinned tools
     #[command(subcommand)]
     Server(server::ServerCommand),
-    /// Who may call which server, by which policy
+    /// Write, test and apply policies
+    #[command(subcommand)]
+    Policy(policy::PolicyCommand),
+    /// Manage grants: client tokens for one server under one policy
     #[command(subcommand)]
     Grant(grant::GrantCommand),
-    /// Credentials of servers, which the gate keeps
+    /// Store encrypted credentials for upstream servers
     #[command(subcommand)]
     Credential(credential::CredentialCommand),
-    /// What AI clients are configured with
+    /// Generate or import MCP client configuration
     #[command(subcommand)]
     Client(client::Clients),
-    /// People, with their grants and credentials
+    Connect(connect::Connect),
+    /// Inspect and offboard users
     #[command(subcommand, alias = "owner")]
     User(credential::Owners),
-    /// People with a role on the admin plane
+    /// Manage admin roles (RBAC) and their tokens
     #[command(subcommand, alias = "admin")]
     Role(role::Admins),
-    /// Calls and changes that wait for a person
-    #[command(subcommand)]
-    Approval(approval::ApprovalCommand),
-    /// Show or set which changes need two-person approval
-    TwoPerson(policy::two_person::SetSecondPerson),
-    /// People who sign in with their company account
+    /// Configure single sign-on (OIDC) and manage sign-ins
     #[command(subcommand, alias = "sign-in")]
     Sso(sso::SignIns),
-    /// The keys that seal credentials
+    /// Approve or reject pending calls and policy changes
     #[command(subcommand)]
-    Seal(seal::SealCommand),
-    /// The nodes that keep one book
+    Approval(approval::ApprovalCommand),
+    /// Show or set which policy changes need two-person approval
+    ///
+    /// Relaxing the setting needs approval itself. Exits with 75 if the change is pending.
+    #[command(after_help = "Examples:\n  tollbook two-person\n  tollbook two-person loosens")]
+    TwoPerson(policy::two_person::SetSecondPerson),
+    /// Search, verify and export the audit log
+    #[command(subcommand)]
+    Audit(audit::AuditCommand),
+    /// Manage cluster membership, leadership and certificates
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Copies of book and state, and a new cluster from one
+    /// Create, verify and restore backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     Recover(recover::Recover),
-    /// Rules for calls
+    /// Manage the keys that encrypt stored credentials
     #[command(subcommand)]
-    Policy(policy::PolicyCommand),
-    /// The book
-    #[command(subcommand)]
-    Audit(audit::AuditCommand),
-    Connect(connect::Connect),
-    /// Measure any MCP endpoint under load
+    Seal(seal::SealCommand),
+    /// Load-test any MCP endpoint
     #[command(subcommand)]
     Load(load::Load),
-    #[command(hide = true)]
-    Confine(confine::ConfineArgs),
     Completion(manual::CompletionArgs),
     Man(manual::ManArgs),
     /// Print the version and the commit
+    #[command(after_help = "Example:\n  tollbook version")]
     Version,
 }
 
 /// Which node a command talks to.
 #[derive(Args, Debug, Default)]
 struct NodeArgs {
-    /// Directory of the node; it holds the address and the admin token [env: `TOLLBOOK_DIR`]
-    #[arg(long, value_name = "D")]
+    /// Data directory of the node, for its address and admin token [env: `TOLLBOOK_DIR`]
+    #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Address of the node's admin listener, as `http://127.0.0.1:7301` [env: `TOLLBOOK_ADDR`]
+    /// URL of the node's admin listener, such as `http://127.0.0.1:7301` [env: `TOLLBOOK_ADDR`]
     #[arg(long, value_name = "URL")]
     addr: Option<String>,
-    /// File that holds an admin token [env: `TOLLBOOK_TOKEN_FILE`]
-    #[arg(long, value_name = "F")]
+    /// File with an admin token or a role token [env: `TOLLBOOK_TOKEN_FILE`]
+    #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// PEM file of the CA that issued the certificate at --addr [env: `TOLLBOOK_CA_FILE`]
-    #[arg(long, value_name = "F")]
+    #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
 }
 
@@ -226,19 +234,23 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
     PossibleValuesParser::new(all.map(name)).try_map(move |given| {
         all.into_iter()
             .find(|one| name(*one) == given)
-            .ok_or("it is none of the words")
+            .ok_or("not one of the possible values")
     })
 }
 
 /// Runs one command line; the first argument is the program's name.
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    let cli = match Cli::try_parse_from(arguments) {
-        Ok(cli) => cli,
-        Err(error) => return usage(&error),
+    let arguments: Vec<OsString> = arguments.collect();
+    // Not a hidden subcommand, because clap offers those in tips and shell completions.
+    let ran = if arguments.get(1).is_some_and(|word| word == "confine") {
+        confine::ConfineArgs::try_parse_from(arguments.into_iter().skip(1)).map(confine::run)
+    } else {
+        Cli::try_parse_from(arguments).map(|cli| run(cli.command, cli.output))
     };
-    match run(cli.command, cli.output) {
-        Ok(exit) => exit.into(),
-        Err(failure) => failure.report(),
+    match ran {
+        Ok(Ok(exit)) => exit.into(),
+        Ok(Err(failure)) => failure.report(),
+        Err(error) => usage::report(error),
     }
 }
 
@@ -271,7 +283,6 @@ fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failu
         ProgramCommand::Audit(audit) => audit::run(audit, form.plain()?),
         ProgramCommand::Connect(asked) => connect::run(&asked),
         ProgramCommand::Load(load) => load::run(load, form.plain()?),
-        ProgramCommand::Confine(given) => confine::run(given),
         ProgramCommand::Completion(asked) => manual::completion(&asked, Cli::command()),
         ProgramCommand::Man(asked) => manual::man(asked, Cli::command()),
         ProgramCommand::Version => version(form.plain()?),
@@ -287,18 +298,4 @@ fn version(output: Output) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Done)
-}
-
-/// What clap answers by itself: help and version on stdout, everything else is a usage error.
-fn usage(error: &clap::Error) -> ExitCode {
-    let text = error.render().to_string();
-    if !error.use_stderr() {
-        return match out::text(&text) {
-            Ok(()) => Exit::Done.into(),
-            Err(failure) => failure.report(),
-        };
-    }
-    let text = text.strip_prefix("error: ").unwrap_or(&text);
-    note(&format!("error[TB-USAGE]: {}", text.trim_end()));
-    Exit::Usage.into()
 }

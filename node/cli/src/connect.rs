@@ -111,15 +111,15 @@ struct RelaySession {
 /// Why a message has no answer of the server's.
 #[derive(Debug, thiserror::Error)]
 enum RelayFault {
-    #[error("the reply broke off; the call may have run")]
+    #[error("the response was interrupted; the call may have run")]
     Broken(#[from] Broken),
-    #[error("signing in did not work: {0}")]
+    #[error("sign-in failed: {0}")]
     SignIn(#[from] SignInError),
-    #[error("the gate does not accept the token; ask for another")]
+    #[error("the gateway rejected the token; ask your administrator for a new one")]
     Token,
-    #[error("nothing is reached at the address, and nothing was sent")]
+    #[error("cannot connect to the endpoint; the request was not sent")]
     Unsent(#[from] NotSent),
-    #[error("the server answered with status {0} and no message")]
+    #[error("the server responded with status {0} and no message")]
     Wordless(StatusCode),
 }
 
@@ -265,7 +265,9 @@ impl Bridge {
                 }
             }
             ServerMessage::Response(_) => self.tell(&message, &value, "").await,
-            ServerMessage::Rubbish(_) => self.refuse("not one JSON-RPC message a line").await,
+            ServerMessage::Rubbish(_) => {
+                self.refuse("expected one JSON-RPC message per line").await
+            }
         }
     }
 
@@ -278,7 +280,7 @@ impl Bridge {
     /// Sends what nobody answers.
     async fn tell(&self, message: &Bytes, value: &Value, method: &str) {
         if let Err(fault) = self.post(message, value, method).await {
-            tracing::warn!(%fault, "a message was not passed on");
+            tracing::warn!(%fault, "a message was not forwarded");
         }
     }
 
@@ -438,7 +440,7 @@ impl Bridge {
     async fn decline(&self, id: &Id, method: &str) {
         let answer = match method {
             "ping" => format!(r#"{{"jsonrpc":"2.0","id":{},"result":{{}}}}"#, id.token()).into(),
-            _ => reply::error(200, Some(id), -32_601, "the client has gone", None).body,
+            _ => reply::error(200, Some(id), -32_601, "the client disconnected", None).body,
         };
         self.tell(&answer.into(), &Value::Null, "").await;
     }

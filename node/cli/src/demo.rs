@@ -21,6 +21,13 @@ use self::agent::{Agent, AgentError};
 use self::script::{ACTS, DemoStory};
 use crate::dev_gateway::{Granted, Trial, TrialError};
 
+/// Replaces the verifier's `not checked` lines, which mean little to a newcomer.
+const SCOPE: &str = "`valid` means that the records match their hashes and signatures. The demo \
+                     trusts the\ngateway's own key and does not re-evaluate the decisions. A real \
+                     audit also uses the\nauditor's copy of the trust file (--trust) and an \
+                     earlier checkpoint (--known), so that\neven the key's holder cannot rewrite \
+                     earlier records unnoticed.\n";
+
 /// Why the demo did not come to its end.
 #[derive(Debug, thiserror::Error)]
 pub enum DemoError {
@@ -28,16 +35,16 @@ pub enum DemoError {
     #[error(transparent)]
     Agent(#[from] AgentError),
     /// A file of the demo's own.
-    #[error("a file of the demo's directory cannot be read or copied")]
+    #[error("cannot read or copy a file in the demo's directory")]
     File(#[from] io::Error),
     /// The book of a demo is sound, and its broken copy is not.
-    #[error("the verifier said `{0}`, which is not what it should say; please report this")]
+    #[error("unexpected result in the demo: `{0}`; please report this bug")]
     Verdict(&'static str),
     /// The gate.
     #[error(transparent)]
     Trial(#[from] TrialError),
     /// What is asked for does not exist yet.
-    #[error("the demo shows 1 node or 3; give `--nodes 3`, or leave it out")]
+    #[error("the demo runs with 1 or 3 nodes; pass `--nodes 3`, or omit the flag")]
     Nodes,
 }
 
@@ -61,7 +68,10 @@ pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), 
         },
     )
     .await?;
-    show("A gate on a fresh directory, before the built-in sample MCP server.\n");
+    show(
+        "Started a temporary gateway in front of the built-in sample MCP server.\nEach call shows \
+         the decision, the rule that denied it, and what the agent received.",
+    );
     let mut played = 0;
     for act in ACTS {
         played += play(&trial, &dir, act, show).await?;
@@ -70,8 +80,8 @@ pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), 
     let reached = trial.sample.total();
     trial.stop().await;
     show(&format!(
-        "\n{played} calls; {reached} reached the server, each with its intent and its outcome \
-         in the book.\n"
+        "\n{played} calls; {reached} reached the server. The audit log records the decision and \
+         the outcome of each forwarded call.\n"
     ));
     inspect(&dir, &home.path().join("copy"), show)
 }
@@ -105,7 +115,7 @@ async fn play(
 
 /// A grant that works, until it is revoked.
 async fn revoked(trial: &Trial, show: &mut dyn FnMut(&str)) -> Result<u64, DemoError> {
-    show("\nA grant that is revoked between two calls");
+    show("\nA grant is revoked between two calls");
     let grant: Granted = trial
         .grant("leaver", trial.server, Some("github-issues"))
         .await?;
@@ -125,14 +135,17 @@ async fn revoked(trial: &Trial, show: &mut dyn FnMut(&str)) -> Result<u64, DemoE
 
 /// Verifies the book, then a copy with one byte flipped.
 fn inspect(dir: &Path, copy: &Path, show: &mut dyn FnMut(&str)) -> Result<(), DemoError> {
-    show("The book, verified offline:\n");
+    show("Verifying the audit log offline:\n");
     let report = verify(dir, &VerifyOptions::default());
     show(&indented(&report));
     if report.verdict.name() != "valid" {
         return Err(DemoError::Verdict(report.verdict.name()));
     }
+    show(SCOPE);
     let (file, at) = flip_one_byte(&dir.join("log"), copy)?;
-    show(&format!("A copy of it with byte {at} of {file} flipped:\n"));
+    show(&format!(
+        "Verifying a tampered copy, with one bit changed in byte {at} of {file}:\n"
+    ));
     let trust = Some(dir.join("trust.policy"));
     let report = verify(
         copy,
@@ -149,9 +162,11 @@ fn inspect(dir: &Path, copy: &Path, show: &mut dyn FnMut(&str)) -> Result<(), De
 }
 
 fn indented(report: &Report) -> String {
+    let not_checked = report.not_checked();
     report
         .to_string()
         .lines()
+        .filter(|line| !not_checked.iter().any(|text| line.ends_with(text)))
         .map(|line| format!("  {line}\n"))
         .collect()
 }

@@ -35,7 +35,7 @@ struct LastStart {
 #[derive(Debug, thiserror::Error)]
 pub enum DevError {
     /// No temporary directory.
-    #[error("cannot make a temporary directory; name one with `--dir`")]
+    #[error("cannot create a temporary directory; pass one with `--dir`")]
     Temporary(#[source] std::io::Error),
     /// The gate.
     #[error(transparent)]
@@ -68,7 +68,7 @@ pub async fn run(
     let trial = Trial::start_with(&home.path(), (port, last.ports), start, keep).await?;
     trial.apply(NAME, POLICY).await?;
     if let Err(reason) = survey(&trial.running.node.gate, trial.server).await {
-        tracing::warn!(reason, "the sample server gave no list of its tools");
+        tracing::warn!(reason, "the sample server did not list its tools");
     }
     let grant = grant(&trial, &last.token).await?;
     let now = LastStart {
@@ -136,7 +136,7 @@ fn what_to_try(trial: &Trial, grant: &Granted, home: &Home, console: &str) -> St
         )
     };
     format!(
-        "DEV MODE: not for production. A gate before the sample server at {sample}.\n\n\
+        "DEV MODE: not for production. A gateway in front of the sample server at {sample}.\n\n\
          endpoint   {endpoint}\n\
          token      {token}\n\
          admin      http://{admin}   (token in {dir}/admin.token)\n\
@@ -150,7 +150,7 @@ fn what_to_try(trial: &Trial, grant: &Granted, home: &Home, console: &str) -> St
          http_headers = {{ Authorization = \"Bearer {token}\" }}\n\n\
          allowed\n  {allowed}\n\
          denied\n  {denied}\n\n\
-         what stands in the book\n  tollbook audit tail --dir {dir}\n\n\
+         audit log\n  tollbook audit tail --dir {dir}\n\n\
          Ctrl-C stops it{kept}.\n",
         sample = trial.sample.url(),
         admin = trial.running.admin,
@@ -159,7 +159,7 @@ fn what_to_try(trial: &Trial, grant: &Granted, home: &Home, console: &str) -> St
         denied = call(500_000),
         kept = match home {
             Home::Kept(_) => "",
-            Home::Temporary(_) => " and removes it all",
+            Home::Temporary(_) => " and deletes its data",
         },
     )
 }

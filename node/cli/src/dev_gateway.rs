@@ -59,7 +59,7 @@ pub struct Granted {
 #[derive(Debug, thiserror::Error)]
 pub enum TrialError {
     /// A change was not taken.
-    #[error("the node did not take `{what}`: {answer}")]
+    #[error("the node rejected `{what}`: {answer}")]
     Change {
         /// Of what.
         what: &'static str,
@@ -79,7 +79,7 @@ pub enum TrialError {
         name: String,
     },
     /// The sample server.
-    #[error("the sample server does not start")]
+    #[error("cannot start the sample server")]
     Sample(#[source] std::io::Error),
 }
 

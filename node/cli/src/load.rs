@@ -99,32 +99,31 @@ pub(crate) enum News {
 pub(crate) enum LoadTestError {
     /// What answers does not speak MCP.
     #[error(
-        "{url} does not answer as an MCP server: {said}; check the path, which often is `/mcp`"
+        "{url} does not respond as an MCP server: {said}; check the path, which is often `/mcp`"
     )]
     Answer { url: String, said: String },
     /// A tool wants more than was given.
-    #[error("tool `{tool}` needs the argument `{missing}`; give `--arguments JSON`")]
+    #[error("tool `{tool}` needs the argument `{missing}`; pass `--arguments JSON`")]
     Argument { tool: String, missing: String },
     /// More calls than there are ids.
     #[error(
-        "that makes {calls} calls, and {CALLS_MAX} is the limit; take less time or a lower rate"
+        "the run would make {calls} calls, but the limit is {CALLS_MAX}; shorten it or lower the \
+         rate"
     )]
     Calls { calls: u64 },
     /// Nobody listens.
-    #[error("nothing answers at {url}; start the server, or check host and port")]
+    #[error("cannot connect to {url}; start the server, or check the host and port")]
     Connect {
         url: String,
         #[source]
         source: io::Error,
     },
     /// The first call went wrong, so the others would.
-    #[error(
-        "the first call to {url} was not answered as it should be: {said}; nothing was measured"
-    )]
+    #[error("the first call to {url} failed: {said}; nothing was measured")]
     FirstCall { url: String, said: String },
     /// It takes connections, and no more.
     #[error(
-        "{url} did not answer within {} s; look at the server, or raise `--timeout`",
+        "{url} did not respond within {} s; check the server, or raise `--timeout`",
         within.as_secs_f64()
     )]
     Late { url: String, within: Duration },
@@ -132,7 +131,7 @@ pub(crate) enum LoadTestError {
     #[error("the server has no tool `{tool}`; it has: {has}")]
     NoTool { tool: String, has: String },
     /// The server speaks another revision.
-    #[error("{url} does not speak {wanted}; it offers {agreed}")]
+    #[error("{url} does not support {wanted}; it offers {agreed}")]
     Revision {
         url: String,
         wanted: &'static str,
@@ -142,10 +141,10 @@ pub(crate) enum LoadTestError {
     #[error("stopped before anything was measured")]
     Stopped,
     /// This machine.
-    #[error("the system gives no threads, timers or signals")]
+    #[error("cannot set up threads, timers or signal handlers")]
     System(#[from] io::Error),
     /// It wants to know who asks.
-    #[error("{url} does not accept the token, or wants one ({status}); give `--token-file F`")]
+    #[error("{url} requires a valid token ({status}); pass `--token-file FILE`")]
     Token { url: String, status: StatusCode },
     /// No URL of an endpoint.
     #[error(transparent)]

@@ -45,7 +45,7 @@ pub enum ServeError {
     #[error(transparent)]
     Dir(#[from] DirError),
     /// The file for frames.
-    #[error("cannot open `{path}` for the hashes of frames")]
+    #[error("cannot open `{path}` for `--frames-to`")]
     FramesTo {
         /// The file.
         path: String,
@@ -113,7 +113,7 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
     systemd::ready(&ready);
     let stopping = &node.gate.health.stopping;
     tokio::select! {
-        () = stop.wait() => say("stopping: no new calls; those on their way may end"),
+        () = stop.wait() => say("stopping: accepting no new calls; waiting for in-flight calls"),
         // It failed, or consensus ended.
         () = stopping.cancelled() => {}
         () = node.cluster.ended() => {}
@@ -189,7 +189,7 @@ impl OtherSignals {
     async fn handle(self, reloader: &Arc<Reloader>, log: &LogLevel) {
         let Self([mut hangup, mut one, mut two]) = self;
         let mut level = reloader.log_level();
-        let ignored = |name| tracing::info!("{name} changes nothing here; SIGTERM stops the node");
+        let ignored = |name| tracing::info!("{name} is ignored; send SIGTERM to stop the node");
         loop {
             tokio::select! {
                 _ = hangup.recv() => {
@@ -225,7 +225,7 @@ fn report_frames(path: &Path) -> Result<tollbook_raft::FrameHook, ServeError> {
         }
         let mut file = file.lock();
         if let Err(error) = file.write_all(lines.as_bytes()) {
-            tracing::warn!(%error, "the hash of a frame was not written");
+            tracing::warn!(%error, "cannot write a frame hash to the `--frames-to` file");
         }
     }))
 }
@@ -235,7 +235,7 @@ fn raise_descriptor_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let current = maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current, maximum }) {
-        tracing::warn!(%error, "the limit of open files was not raised; see `tollbook doctor`");
+        tracing::warn!(%error, "cannot raise the open file limit; see `tollbook doctor`");
     }
 }
 
@@ -248,7 +248,7 @@ fn keep_memory_private() {
     let limited = setrlimit(Resource::Core, none);
     let hidden = set_dumpable_behavior(DumpableBehavior::NotDumpable);
     if limited.is_err() || hidden.is_err() {
-        tracing::warn!("core dumps could not be switched off");
+        tracing::warn!("cannot disable core dumps");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Texts from outside as a terminal, a page or a file of XML may have them.
 
+use std::fmt::Display;
+
 use tollbook_control::names::is_invisible;
 
 /// A text as a terminal may have it, and no longer than `chars_max`.
@@ -10,6 +12,12 @@ pub(crate) fn shown(text: &str, chars_max: usize) -> String {
         shown.push('…');
     }
     shown
+}
+
+/// A number with its noun, which takes an `s` unless the number is 1.
+pub(crate) fn plural<N: Copy + Display + PartialEq + From<u8>>(number: N, noun: &str) -> String {
+    let ending = if number == N::from(1) { "" } else { "s" };
+    format!("{number} {noun}{ending}")
 }
 
 /// What may be written to a terminal: one cell a character, nothing that moves the cursor.

@@ -29,28 +29,42 @@ const HEADS: [&str; 8] = [
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ApprovalCommand {
-    /// List the requests whose time is not over
+    /// List approval requests that have not expired
+    #[command(after_help = "Examples:\n  \
+        tollbook approval list\n  \
+        tollbook approval list --follow")]
+    #[command(alias = "ls")]
     List {
-        /// Print each waiting request once, on one line, and go on as new ones come
+        /// Print each pending request on one line, and wait for new ones
         #[arg(long, short)]
         follow: bool,
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Show a request with its arguments, its rules, and what its owner has seen
+    /// Show a request with its arguments, its rules and the owner's label counters
+    #[command(after_help = "Example:\n  tollbook approval show \"$ID\"")]
+    #[command(alias = "get")]
     Show(OneRequest),
-    /// Approve exactly this call; it passes once, when the agent makes it again
+    /// Approve a pending call or policy change
+    ///
+    /// An approved call is allowed once, when the agent repeats it with the same arguments. An
+    /// approved change is applied immediately.
+    #[command(after_help = "Example:\n  tollbook approval approve \"$ID\" --token-file ben.token")]
     #[command(alias = "give")]
     Approve(OneRequest),
-    /// Refuse it, whoever has approved
+    /// Reject a request, even if others have approved it
+    ///
+    /// The call is denied until the request expires.
+    #[command(after_help = "Example:\n  \
+        tollbook approval reject \"$ID\" --reason 'unknown payee' --token-file ben.token")]
     #[command(aliases = ["refuse", "deny"])]
     Reject {
         #[command(flatten)]
         request: OneRequest,
-        /// Why, for the audit log; the agent does not get it
+        /// Reason to record in the audit log; the agent does not see it
         #[arg(long, value_name = "TEXT")]
         reason: String,
-        /// What the agent is told when it makes the call again
+        /// Message that the agent receives when it repeats the call
         #[arg(long, value_name = "TEXT")]
         message: Option<String>,
     },
@@ -58,7 +72,7 @@ pub(super) enum ApprovalCommand {
 
 #[derive(Args, Debug)]
 pub(super) struct OneRequest {
-    /// The id that the agent was told
+    /// Request ID, from `approval list` or the response to the agent
     id: String,
     #[command(flatten)]
     node: NodeArgs,
@@ -84,8 +98,8 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
             out::object(output, &request, &rows(&request))?;
             if request.status == "approved" {
                 note(match request.change {
-                    Some(_) => "the change is in force",
-                    None => "the call passes once, when the agent makes it again",
+                    Some(_) => "the change is applied",
+                    None => "the call is allowed once, when the agent repeats it",
                 });
             }
         }
@@ -125,7 +139,7 @@ fn follow(client: &AdminClient, mut all: Vec<AskedCall>, output: Output) -> Resu
                 return Err(failure);
             }
             Err(failure) if !std::mem::replace(&mut is_away, true) => {
-                warn(&format!("{failure}; trying again each second"));
+                warn(&format!("{failure}; retrying every second"));
             }
             Err(_told) => {}
         }

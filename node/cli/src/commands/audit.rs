@@ -1,5 +1,6 @@
 //! `tollbook audit …`.
 
+use std::io::{self, IsTerminal as _};
 use std::num::NonZero;
 use std::path::PathBuf;
 
@@ -23,42 +24,104 @@ mod witness;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {
-    /// Put what a witness signed beside the log's own signatures
-    Attach(evidence::Attach),
-    /// Check that a value is the one that a call had, and print its record
-    CheckDisclosure(disclosure::CheckDisclosure),
-    /// Check a proof without the log, and print its record
-    CheckProof(proof::CheckProof),
-    /// Prove that the log goes on from a checkpoint that somebody kept
-    Consistency(proof::Consistency),
-    /// Let somebody check one argument, or the reply, of one call
-    Disclose(disclosure::Disclose),
-    /// Make a folder that verifies elsewhere, with a report
-    Export(evidence::Export),
-    /// Destroy what opens a grant's calls of one day
-    Erase(disclosure::EraseArgs),
-    /// Prove one record to someone who has no copy of the log
-    Prove(proof::Prove),
-    /// Delete old records
-    Prune(prune::PruneArgs),
-    /// Say who did what, for people
-    Report(evidence::AuditReportArgs),
-    /// Print the newest records, and with `-f` those to come
+    /// Print the newest audit records
+    #[command(after_help = "Example:\n  tollbook audit tail -n 50 --follow")]
     Tail(TailArgs),
-    /// Print the records that match
+    /// Print the audit records that match all filters
+    ///
+    /// Filters compare whole values. Use `--output jsonl` to see every field.
+    #[command(after_help = "Examples:\n  \
+        tollbook audit search --grant ci-bot --decision deny --since 1h\n  \
+        tollbook audit search --decision deny --output jsonl | jq -r .rule")]
     Search(SearchArgs),
-    /// Verify a log offline; needs no node
+    /// Write a readable report of calls and changes, with the verification result
+    ///
+    /// Needs no running node. The exit codes are those of `audit verify`.
+    #[command(after_help = "Example:\n  \
+        tollbook audit report /var/lib/tollbook --grant ci-bot --from 30d \
+        --format html > report.html")]
+    Report(evidence::AuditReportArgs),
+    /// Export the audit log and a report to a folder for offline verification
+    ///
+    /// The folder always holds the records of all grants. --grant, --from and --to filter only the
+    /// report.
+    #[command(after_help = "Example:\n  \
+        tollbook audit export /var/lib/tollbook evidence --from 2026-04-01 --to 2026-06-30")]
+    Export(evidence::Export),
+    /// Verify an audit log offline
+    ///
+    /// Checks records, hash chain, Merkle tree, checkpoints and signatures. Exits with 0 if the
+    /// audit log is valid (`exceptions` means valid, with warnings), 3 if it was tampered with, and
+    /// 4 if it is incomplete or unreadable.
+    #[command(after_help = "Example:\n  \
+        tollbook audit verify /var/lib/tollbook --trust trust.policy --known saved.checkpoint")]
     Verify(AuditVerifyArgs),
-    /// Sign a log's checkpoints for whoever asks, as long as it only grows
+    /// Prove that one record is in the audit log
+    ///
+    /// Prints a C2SP tlog-proof, which can be checked without a copy of the audit log. Reads the
+    /// whole audit log and needs no running node.
+    #[command(after_help = "Example:\n  \
+        tollbook audit prove /var/lib/tollbook --call \"$ID\" > call.proof")]
+    Prove(proof::Prove),
+    /// Prove that the audit log extends an earlier checkpoint
+    ///
+    /// Prints a C2SP consistency proof. Reads the whole audit log and needs no running node.
+    #[command(after_help = "Example:\n  \
+        tollbook audit consistency /var/lib/tollbook saved.checkpoint > growth.proof")]
+    Consistency(proof::Consistency),
+    /// Check a proof without the audit log, and print its record
+    ///
+    /// Exits with 0 if the proof is valid, 3 if not, and 4 if it is unreadable.
+    #[command(after_help = "Example:\n  \
+        tollbook audit check-proof call.proof --trust trust.policy")]
+    CheckProof(proof::CheckProof),
+    /// Let an auditor verify one argument, or the response, of one call
+    ///
+    /// Prints the record, its proof and the key for that value, but not the value. Anyone with the
+    /// output can test guesses, so share it with care. The request is recorded in the audit log.
+    #[command(after_help = "Example:\n  \
+        tollbook audit disclose /var/lib/tollbook --call \"$ID\" \
+        --path args.amount > amount.disclosure")]
+    Disclose(disclosure::Disclose),
+    /// Check a value against a disclosure, and print the call's record
+    ///
+    /// Exits with 0 if the call had exactly this value, 3 if not, and 4 if a file is unreadable.
+    #[command(after_help = "Example:\n  \
+        tollbook audit check-disclosure amount.disclosure --trust trust.policy --value 250")]
+    CheckDisclosure(disclosure::CheckDisclosure),
+    /// Run a witness that co-signs the checkpoints of an audit log
+    ///
+    /// The witness signs a checkpoint only if it extends the previous one. It prints its address
+    /// and runs until it is stopped.
+    #[command(after_help = "Example:\n  \
+        tollbook audit witness --trust trust.policy --key witness.key --kept witnessed.checkpoint")]
     Witness(witness::WitnessArgs),
+    /// Add a witness's signature to a checkpoint of the audit log
+    #[command(after_help = "Example:\n  \
+        tollbook audit attach /var/lib/tollbook https://witness.example --trust witness.policy")]
+    Attach(evidence::Attach),
+    /// Delete old audit records
+    ///
+    /// Every node deletes whole segments. The rest of the audit log still verifies, and records the
+    /// deletion.
+    #[command(after_help = "Examples:\n  \
+        tollbook audit prune --before 365d\n  \
+        tollbook audit prune --before 2025-01-01 --yes")]
+    Prune(prune::PruneArgs),
+    /// Delete the key for one grant and day (crypto-shredding)
+    ///
+    /// The audit records remain, but their argument values can no longer be verified. This cannot
+    /// be undone. Older backups still contain the key.
+    #[command(after_help = "Example:\n  tollbook audit erase --grant ci-bot --day 2026-12-31")]
+    Erase(disclosure::EraseArgs),
 }
 
 #[derive(Args, Debug)]
 pub(super) struct TailArgs {
-    /// Go on with records as they are written
+    /// Wait for new records and print them
     #[arg(short, long)]
     follow: bool,
-    /// How many of the newest records to begin with
+    /// Number of recent records to print
     #[arg(short = 'n', long = "lines", default_value_t = 10, value_name = "N")]
     lines: u64,
     #[command(flatten)]
@@ -66,42 +129,38 @@ pub(super) struct TailArgs {
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook audit search --grant ci-bot --decision deny \
-                        --output jsonl | jq -r .rule"
-)]
 pub(super) struct SearchArgs {
-    /// Name or id of a grant
-    #[arg(long, value_name = "G")]
+    /// Grant name or ID
+    #[arg(long, value_name = "GRANT")]
     grant: Option<String>,
-    /// Whom the grant belongs to
-    #[arg(long, value_name = "PERSON")]
+    /// Owner of the grant
+    #[arg(long, value_name = "USER")]
     owner: Option<String>,
-    /// Name of a tool
+    /// Tool name
     #[arg(long, value_name = "TOOL")]
     tool: Option<String>,
-    /// Name or id of a server
-    #[arg(long, value_name = "S")]
+    /// Server name or ID
+    #[arg(long, value_name = "SERVER")]
     server: Option<String>,
-    /// What was decided
+    /// Policy decision
     #[arg(long, alias = "verdict", value_enum)]
     decision: Option<VerdictFilter>,
-    /// The rule that denied, as denials name it
+    /// Rule that denied the call, as the denial names it
     #[arg(long, value_name = "RULE")]
     rule: Option<String>,
-    /// Kind of record, as `intent`, `outcome`, `admin`
-    #[arg(long, value_name = "K")]
+    /// Record kind, such as `intent`, `outcome` or `admin`
+    #[arg(long, value_name = "KIND")]
     kind: Option<String>,
-    /// Id of a call
+    /// Call ID
     #[arg(long, value_name = "ID")]
     call: Option<String>,
-    /// Index of the first record to look at
+    /// Index of the first record to search
     #[arg(long, default_value_t = 0, value_name = "INDEX")]
     from: u64,
-    /// How long ago, as `1h` or `30d`, a date, or an instant, as `2026-04-01T12:00:00+02:00`
+    /// Start time, such as `1h`, `2026-04-01` or `2026-04-01T12:00:00+02:00`
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// The same; a date counts to its end
+    /// End time; a date includes the whole day
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
     #[command(flatten)]
@@ -114,42 +173,37 @@ enum VerdictFilter {
     Deny,
 }
 
-/// Reads every byte of the log: records, chain, tree, checkpoints, signatures. Exit 0 if it is
-/// valid (exceptions are named), 3 if it was changed, 4 if it is incomplete or unreadable.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook audit verify /var/lib/tollbook --trust \
-                        ~/auditor/trust.policy --json"
-)]
 pub(super) struct AuditVerifyArgs {
-    /// A node's directory or its log/; a copy will do
+    /// Data directory, its log/ folder, or a copy of either
     #[arg(env = "TOLLBOOK_DIR", value_name = "DIR")]
     dir: PathBuf,
-    /// Whose keys count; default: DIR/trust.policy
+    /// Trust file with the accepted signing keys. Use your own copy: the default proves nothing to
+    /// an outsider [default: DIR/trust.policy]
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
-    /// A signed checkpoint that you kept; the log must continue it
-    #[arg(long, value_name = "NOTE")]
+    /// Signed checkpoint that you saved earlier; the audit log must extend it
+    #[arg(long, value_name = "CHECKPOINT")]
     known: Option<PathBuf>,
-    /// Check the chain of frames only: fast, and proves nothing about signatures
+    /// Check only the hash chain; this is fast, but verifies no signatures
     #[arg(long)]
     chain: bool,
-    /// Only the segment that holds this record and what follows; by the log's tiles
+    /// Start at the segment that contains this record; the stored tiles cover earlier segments
     #[arg(long, value_name = "INDEX")]
     from: Option<u64>,
-    /// Nothing after the segment with the first checkpoint that covers this record
+    /// Stop after the segment with the first checkpoint that covers this record
     #[arg(long, value_name = "INDEX")]
     to: Option<u64>,
-    /// What an answer told a client of its record; the log must have it there
+    /// Receipt that a client got with a response; the audit log must contain that record
     #[arg(long, value_name = "LOG:INDEX:FRAME")]
     seen: Option<ClientReceipt>,
-    /// Threads; default: one for each core
+    /// Number of threads [default: one per core]
     #[arg(long, value_name = "N")]
     jobs: Option<NonZero<usize>>,
-    /// Exit 4 for exceptions too
+    /// Exit with 4 if the result is `exceptions`
     #[arg(long)]
     strict: bool,
-    /// One JSON object in place of lines
+    /// Print one JSON object
     #[arg(long)]
     json: bool,
 }
@@ -223,6 +277,10 @@ fn records(
     }
     client.lines(&["audit", "records"], query, |line| {
         let comma = !std::mem::take(&mut first);
+        // Only on a terminal: scripts count one line per record.
+        if !comma && output == Output::Table && io::stdout().is_terminal() {
+            out::line(&record::header())?;
+        }
         let text = String::from_utf8_lossy(line);
         match output {
             Output::Jsonl => out::line(&text),

@@ -30,72 +30,77 @@ pub(super) enum BackupCommand {
     Restore(Restore),
 }
 
-/// Fetch book and state from a running node, and verify them. Calls go on meanwhile; it holds no
-/// key. An earlier backup is brought up to date.
+/// Back up the audit log and state of a running node, and verify the copy
+///
+/// Calls continue during the backup. It contains no signing key and no token, but it does contain
+/// encrypted credentials and the keys for verifying argument values.
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  tollbook backup create /backups/2027-01-31 --dir gate")]
+#[command(after_help = "Example:\n  tollbook backup create /backups/2027-01-31")]
 pub(super) struct BackupCreateArgs {
-    /// Directory to make, or an earlier backup of the same log: then only what is new is copied
+    /// Directory to create, or an earlier backup of the same cluster to update incrementally
     #[arg(value_name = "BACKUP")]
     backup: PathBuf,
     #[command(flatten)]
     node: NodeArgs,
 }
 
-/// Verify a backup's book, and that its state is the one that the book tells of. Needs no node.
+/// Verify a backup's audit log, and check its state against it
+///
+/// Needs no running node.
 #[derive(Args, Debug)]
+#[command(after_help = "Example:\n  \
+    tollbook backup verify /backups/2027-01-31 --trust trust.policy")]
 pub(super) struct BackupVerifyArgs {
-    /// What `backup create` made
+    /// Backup directory
     #[arg(value_name = "BACKUP")]
     backup: PathBuf,
-    /// Whose keys count [default: `BACKUP/trust.policy`]
+    /// Trust file with the accepted signing keys [default: `BACKUP/trust.policy`]
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
 }
 
-/// Begin a new cluster with what a backup holds, when the old one is lost.
+/// Create a new cluster from a backup
 ///
-/// Its log is a new one that names the old one's last checkpoint; keys and admin token are new too.
-/// Keep the backup: it holds the old book.
+/// The new cluster has new keys, a new admin token and a new audit log, which refers to the last
+/// checkpoint of the old one. Retain the backup: it holds the old audit log. `tollbook.toml` is not
+/// restored.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook backup restore /backups/2027-01-31 --dir gate --grants \
-                  keep\n  tollbook serve --dir gate"
-)]
+#[command(after_help = "Example:\n  \
+    tollbook backup restore /backups/2027-01-31 --dir /var/lib/tollbook --grants keep")]
 pub(super) struct Restore {
-    /// What `backup create` made
+    /// Backup directory
     #[arg(value_name = "BACKUP")]
     backup: PathBuf,
-    /// Directory to make; it must not exist or be empty
-    #[arg(long, value_name = "D", env = "TOLLBOOK_DIR")]
+    /// Data directory to create; it must be missing or empty
+    #[arg(long, value_name = "DIR", env = "TOLLBOOK_DIR")]
     dir: PathBuf,
-    /// `keep`: all tokens work on, also one that was revoked after the backup; `drop`: none does
-    #[arg(long, value_enum, value_name = "WHAT")]
+    /// With `keep`, grant tokens stay valid, even those revoked after the backup; with `drop`, none
+    /// does
+    #[arg(long, value_enum, value_name = "MODE")]
     grants: WhichGrants,
-    /// Whose keys count [default: `BACKUP/trust.policy`]
+    /// Trust file with the accepted signing keys [default: `BACKUP/trust.policy`]
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
-    /// File with the sealing key of the lost cluster, as each node had it in `keys/seal.key`: then
-    /// its credentials are restored
+    /// The old cluster's key-encryption key (`keys/seal.key`), to restore stored credentials
     #[arg(long, value_name = "FILE", conflicts_with = "recovery_key")]
     seal_key: Option<PathBuf>,
-    /// File with the cluster's recovery key, which does the same
+    /// The old cluster's recovery key, as an alternative to --seal-key
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
-    /// Whose book it is [default: as before]
+    /// Prefix of the log ID; it cannot be changed later [default: as in the backup]
     #[arg(long, value_name = "NAME")]
     origin: Option<String>,
-    /// Where clients connect; port 0 is any free one
+    /// Listen address for MCP clients; port 0 picks a free port
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7300", value_parser = address)]
     listen: Address,
-    /// Where the admin API listens
+    /// Listen address for the admin API and the console
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7301", value_parser = address)]
     admin: Address,
-    /// Where other nodes connect, over UDP; default 127.0.0.1:7302, or any free port where
-    /// `--listen` asks for one
+    /// UDP listen address for other nodes [default: 127.0.0.1:7302, or a free port if --listen has
+    /// port 0]
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     peer: Option<Address>,
-    /// What other nodes reach this one by, where it is not `--peer`
+    /// Address at which other nodes reach this node, if it differs from --peer
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     advertise_peer: Option<Address>,
 }
@@ -175,7 +180,7 @@ fn record_completion(client: &AdminClient) {
         // An older node has no such route.
         Err(ClientError::Problem(problem)) if problem.status == 404 => {}
         Err(error) => warn(&format!(
-            "the backup is complete, but the node was not told: {error}"
+            "the backup is complete, but the node could not record it: {error}"
         )),
     }
 }
@@ -201,13 +206,15 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
         not_checked: backup.not_checked(),
     };
     let book = match shown.verified_from {
-        Some(first) => format!("sound from record {first} on; the rest was verified before"),
+        Some(first) => {
+            format!("verified from record {first}; earlier records were verified by a previous run")
+        }
         None => shown.verdict.to_owned(),
     };
     let state = if shown.state_signed {
         "signed"
     } else {
-        "checked in part"
+        "partly checked"
     };
     let mut rows = vec![
         ("backup", shown.backup.clone()),
@@ -293,20 +300,20 @@ fn advise(made: &RestoredNode, grants: Grants, taken: &str) {
     }
     if !made.lost_credentials.is_empty() {
         warn(&format!(
-            "these credentials are lost without `--seal-key` or `--recovery-key`; set them \
-             again: {}",
+            "these credentials were not restored, which needs `--seal-key` or `--recovery-key`; \
+             set them again: {}",
             made.lost_credentials.join(", ")
         ));
     }
     if grants == Grants::Keep && made.grants > 0 {
         warn(&format!(
-            "a grant that was revoked after {taken} is live again: look through `tollbook grant \
-             list` before clients are let in"
+            "grants that were revoked after {taken} are active again; review `tollbook grant list` \
+             before you let clients connect"
         ));
     }
     note(&format!(
-        "what was used of quotas after {taken} is not counted; keep the backup, which holds the \
-         old book; start the node with `tollbook serve --dir {}`",
+        "quota usage after {taken} is not counted; retain the backup, which holds the old audit \
+         log; start the node with `tollbook serve --dir {}`",
         made.dir
     ));
 }
@@ -328,7 +335,7 @@ fn opens(seal: Option<&Path>, recovery: Option<&Path>) -> Result<Option<RestoreK
     if keys.is_empty() {
         return Err(Failure::Dir(DirError::Damaged {
             path: file.to_owned(),
-            what: "not there",
+            what: "file not found",
         }));
     }
     Ok(Some(RestoreKey::Seal(keys)))

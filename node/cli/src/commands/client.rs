@@ -17,16 +17,23 @@ const TOKENS: &str = ".tollbook";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Clients {
-    /// Print what a client needs to use a grant; the token is not in it
+    /// Print the configuration that an MCP client needs for a grant, without the token
+    #[command(after_help = "Example:\n  tollbook client snippet ci-bot --for cursor")]
     Snippet(SnippetArgs),
-    /// Look for secrets in clients' files, and put their servers behind the gate
+    /// Find secrets in MCP client configuration, and move its servers behind the gateway
+    ///
+    /// Changes nothing by default. Exits with 3 if a file contains a plaintext secret. The client
+    /// is detected by file name.
+    #[command(after_help = "Examples:\n  \
+        tollbook client import\n  \
+        tollbook client import ~/.cursor/mcp.json --apply --owner anna --policy read-only\n  \
+        tollbook client import --undo")]
     Import(ImportArgs),
 }
 
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  tollbook client snippet ci-bot --for cursor")]
 pub(super) struct SnippetArgs {
-    /// Name or id of the grant
+    /// Grant name or ID
     grant: String,
     /// claude-code, claude-desktop, cline, codex, cursor, gemini, junie, vscode, windsurf or zed
     #[arg(long = "for", value_name = "CLIENT")]

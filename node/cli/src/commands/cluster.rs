@@ -13,33 +13,42 @@ use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Make a token that one node may join with, once, within 15 minutes
-    #[command(
-        after_help = "Example:\n  tollbook cluster token --dir gate-1 > join.token\n  \
-                            tollbook join HOST:7302 --dir gate-2 --token-file join.token"
-    )]
+    /// Create a single-use join token that is valid for 15 minutes
+    #[command(after_help = "Example:\n  tollbook cluster token > join.token")]
     Token(Plain),
-    /// Show all nodes: role, how far each has come, and how it does
-    #[command(after_help = "Example:\n  tollbook cluster status --dir gate-1 --output json")]
-    Status(Plain),
-    /// Give a node a vote, once it has caught up
-    #[command(after_help = "Example:\n  tollbook cluster promote gate-2 --dir gate-1")]
-    Promote(MemberNameArgs),
-    /// Take a node out for good; its id is never given again
-    #[command(after_help = "Example:\n  tollbook cluster remove gate-2 --dir gate-1")]
-    Remove(MemberNameArgs),
-    /// Hand leadership to another voter
-    #[command(after_help = "Example:\n  tollbook cluster transfer --to gate-2 --dir gate-1")]
-    Transfer(TransferArgs),
-    /// Give all nodes certificates of a new authority, without a restart
+    /// Show each node's role, replication lag and health
     ///
-    /// For when a machine was lost or stolen that had been a member: it could sign certificates.
-    /// All members must be up. Join tokens made before are worth nothing after.
-    #[command(after_help = "Example:\n  tollbook cluster rotate-ca --dir gate-1")]
+    /// LAG counts Raft log entries. CLOCK is the offset from the node that you asked, including
+    /// network delay. SYNC gives upper bounds of the disk sync time since the node started.
+    /// CERTIFICATE is the expiry of the peer certificate, which renews automatically.
+    #[command(after_help = "Example:\n  tollbook cluster status")]
+    Status(Plain),
+    /// Promote a learner to voter
+    ///
+    /// Fails if the learner has not caught up.
+    #[command(after_help = "Example:\n  tollbook cluster promote node-2")]
+    Promote(MemberNameArgs),
+    /// Remove a node permanently
+    ///
+    /// Its ID is never reused. Fails if it is the only voter, or if the remaining reachable voters
+    /// would have no quorum.
+    #[command(after_help = "Example:\n  tollbook cluster remove node-2")]
+    Remove(MemberNameArgs),
+    /// Transfer leadership to another voter
+    #[command(after_help = "Example:\n  tollbook cluster transfer --to node-2")]
+    Transfer(TransferArgs),
+    /// Rotate the cluster CA and all peer certificates, without a restart
+    ///
+    /// Use this if a removed node may be compromised, because it could sign certificates. All nodes
+    /// must be up. Existing join tokens become invalid. It is safe to repeat.
+    #[command(after_help = "Example:\n  tollbook cluster rotate-ca")]
     #[command(alias = "renew-authority")]
     RotateCa(Plain),
-    /// Let this node take no new calls and lead no more, before it is stopped
-    #[command(after_help = "Example:\n  tollbook cluster drain --dir gate-1")]
+    /// Drain a node before you stop it
+    ///
+    /// Until it is restarted, the node rejects new calls with 503. It hands over leadership if
+    /// another voter is reachable, and still votes. Stop it when its in-flight calls have finished.
+    #[command(after_help = "Example:\n  tollbook cluster drain")]
     Drain(Plain),
 }
 
@@ -51,7 +60,7 @@ pub(super) struct Plain {
 
 #[derive(Args, Debug)]
 pub(super) struct MemberNameArgs {
-    /// Its id or name
+    /// Node ID or name
     #[arg(value_name = "NODE")]
     name: String,
     #[command(flatten)]
@@ -60,7 +69,7 @@ pub(super) struct MemberNameArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct TransferArgs {
-    /// Id or name of a voter [default: the one that has come furthest]
+    /// ID or name of a voter [default: the most up-to-date reachable voter]
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
     #[command(flatten)]
@@ -87,7 +96,7 @@ pub(super) fn run(cluster: ClusterCommand, output: Output) -> Result<Exit, Failu
             let client = node.client()?;
             let done: Transferred = client.send(Method::POST, &path, &TransferTo { to })?;
             match output {
-                Output::Table => out::line(&format!("node {} leads", done.leader))?,
+                Output::Table => out::line(&format!("node {} is the leader", done.leader))?,
                 Output::Json | Output::Jsonl => out::json(&done)?,
             }
         }
@@ -97,7 +106,7 @@ pub(super) fn run(cluster: ClusterCommand, output: Output) -> Result<Exit, Failu
             let done: AuthorityRenewed = client.send(Method::POST, &path, &json!({}))?;
             match output {
                 Output::Table => out::line(&format!(
-                    "{} nodes have certificates of authority {}",
+                    "{} nodes have certificates from the new cluster CA {}",
                     done.nodes, done.authority
                 ))?,
                 Output::Json | Output::Jsonl => out::json(&done)?,
@@ -121,9 +130,11 @@ fn token(node: NodeArgs, output: Output) -> Result<(), Failure> {
     } else {
         &made.peer
     };
-    note(&format!("expires  {}; one node may use it", made.expires));
-    note("on the machine of the new node, with the token in a file F:");
-    note(&format!("  tollbook join {peer} --dir D --token-file F"));
+    note(&format!("expires  {}; valid for one node", made.expires));
+    note("save the token in a file, and run this on the new node's machine:");
+    note(&format!(
+        "  tollbook join {peer} --dir DIR --token-file FILE"
+    ));
     Ok(())
 }
 
@@ -142,7 +153,7 @@ fn status(node: NodeArgs, output: Output) -> Result<(), Failure> {
         "lag",
         "sync p50/p99",
         "clock",
-        "book",
+        "audit log",
         "certificate",
         "version",
         "data",
@@ -152,12 +163,12 @@ fn status(node: NodeArgs, output: Output) -> Result<(), Failure> {
     out::list(output, &status.nodes, &heads, row)?;
     note(&format!(
         "cluster  {}",
-        status.cluster.as_deref().unwrap_or("not begun")
+        status.cluster.as_deref().unwrap_or("not initialized")
     ));
     note(&format!("term     {}", status.term));
     note(&format!("version  {}", status.version));
     if status.leader.is_none() {
-        warn("no node leads: nothing can be committed");
+        warn("the cluster has no leader, so nothing can be committed");
     }
     Ok(())
 }
@@ -203,7 +214,7 @@ fn day(time: &str) -> &str {
 
 fn book(book: BookReach) -> String {
     match (book.whole, book.bytes_missing) {
-        (true, _) => "whole".to_owned(),
+        (true, _) => "complete".to_owned(),
         (false, Some(bytes)) => format!("{bytes} bytes missing"),
         (false, None) => format!("from {}", book.from),
     }
@@ -218,7 +229,7 @@ pub(super) fn role(role: ClusterRole) -> &'static str {
 }
 
 fn changed(member: &MemberChanged, output: Output) -> Result<(), Failure> {
-    let is = member.role.map_or("no member", role);
+    let is = member.role.map_or("no longer a member", role);
     match output {
         Output::Table => out::line(&format!("node {} ({}) is {is}", member.id, member.name)),
         Output::Json | Output::Jsonl => out::json(member),
@@ -230,13 +241,13 @@ fn drain(node: NodeArgs, output: Output) -> Result<(), Failure> {
     let drained: Drained = node.client()?.send(Method::POST, &path, &json!({}))?;
     match output {
         Output::Table => out::line(&format!(
-            "node {} ({}) takes no new calls; {} are on their way",
+            "node {} ({}) accepts no new calls; in-flight calls: {}",
             drained.id, drained.name, drained.calls
         ))?,
         Output::Json | Output::Jsonl => out::json(&drained)?,
     }
     if drained.leader == Some(drained.id) {
-        warn("it still leads: no other voter answers");
+        warn("the node is still the leader, because no other voter is reachable");
     }
     Ok(())
 }

@@ -18,35 +18,35 @@ use crate::text::shown;
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
     /// Check the configuration and its certificate files, without starting the node
-    #[command(
-        after_help = "Examples:\n  tollbook config check --dir /var/lib/tollbook\n  \
-                            tollbook config check --config tollbook.toml"
-    )]
+    #[command(after_help = "Examples:\n  \
+        tollbook config check --dir /var/lib/tollbook\n  \
+        tollbook config check --config tollbook.toml")]
     Check(ConfigCheckArgs),
     /// Show each setting with its value and its source
     ///
-    /// A running node is asked for the settings that it uses. Otherwise, and with --config, the
-    /// files are read.
-    #[command(after_help = "Example:\n  tollbook config show --dir /var/lib/tollbook")]
+    /// Shows the settings of the running node. If the node is stopped, or with --config, reads the
+    /// files instead.
+    #[command(after_help = "Example:\n  tollbook config show")]
+    #[command(alias = "get")]
     Show(ConfigShowArgs),
-    /// Apply the changed configuration to the running node: all of it or nothing
-    #[command(after_help = "Example:\n  tollbook config reload --dir /var/lib/tollbook")]
+    /// Apply configuration changes to the running node, all or nothing
+    #[command(after_help = "Example:\n  tollbook config reload")]
     Reload(NodeArgs),
 }
 
 #[derive(Args, Debug)]
 pub(super) struct ConfigCheckArgs {
     /// The node's data directory; not needed with --config [env: `TOLLBOOK_DIR`]
-    #[arg(long, value_name = "D")]
+    #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// A configuration file [default: the one that the node was last started with]
+    /// Configuration file [default: the file that the node was last started with]
     #[arg(long, value_name = "FILE", env = "TOLLBOOK_CONFIG")]
     config: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct ConfigShowArgs {
-    /// Show what the node would use with this configuration file
+    /// Show the settings that would result from this configuration file
     #[arg(long, value_name = "FILE", conflicts_with = "addr")]
     config: Option<PathBuf>,
     #[command(flatten)]

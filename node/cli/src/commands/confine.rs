@@ -2,34 +2,35 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::Parser;
 
 use tollbook_upstream::stdio::{self, confine};
 
 use super::{Exit, Failure};
 
-/// Runs a program with less than this process may do
-#[derive(Args, Debug)]
+/// Run a stdio server in a sandbox (internal)
+#[derive(Debug, Parser)]
+#[command(bin_name = "tollbook confine")]
 pub(super) struct ConfineArgs {
-    /// Its own folder
+    /// The server's own directory
     #[arg(long)]
     own: PathBuf,
-    /// The folder that it must not see
+    /// Directory to hide from the server
     #[arg(long)]
     private: PathBuf,
-    /// Bytes of memory
+    /// Memory limit in bytes
     #[arg(long)]
     memory: usize,
-    /// Another folder that it may write to
+    /// Additional writable directory
     #[arg(long = "write")]
     writes: Vec<PathBuf>,
-    /// Let it do all that this user may
+    /// Run without a sandbox
     #[arg(long)]
     unconfined: bool,
-    /// Only say whether the node's directory can be hidden here
+    /// Only check whether the data directory can be hidden on this machine
     #[arg(long)]
     can_hide: bool,
-    /// The program and its arguments
+    /// Command and its arguments
     #[arg(last = true, required = true)]
     command: Vec<String>,
 }

@@ -17,27 +17,26 @@ use crate::client::ClientError;
 use crate::connect::connect;
 use crate::connect::sign_in::SignInClient;
 
-/// Let a client that knows only stdio use a grant
+/// Connect a stdio client to the gateway
 ///
-/// Reads JSON-RPC messages from stdin, one a line, and writes the server's to stdout.
+/// Relays JSON-RPC messages, one per line, between stdin/stdout and an HTTP endpoint. Configure it
+/// as the server command in your MCP client.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "For a client that starts its servers itself:\n  \"command\": \"tollbook\", \
-                  \"args\": [\"connect\", \"https://gate.example/mcp/…/\", \"--token-file\", \
-                  \"/home/me/.tollbook/github.token\"]"
-)]
+#[command(after_help = "Examples:\n  \
+    tollbook connect \"$ENDPOINT\" --token-file ~/.tollbook/github.token\n  \
+    tollbook connect \"$SSO_URL\" --sign-in")]
 pub(super) struct Connect {
-    /// The grant's endpoint, or the server's address for people who sign in
+    /// The grant's endpoint, or the server's SSO URL
     #[arg(value_name = "URL")]
     url: String,
-    /// File that holds the grant's token
-    #[arg(long, value_name = "F", required_unless_present = "sign_in")]
+    /// File with the grant's token
+    #[arg(long, value_name = "FILE", required_unless_present = "sign_in")]
     token_file: Option<PathBuf>,
-    /// Sign in with the company account in a browser, in place of a token
+    /// Use single sign-on in a browser instead of a token
     #[arg(long, conflicts_with = "token_file")]
     sign_in: bool,
     /// PEM file of the private CA that issued the gateway's certificate
-    #[arg(long, value_name = "F", env = "TOLLBOOK_CA_FILE")]
+    #[arg(long, value_name = "FILE", env = "TOLLBOOK_CA_FILE")]
     ca_file: Option<PathBuf>,
 }
 

@@ -11,7 +11,7 @@ use crate::browser;
 
 #[derive(Args, Debug)]
 pub(super) struct OpenConsole {
-    /// Only print the link
+    /// Print the link instead of opening a browser
     #[arg(long)]
     print: bool,
     #[command(flatten)]

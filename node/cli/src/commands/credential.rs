@@ -20,51 +20,61 @@ const INPUT_BYTES_MAX: u64 = 64 << 10;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CredentialCommand {
-    /// Keep a value, in place of the one before
+    /// Store a credential, or replace its value
+    #[command(after_help = "Examples:\n  \
+        tollbook credential set github --from file:/root/github.token\n  \
+        tollbook credential set github --owner anna --from - < anna.token")]
     Set(CredentialSetArgs),
-    /// List all, without their values
+    /// List credentials, without their values
+    #[command(after_help = "Example:\n  tollbook credential list")]
+    #[command(alias = "ls")]
     List(CredentialListArgs),
-    /// Show one, without its value
+    /// Show a credential, without its value
+    #[command(after_help = "Example:\n  tollbook credential show github --owner anna")]
+    #[command(alias = "get")]
     Show(CredentialNameArgs),
-    /// Remove one; servers that need it are not called any more
+    /// Remove a credential; calls that need it fail from then on
+    #[command(after_help = "Example:\n  tollbook credential remove github")]
     Remove(CredentialNameArgs),
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Owners {
-    /// Show a person's grants, credentials and role, and what their agents have seen
+    /// Show a user's grants, credentials, role and label counters
+    #[command(after_help = "Example:\n  tollbook user show anna@example.com")]
+    #[command(alias = "get")]
     Show(OwnerNameArgs),
-    /// Cut a person off: revoke the grants, remove the credentials, end the role
+    /// Offboard a user: revoke their grants, remove their credentials and role, and block sign-in
+    #[command(after_help = "Example:\n  tollbook user remove anna@example.com")]
     Remove(OwnerNameArgs),
-    /// Let a person sign in again who was removed, or whose grant was revoked
+    /// Let a user sign in again after `user remove` or `grant revoke`
+    #[command(after_help = "Example:\n  tollbook user allow anna@example.com")]
     Allow(OwnerNameArgs),
-    /// Somebody has looked at what a person's agents have read: that sum starts at 0 again
+    /// Reset a user's counter of labelled data to zero
+    #[command(after_help = "Example:\n  \
+        tollbook user reset-label anna@example.com --label pii --reason 'checked in ticket 4711'")]
     #[command(alias = "review")]
     ResetLabel {
         #[command(flatten)]
         person: OwnerNameArgs,
-        /// Which sum
-        #[arg(long, value_name = "L")]
+        /// Data label whose counter is reset
+        #[arg(long, value_name = "LABEL")]
         label: String,
-        /// What was looked at; it goes into the book
+        /// Reason to record in the audit log
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Examples:\n  tollbook credential set github --from file:/root/github.token\n  \
-                        read -rs KEY && echo \"$KEY\" | tollbook credential set github --from -"
-)]
 pub(super) struct CredentialSetArgs {
-    /// What servers name it by
+    /// Credential name, which servers refer to as `stored:NAME`
     name: String,
-    /// The person it belongs to; none: everybody
-    #[arg(long, value_name = "PERSON")]
+    /// User who owns the credential [default: shared by all users]
+    #[arg(long, value_name = "USER")]
     owner: Option<String>,
-    /// Where the value is: a file, a variable, or standard input; never the value itself
-    #[arg(long, value_name = "file:F|env:V|-")]
+    /// Where to read the value: a file, an environment variable, or `-` for stdin
+    #[arg(long, value_name = "file:PATH|env:VAR|-")]
     from: String,
     /// Taken only to be refused: the usual error for a surplus argument would repeat the secret
     #[arg(hide = true, value_name = "VALUE")]
@@ -81,10 +91,10 @@ pub(super) struct CredentialListArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct CredentialNameArgs {
-    /// Its name
+    /// Credential name
     name: String,
-    /// The person it belongs to
-    #[arg(long, value_name = "PERSON")]
+    /// User who owns the credential
+    #[arg(long, value_name = "USER")]
     owner: Option<String>,
     #[command(flatten)]
     node: NodeArgs,
@@ -92,7 +102,8 @@ pub(super) struct CredentialNameArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct OwnerNameArgs {
-    /// Who, as grants and credentials name them
+    /// User name, as in the --owner of grants and credentials
+    #[arg(value_name = "USER")]
     name: String,
     #[command(flatten)]
     node: NodeArgs,
@@ -154,7 +165,7 @@ fn set(set: CredentialSetArgs, output: Output) -> Result<(), Failure> {
     let kept: CredentialSet = client.of_owner(Method::PUT, &path, owner, body.into())?;
     match output {
         Output::Table => out::line(&format!(
-            "{} has version {}, from record {} on",
+            "{} is now version {} (audit record {})",
             kept.name, kept.version, kept.record
         ))?,
         Output::Json | Output::Jsonl => out::json(&kept)?,
@@ -224,7 +235,10 @@ pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
                 &["owners", &name, "review"],
                 &Review { label, reason },
             )?;
-            let said = format!("{} of {name} was {} bytes, and is 0", done.label, done.was);
+            let said = format!(
+                "{} of {name} was reset from {} bytes to 0",
+                done.label, done.was
+            );
             out::object(output, &done, &[("reviewed", said)])?;
         }
         Owners::Allow(OwnerNameArgs { name, node }) => {
@@ -237,7 +251,7 @@ pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
             let removed: OwnerRemoved = node.client()?.delete(&["owners", &name])?;
             match output {
                 Output::Table => out::line(&format!(
-                    "{} is cut off from record {} on: {} grants revoked, {} credentials removed",
+                    "removed {} (audit record {}); grants revoked: {}, credentials removed: {}",
                     removed.name, removed.record, removed.grants, removed.credentials
                 ))?,
                 Output::Json | Output::Jsonl => out::json(&removed)?,
@@ -256,14 +270,15 @@ fn tell_late(nodes: &[String]) {
             "not applied yet by {nodes}; see `tollbook cluster status`"
         ));
     } else {
-        note("all nodes have it");
+        note("applied on all nodes");
     }
 }
 
 pub(super) fn tell_not_revoked(not_revoked: &NotRevoked) {
     for (why, count) in not_revoked {
         warn(&format!(
-            "tokens are deleted here, but not revoked ({count}): {why}; end them at the issuer"
+            "tokens were deleted but could not be revoked ({count}): {why}; revoke them at the \
+             issuer"
         ));
     }
 }

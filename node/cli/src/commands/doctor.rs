@@ -13,15 +13,13 @@ use super::{Exit, Failure, NodeArgs, Output, note, out};
 use crate::client::ClientError;
 use crate::text::shown;
 
-/// Look for problems on a node, and say what to do about each
+/// Diagnose problems on a node and suggest fixes
 ///
 /// Checks the configuration, file modes, clocks, the disk, file descriptors, Landlock,
 /// certificates, peers, upstream servers and the age of the last backup. If the node is not
-/// running, its data directory is still checked.
+/// running, its data directory is still checked. Exits with 3 if it finds a problem.
 #[derive(Args, Debug)]
-#[command(after_help = "Exits with 0 if it finds nothing, and 3 otherwise.\n\n\
-                        Examples:\n  tollbook doctor --dir /var/lib/tollbook\n  \
-                        tollbook doctor --bundle support.tar.gz")]
+#[command(after_help = "Examples:\n  tollbook doctor\n  tollbook doctor --bundle support.tar.gz")]
 pub(super) struct DoctorArgs {
     /// Also write findings, settings, metrics and the recent process log to this .tar.gz file
     #[arg(long, value_name = "FILE")]

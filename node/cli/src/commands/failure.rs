@@ -39,7 +39,7 @@ pub enum Exit {
 #[derive(Debug, Error)]
 pub enum Failure {
     /// An argument that the command line's grammar cannot judge.
-    #[error("`{name}` cannot be `{found}`; give {wanted}")]
+    #[error("`{name}` cannot be `{found}`; expected {wanted}")]
     Argument {
         /// Which.
         name: &'static str,
@@ -52,7 +52,7 @@ pub enum Failure {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// Whoever read stdout has gone away. Nothing is reported.
-    #[error("nobody reads the output")]
+    #[error("stdout was closed")]
     Closed,
     /// The node's directory.
     #[error(transparent)]
@@ -67,7 +67,8 @@ pub enum Failure {
     },
     /// A policy that was laid out anew would mean something else: a bug of ours.
     #[error(
-        "laid out anew `{path}` would mean something else, so it is as it was; please report it"
+        "formatting would change the meaning of `{path}`, so it was not changed; please report \
+         this bug"
     )]
     Layout {
         /// Which.
@@ -94,8 +95,18 @@ pub enum Failure {
     /// Stdout.
     #[error("cannot write to stdout")]
     Stdout(#[source] io::Error),
+    /// A file for `client import` whose name matches no client.
+    #[error(
+        "cannot tell which client `{file}` belongs to; the client is detected by file name, such \
+         as `mcp.json` (Cursor), `.mcp.json` (Claude Code) or `config.toml` (Codex), or by a \
+         prefix that names the client, such as `cursor-backup.json`"
+    )]
+    UnknownClient {
+        /// As it was given.
+        file: String,
+    },
     /// A file that was to be written.
-    #[error("cannot write `{path}`; it is as it was")]
+    #[error("cannot write `{path}`; it was not changed")]
     Write {
         /// Which.
         path: PathBuf,
@@ -105,7 +116,8 @@ pub enum Failure {
 }
 
 impl Exit {
-    /// Scripts rely on these numbers, so none changes its meaning. `docs/errors.md` lists them.
+    /// Scripts rely on these numbers, so none changes its meaning. `docs/reference/errors.md` lists
+    /// them.
     pub fn code(self) -> u8 {
         match self {
             Self::Done => 0,
@@ -152,6 +164,7 @@ impl Failure {
             | Self::File { .. }
             | Self::Layout { .. }
             | Self::Stdout(_)
+            | Self::UnknownClient { .. }
             | Self::Write { .. } => self.source(),
         }
     }
@@ -159,7 +172,7 @@ impl Failure {
     /// The stable code.
     pub fn code(&self) -> &str {
         match self {
-            Self::Argument { .. } => "TB-USAGE",
+            Self::Argument { .. } | Self::UnknownClient { .. } => "TB-USAGE",
             Self::Client(error) => error.code(),
             Self::Closed | Self::Stdout(_) => "TB-STDOUT",
             Self::Dir(error) => error.code(),
@@ -174,7 +187,7 @@ impl Failure {
     /// What the program exits with.
     pub fn exit(&self) -> Exit {
         match self {
-            Self::Argument { .. } => Exit::Usage,
+            Self::Argument { .. } | Self::UnknownClient { .. } => Exit::Usage,
             Self::Client(error) => of_client(error),
             Self::Closed => Exit::Done,
             Self::Dir(error) => of_dir(error),

@@ -16,42 +16,55 @@ use super::{Exit, Failure, NodeArgs, Output, note, out};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum GrantCommand {
-    /// Let a client call a server; prints its token, this once
+    /// Create a grant and print its token, which is shown only once
+    #[command(after_help = "Example:\n  \
+        tollbook grant create ci-bot --server github --policy read-only \
+        --expires 30d > ci-bot.token")]
     Create(GrantCreateArgs),
-    /// List all grants
+    /// List grants
+    ///
+    /// Expired and revoked grants are listed for 30 days. After that, search the audit log by the
+    /// grant's ID.
+    #[command(after_help = "Example:\n  tollbook grant list")]
+    #[command(alias = "ls")]
     List(GrantListArgs),
-    /// Show one grant
+    /// Show a grant and its endpoint
+    #[command(after_help = "Example:\n  tollbook grant show ci-bot")]
+    #[command(alias = "get")]
     Show(GrantNameArgs),
-    /// Give a grant a new token; the former one stays valid for a while
+    /// Issue a new token for a grant
+    ///
+    /// The previous token stays valid during the overlap. A grant has at most two tokens, so a
+    /// second rotation invalidates the oldest.
+    #[command(after_help = "Examples:\n  \
+        tollbook grant rotate ci-bot > ci-bot.token\n  \
+        tollbook grant rotate ci-bot --overlap 0s > ci-bot.token")]
     Rotate(GrantRotateArgs),
-    /// Let a grant go on for longer, also one that has expired; its token stays
+    /// Extend a grant, even an expired one, without changing its token
+    #[command(after_help = "Example:\n  tollbook grant extend ci-bot --expires 30d")]
     Extend(Extend),
-    /// Take a grant back for good
+    /// Revoke a grant permanently
+    #[command(after_help = "Example:\n  tollbook grant revoke ci-bot")]
     Revoke(GrantNameArgs),
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook grant create ci-bot --server github --policy \
-                        read-only --expires 30d > token"
-)]
 pub(super) struct GrantCreateArgs {
-    /// What to call it
+    /// Name of the new grant
     name: String,
-    /// Name or id of the server
-    #[arg(long, value_name = "S")]
+    /// Server name or ID
+    #[arg(long, value_name = "SERVER")]
     server: String,
-    /// Name of the policy; without one every call is denied
-    #[arg(long, value_name = "P")]
+    /// Policy name; without one, every call is denied
+    #[arg(long, value_name = "POLICY")]
     policy: Option<String>,
-    /// The person it belongs to
-    #[arg(long, value_name = "PERSON")]
+    /// User who owns the grant
+    #[arg(long, value_name = "USER")]
     owner: Option<String>,
-    /// How long it is valid, as `90d` or `12h`, or until when, as `2027-01-31`
+    /// Lifetime, such as `12h`, or expiry date, such as `2027-01-31`
     #[arg(long, value_name = "TIME", default_value = "90d")]
     expires: String,
-    /// Print a link in place of the token: its owner collects the token there, once, within 72
-    /// hours
+    /// Print a link instead, where the owner can collect the token once within 72 hours
     #[arg(long)]
     collect: bool,
     #[command(flatten)]
@@ -66,19 +79,17 @@ pub(super) struct GrantListArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct GrantNameArgs {
-    /// Its name or id
+    /// Grant name or ID
     name: String,
     #[command(flatten)]
     node: NodeArgs,
 }
 
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  tollbook grant rotate ci-bot > token\n  \
-                        tollbook grant rotate ci-bot --overlap 0s > token")]
 pub(super) struct GrantRotateArgs {
-    /// Its name or id
+    /// Grant name or ID
     name: String,
-    /// How long the former token stays valid, at most `30d`; `0s` ends it at once
+    /// How long the previous token stays valid, at most `30d`; `0s` invalidates it immediately
     #[arg(long, value_name = "TIME", default_value = "1h")]
     overlap: String,
     #[command(flatten)]
@@ -86,11 +97,10 @@ pub(super) struct GrantRotateArgs {
 }
 
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  tollbook grant extend ci-bot --expires 30d")]
 pub(super) struct Extend {
-    /// Its name or id
+    /// Grant name or ID
     name: String,
-    /// How long from now on, as `90d` or `12h`, or until when, as `2027-01-31T00:00:00Z`
+    /// Lifetime from now, such as `12h`, or expiry date, such as `2027-01-31`
     #[arg(long, value_name = "TIME", default_value = "90d")]
     expires: String,
     #[command(flatten)]
@@ -180,7 +190,7 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
     ));
     note(match made.link {
         Some(_) => "send the link to its owner; it works once, within 72 hours",
-        None => "the token is shown this once; the node keeps only its hash",
+        None => "the token is shown only once; the node stores only its hash",
     });
     Ok(())
 }
@@ -200,9 +210,9 @@ fn rotate(rotate: GrantRotateArgs, output: Output) -> Result<(), Failure> {
     note(&format!("grant    {} ({})", rotated.name, rotated.id));
     note(&match &rotated.former_until {
         Some(until) => format!("former   valid until {until}"),
-        None => "former   ended".to_owned(),
+        None => "former   invalidated".to_owned(),
     });
-    note("the token is shown this once; the node keeps only its hash");
+    note("the token is shown only once; the node stores only its hash");
     Ok(())
 }
 

@@ -12,31 +12,29 @@ use tollbook_control::dir::Dir;
 
 use super::{Exit, Failure, Output, note, out};
 
-/// Makes a directory with configuration, keys, an admin token and a trust policy for the auditor.
-/// A directory that holds anything is refused.
+/// Create the data directory for the first node of a cluster
+///
+/// Writes the configuration, keys, an admin token and the trust file for auditors.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook init --dir /var/lib/tollbook --origin acme.example\n  \
-                        tollbook serve --dir /var/lib/tollbook"
-)]
+#[command(after_help = "Example:\n  tollbook init --dir /var/lib/tollbook --origin acme.example")]
 pub(super) struct Init {
-    /// Directory to make; it must not exist or be empty
-    #[arg(long, value_name = "D", env = "TOLLBOOK_DIR")]
+    /// Data directory to create; it must be missing or empty
+    #[arg(long, value_name = "DIR", env = "TOLLBOOK_DIR")]
     dir: PathBuf,
-    /// Where clients connect; port 0 is any free one
+    /// Listen address for MCP clients; port 0 picks a free port
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7300", value_parser = address)]
     listen: Address,
-    /// Where the admin API listens
+    /// Listen address for the admin API and the console
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7301", value_parser = address)]
     admin: Address,
-    /// Where other nodes connect, over UDP; default 127.0.0.1:7302, or any free port where
-    /// `--listen` asks for one
+    /// UDP listen address for other nodes [default: 127.0.0.1:7302, or a free port if --listen has
+    /// port 0]
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     peer: Option<Address>,
-    /// What other nodes reach this one by, where it is not `--peer`
+    /// Address at which other nodes reach this node, if it differs from --peer
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     advertise_peer: Option<Address>,
-    /// Whose book it is; the log is named `NAME/tollbook/<uuid>`
+    /// Prefix of the log ID, `NAME/tollbook/<uuid>`; it cannot be changed later
     #[arg(long, value_name = "NAME", default_value = "local")]
     origin: String,
 }
@@ -75,7 +73,7 @@ pub(super) fn run(init: Init, output: Output) -> Result<Exit, Failure> {
     ];
     out::object(output, &made, &rows)?;
     note(&format!(
-        "give the auditor a copy of {}; start the node with `tollbook serve --dir {shown}`",
+        "give your auditor a copy of {}; start the node with `tollbook serve --dir {shown}`",
         made.trust_policy
     ));
     Ok(Exit::Done)
@@ -97,7 +95,7 @@ pub(super) fn listen(
     let wrong = |found: &str| Failure::Argument {
         name: "--peer",
         found: found.to_owned(),
-        wanted: "HOST:PORT of this machine",
+        wanted: "a HOST:PORT on this machine",
     };
     let mut peer = peer
         .or_else(|| Address::parse(default))
@@ -131,5 +129,5 @@ pub(super) fn log_origin(name: &str) -> Result<String, Failure> {
 }
 
 pub(super) fn address(text: &str) -> Result<Address, &'static str> {
-    Address::parse(text).ok_or("give HOST:PORT, such as `127.0.0.1:7300`")
+    Address::parse(text).ok_or("expected HOST:PORT, such as `127.0.0.1:7300`")
 }

@@ -15,38 +15,38 @@ use super::init::{address, listen};
 use super::run::{failure, runtime};
 use super::{Exit, Failure, Output, note, out};
 
-/// Makes a directory for a new member of the cluster at HOST:PORT, with what `tollbook cluster
-/// token` printed there. A directory that holds anything is refused.
+/// Create the data directory for a node that joins an existing cluster
+///
+/// Start the node with `serve`, then make it a voter with `cluster promote`. `tollbook.toml` is not
+/// copied from the other nodes.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook join 10.0.0.1:7302 --dir /var/lib/tollbook --token-file \
-                        join.token\n  tollbook serve --dir /var/lib/tollbook\n  \
-                        tollbook cluster promote node-b --dir /var/lib/tollbook"
-)]
+#[command(after_help = "Example:\n  \
+    tollbook join 10.0.0.1:7302 --dir /var/lib/tollbook --token-file join.token \
+    --peer 10.0.0.2:7302")]
 pub(super) struct JoinCluster {
-    /// Where a node of the cluster listens for peers
+    /// Peer address of any node in the cluster
     #[arg(value_name = "HOST:PORT", value_parser = address)]
     cluster: Address,
-    /// Directory to make; it must not exist or be empty
-    #[arg(long, value_name = "D", env = "TOLLBOOK_DIR")]
+    /// Data directory to create; it must be missing or empty
+    #[arg(long, value_name = "DIR", env = "TOLLBOOK_DIR")]
     dir: PathBuf,
-    /// File that holds the join token
-    #[arg(long, value_name = "F")]
+    /// File with a join token from `cluster token`
+    #[arg(long, value_name = "FILE")]
     token_file: PathBuf,
-    /// What people will call the node; default `node-` and a random part
+    /// Name of the new node [default: `node-` and a random suffix]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Where clients connect; port 0 is any free one
+    /// Listen address for MCP clients; port 0 picks a free port
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7300", value_parser = address)]
     listen: Address,
-    /// Where the admin API listens
+    /// Listen address for the admin API and the console
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7301", value_parser = address)]
     admin: Address,
-    /// Where other nodes connect, over UDP; default 127.0.0.1:7302, or any free port where
-    /// `--listen` asks for one
+    /// UDP listen address for other nodes [default: 127.0.0.1:7302, or a free port if --listen has
+    /// port 0]
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     peer: Option<Address>,
-    /// What other nodes reach this one by, where it is not `--peer`
+    /// Address at which other nodes reach this node, if it differs from --peer
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     advertise_peer: Option<Address>,
 }
@@ -108,8 +108,8 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
     ];
     out::object(output, &made, &rows)?;
     note(&format!(
-        "start the node with `tollbook serve --dir {shown}`; when it has caught up, give it a vote \
-         with `tollbook cluster promote {}`",
+        "start the node with `tollbook serve --dir {shown}`; when it has caught up, make it a \
+         voter with `tollbook cluster promote {}`",
         made.name
     ));
     Ok(Exit::Done)

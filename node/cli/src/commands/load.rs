@@ -38,101 +38,96 @@ pub(super) enum Load {
     Report(Compare),
 }
 
-/// Call an endpoint for a while, and say how it answered
+/// Measure the throughput and latency of an MCP endpoint
 ///
-/// Times count from when a call was due, so an endpoint that stops for a second is seen by all
-/// calls of that second. Without `--rate`, `--steps` or `--ramp` each connection makes one call
-/// after another.
+/// Latency counts from the time a call was scheduled, so a stall affects every call due during it.
+/// Without --rate, --steps or --ramp, each connection sends calls back to back. Exits with 3 if any
+/// call failed.
 #[derive(Args, Debug)]
-#[command(after_help = "\
-Examples:
-  tollbook load run http://127.0.0.1:8000/mcp
-  tollbook load run https://mcp.example/mcp --token-file token --rate 200 --for 1m --report run.html
-  tollbook load run http://127.0.0.1:8000/mcp --steps 100..1000 --tool get_balance
-  tollbook load run --direct http://127.0.0.1:8000/mcp --gate \"$endpoint\" --token-file agent.token
-
-Exit 0 if each call was answered as it should be, 3 if any was not.")]
+#[command(after_help = "Examples:\n  \
+    tollbook load run http://127.0.0.1:8000/mcp --rate 200 --for 1m --report run.html\n  \
+    tollbook load run http://127.0.0.1:8000/mcp --steps 100..1000 --tool get_balance\n  \
+    tollbook load run --direct \"$SERVER\" --gate \"$ENDPOINT\" --token-file agent.token")]
 pub(super) struct LoadRunArgs {
-    /// The endpoint, as `http://127.0.0.1:8000/mcp`
+    /// MCP endpoint, such as `http://127.0.0.1:8000/mcp`
     #[arg(
         value_name = "URL",
         required_unless_present = "gate",
         conflicts_with_all = ["direct", "gate"]
     )]
     url: Option<String>,
-    /// Measure this endpoint in turns with that of `--gate`, and say how they differ
+    /// The server's own URL, to measure in turns with `--gate` and compare
     #[arg(long, value_name = "URL", requires = "gate")]
     direct: Option<String>,
-    /// The same server behind a gate
+    /// The same server's endpoint at the gateway
     #[arg(long, value_name = "URL", requires = "direct")]
     gate: Option<String>,
-    /// File that holds the endpoint's token; with `--gate`, the gate's
-    #[arg(long, value_name = "F")]
+    /// File with the endpoint's token; in a comparison, the gateway's token
+    #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// File that holds the token of `--direct`
-    #[arg(long, value_name = "F", requires = "direct")]
+    /// File with the token for --direct
+    #[arg(long, value_name = "FILE", requires = "direct")]
     direct_token_file: Option<PathBuf>,
-    /// Calls a second
+    /// Calls per second
     #[arg(long, value_name = "N", conflicts_with_all = ["steps", "ramp"])]
     rate: Option<String>,
-    /// Climb from one rate to another in steps; 8, or as many as `/N` says
+    /// Raise the rate from A to B in N steps [default N: 8]
     #[arg(long, value_name = "A..B[/N]", conflicts_with = "ramp")]
     steps: Option<String>,
-    /// Go from one rate to another evenly
+    /// Raise the rate linearly from A to B
     #[arg(long, value_name = "A..B")]
     ramp: Option<String>,
-    /// How long, in all
+    /// Total duration
     #[arg(long = "for", value_name = "TIME", default_value = "10s")]
     length: String,
-    /// The tool to call; without it, one that only reads and needs no arguments
+    /// Tool to call [default: a read-only tool that needs no arguments]
     #[arg(long, value_name = "NAME")]
     tool: Option<String>,
-    /// Its arguments, or `@FILE` with them
+    /// Tool arguments as JSON, or `@FILE`
     #[arg(long, value_name = "JSON", requires = "tool")]
     arguments: Option<String>,
-    /// Make each request this long, as `64k`; a tool does not see what it is filled with
+    /// Pad each request to this size, such as `64k`; the tool does not see the padding
     #[arg(long, value_name = "BYTES")]
     size: Option<String>,
-    /// Connections to each endpoint [default: 16; with a rate, as many as are needed, up to 512]
+    /// Connections per endpoint [default: 16; with a rate, as many as needed, up to 512]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=60_000))]
     connections: Option<u32>,
     /// Open a new connection for each call
     #[arg(long)]
     new_connections: bool,
-    /// Threads that make calls
+    /// Number of threads that send calls
     #[arg(long, value_name = "N", default_value_t = 1)]
     #[arg(value_parser = value_parser!(u32).range(1..=256))]
     threads: u32,
-    /// The protocol's revision, as `2025-11-25` [default: the newest that the endpoint speaks]
+    /// MCP revision, `2025-03-26` or later [default: the newest that the endpoint supports]
     #[arg(long, value_name = "DATE")]
     revision: Option<String>,
-    /// How long an answer may take
+    /// Timeout for each response
     #[arg(long, value_name = "TIME", default_value = "10s")]
     timeout: String,
-    /// Take errors for answers, to measure how fast calls are denied
+    /// Count error responses as successes, to measure how fast calls are denied
     #[arg(long)]
     accept_errors: bool,
-    /// Write a report: a page to look at (`.html`), or JSON (`.json`); may be named twice
+    /// Write a report as `.html` or `.json`; repeatable
     #[arg(long, value_name = "FILE")]
     report: Vec<PathBuf>,
 }
 
-/// Show a report again, or say how two runs differ
+/// Show a saved report, or compare two runs
 ///
-/// Takes what `load run --report` has written, in either form. Of a run with `--gate` the gate's
+/// Reads the HTML or JSON that `load run --report` wrote. For a run with `--gate`, the gateway's
 /// figures are compared.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook load report before.html after.html --report both.html"
-)]
+#[command(after_help = "Example:\n  \
+    tollbook load report before.html after.html --report both.html")]
 pub(super) struct Compare {
-    /// A run
+    /// Saved report
     #[arg(value_name = "FILE")]
     one: PathBuf,
-    /// Another, to be compared with the first
+    /// Second report to compare with the first
     #[arg(value_name = "FILE")]
     other: Option<PathBuf>,
-    /// Write what is shown as a page (`.html`)
+    /// Also write the result as an `.html` page
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 }
@@ -213,7 +208,7 @@ fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
     let unlike = show::unlike(&one, &other);
     let unlike = unlike
         .iter()
-        .map(|what| format!("the runs were not made alike: {what}"));
+        .map(|what| format!("the runs used different settings: {what}"));
     let unlike: Vec<String> = unlike.collect();
     unlike.iter().for_each(|what| warn(what));
     let names = [&asked.one, path].map(|path| crate::text::shown(&path.to_string_lossy(), 60));
@@ -294,13 +289,13 @@ impl LoadRunArgs {
     fn pace(&self) -> Result<Pace, Failure> {
         if let Some(text) = &self.rate {
             let rate = read_rate(text).filter(|rate| *rate > 0.0);
-            let wanted = "calls a second, as `200`";
+            let wanted = "calls per second, such as `200`";
             return rate
                 .map(Pace::Steady)
                 .ok_or_else(|| argument("--rate", text, wanted));
         }
         if let Some(text) = &self.ramp {
-            let wanted = "two rates, as `0..500`";
+            let wanted = "two rates, such as `0..500`";
             return match read_rates(text) {
                 Some((from, to)) => Ok(Pace::Ramp { from, to }),
                 None => Err(argument("--ramp", text, wanted)),
@@ -318,7 +313,8 @@ impl LoadRunArgs {
         let both = rates.zip(steps);
         both.map(|((from, to), steps)| Pace::Steps { from, to, steps })
             .ok_or_else(|| {
-                let wanted = "two rates, as `100..1000`, and up to 100 steps, as `100..1000/10`";
+                let wanted = "two rates, such as `100..1000`, optionally with up to 100 steps, \
+                              such as `100..1000/10`";
                 argument("--steps", text, wanted)
             })
     }

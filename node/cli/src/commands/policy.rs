@@ -30,45 +30,91 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PolicyCommand {
-    /// Put a policy in force for all grants that name it
+    /// Create or update a policy; it takes effect for all grants that use it
+    ///
+    /// Exits with 3 if the policy has errors, and 75 if the change needs two-person approval.
+    #[command(after_help = "Example:\n  tollbook policy apply refunds refunds.json")]
     Apply(Apply),
-    /// Let a policy wait until somebody else approves it; approvers may do this
+    /// Submit a policy change for another user to approve
+    ///
+    /// Needs only the approver role. Prints the request ID and exits with 75.
+    #[command(after_help = "Example:\n  \
+        tollbook policy propose refunds refunds.json --token-file ben.token")]
     Propose(Apply),
-    /// Judge recorded calls again by a draft
+    /// Dry-run a draft policy on recorded calls
+    ///
+    /// Evaluating arguments requires `[replay] retention`. Exits with 4 if not all calls were
+    /// evaluated within 45 seconds.
+    #[command(after_help = "Example:\n  tollbook policy replay refunds draft.json --since 1d")]
     #[command(alias = "rehearse")]
     Replay(replay::Rehearse),
     /// Same as `tollbook two-person`
     #[command(hide = true)]
     SecondPerson(two_person::SetSecondPerson),
-    /// List all policies
+    /// List policies
+    #[command(after_help = "Example:\n  tollbook policy list")]
+    #[command(alias = "ls")]
     List(PolicyListArgs),
     /// Print a policy as it was applied
+    #[command(after_help = "Example:\n  tollbook policy show refunds > refunds.json")]
+    #[command(alias = "get")]
     Show(PolicyShowArgs),
     /// List the revisions of a policy
+    #[command(after_help = "Example:\n  tollbook policy history refunds")]
     History(PolicyShowArgs),
-    /// Remove a policy that no live grant names
+    /// Remove a policy that no active grant uses
+    #[command(after_help = "Example:\n  tollbook policy remove refunds")]
     Remove(PolicyShowArgs),
-    /// Look for errors and warnings in policy files; needs no node
+    /// Check policy files for errors and warnings (offline)
+    ///
+    /// Warnings are reported once a file has no errors. Exits with 3 if there are errors.
+    /// `--output sarif` prints SARIF 2.1.0.
+    #[command(after_help = "Example:\n  tollbook policy check --deny-warnings policies/*.json")]
     Check(check::PolicyCheckArgs),
-    /// Say what a policy does with calls; needs no node
+    /// Evaluate calls against a policy file (offline)
+    ///
+    /// Prints one line of JSON per call, unless you pass `--output table`. Limit counters start at
+    /// zero and accumulate across calls. Exits with 3 if any call is denied or malformed.
+    #[command(after_help = "Example:\n  \
+        tollbook policy eval --policy refunds.json --call call.json --trace --output table")]
     Eval(eval::Eval),
-    /// Hold a policy to what its author expects of calls; needs no node
+    /// Run policy test files (offline)
+    ///
+    /// A test file names a `policy` and lists `cases`, each with a `name`, a `call` and the
+    /// decision to `expect`. Exits with 3 if a test fails, and 2 if a file is invalid.
+    #[command(after_help = "Example:\n  \
+        tollbook policy test refunds.test.json --junit refunds.xml --require-coverage")]
     Test(test::PolicyTestArgs),
-    /// Say what one policy means that another does not; needs no node
+    /// Compare two policy files by their effect (offline)
+    ///
+    /// Each change is marked `loosens` (can only allow more), `tightens` (can only deny more),
+    /// `changes` (may do either) or `neutral`. Exits with 2 if a policy has errors. With --calls,
+    /// exits with 3 if NEW allows a call that OLD denies, or else with 4 if a call is unreadable or
+    /// there are none.
+    #[command(after_help = "Example:\n  \
+        tollbook policy diff refunds.json draft.json --calls calls.jsonl")]
     Diff(diff::Diff),
-    /// Lay policy files out in the one way; needs no node
+    /// Format policy files (offline)
+    ///
+    /// Only whitespace and the order of fields change, so the digest stays the same. A file with
+    /// errors is left unchanged, and the command exits with 3.
+    #[command(after_help = "Examples:\n  \
+        tollbook policy fmt policies/*.json\n  \
+        tollbook policy fmt --check policies/*.json")]
     Fmt(fmt::Fmt),
-    /// Print the JSON Schema of policies, for editors; needs no node
+    /// Print the JSON Schema of policies, for editors (offline)
+    ///
+    /// Refer to it in a policy's `$schema` field. `policy check` also finds errors that the schema
+    /// cannot, such as invalid patterns.
+    #[command(after_help = "Example:\n  tollbook policy schema > policy.schema.json")]
     Schema(schema::PolicySchemaArgs),
 }
 
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  tollbook policy check refunds.json && \
-                        tollbook policy apply refunds refunds.json")]
 pub(super) struct Apply {
-    /// What grants name it by
+    /// Policy name, which grants refer to
     name: String,
-    /// The policy, JSON
+    /// Policy file, in JSON
     file: PathBuf,
     #[command(flatten)]
     node: NodeArgs,
@@ -82,7 +128,7 @@ pub(super) struct PolicyListArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct PolicyShowArgs {
-    /// Its name
+    /// Policy name
     name: String,
     #[command(flatten)]
     node: NodeArgs,
@@ -250,7 +296,10 @@ fn read_text(path: &Path) -> Result<String, Failure> {
     let bytes = read_bytes(path)?;
     String::from_utf8(bytes).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
-        let source = io::Error::new(io::ErrorKind::InvalidData, format!("no UTF-8 at byte {at}"));
+        let source = io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("invalid UTF-8 at byte {at}"),
+        );
         Failure::File {
             path: path.to_owned(),
             source,

@@ -17,24 +17,22 @@ use tollbook_state::limits::NAME_BYTES;
 use super::run::{failure, of_node, runtime};
 use super::{Exit, Failure, note, out, warn};
 
-/// Go on with one node, when a majority of the cluster is lost for good. The node must be stopped.
+/// Recover a cluster from one surviving node after permanent loss of quorum
 ///
-/// The others are removed, and their ids never given again. What only they had is lost; one that
-/// was thought lost and still runs would be a second cluster with the same keys, so make sure. It
-/// is recorded, and done when the cluster's name is typed.
+/// Stop the node first. All other nodes are removed, and data that only they had is lost. Make sure
+/// that none of them still runs: it would form a second cluster with the same keys. You confirm by
+/// typing the cluster's log ID. The recovery is recorded in the audit log.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook recover --from-survivor --dir gate-2 --reason 'fire in \
-                  hall 1'\n  tollbook serve --dir gate-2"
-)]
+#[command(after_help = "Example:\n  \
+    tollbook recover --from-survivor --dir /var/lib/tollbook --reason 'fire in hall 1'")]
 pub(super) struct Recover {
-    /// Says that the others are lost
+    /// Confirm that the other nodes are lost
     #[arg(long, required = true)]
     from_survivor: bool,
-    /// Directory of the node to go on with
-    #[arg(long, value_name = "D", env = "TOLLBOOK_DIR")]
+    /// Data directory of the surviving node
+    #[arg(long, value_name = "DIR", env = "TOLLBOOK_DIR")]
     dir: PathBuf,
-    /// For the book: what happened, in a line
+    /// Reason to record in the audit log: one line of at most 128 bytes
     #[arg(long, value_name = "TEXT", default_value = "the other nodes are lost")]
     reason: String,
 }
@@ -56,16 +54,16 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
     note(&format!("cluster   {origin}"));
     // A young node has not written its state down yet: all that it knows is in the log.
     note(&match survivor.records {
-        0 => "goes on   from what its log holds".to_owned(),
+        0 => "resumes   from its Raft log".to_owned(),
         records => format!(
-            "goes on   from {records} records, the newest of {}, and what the log holds beyond",
+            "resumes   from {records} records (newest: {}) and any later entries in its Raft log",
             time(survivor.last)
         ),
     });
     for (node, name) in &survivor.others {
         note(&format!("removed   node {node} ({name})"));
     }
-    note("type the cluster's name to go on with this node alone:");
+    note("to continue with this node alone, type the cluster's name as shown above:");
     let mut typed = String::new();
     let read = io::stdin().read_line(&mut typed);
     read.map_err(|error| failure("TB-RECOVER", Exit::Failed, error))?;
@@ -73,7 +71,7 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
         return Err(Failure::Argument {
             name: "the cluster's name",
             found: typed.trim().to_owned(),
-            wanted: "the name above, to say that it is meant; nothing was changed",
+            wanted: "the name shown above, as confirmation; nothing was changed",
         });
     }
     survivor.go_on(&engine).map_err(of_start)?;
@@ -96,9 +94,12 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
         }
     }
     let shown = recover.dir.display();
-    out::line(&format!("node {} is the cluster", config.node.id))?;
+    out::line(&format!(
+        "node {} is now the cluster's only node",
+        config.node.id
+    ))?;
     note(&format!(
-        "start it with `tollbook serve --dir {shown}`, let others join, and give the auditor its \
+        "start it with `tollbook serve --dir {shown}`, join new nodes, and give your auditor the \
          new trust.policy"
     ));
     Ok(Exit::Done)

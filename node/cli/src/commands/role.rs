@@ -9,45 +9,56 @@ use super::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Admins {
-    /// Give a person a role; the token is printed once
-    #[command(after_help = "Example:\n  tollbook admin add alice --role approver")]
+    /// Assign a role to a user and print their token, which is shown only once
+    #[command(after_help = "Example:\n  \
+        tollbook role add ben@example.com --role approver > ben.token")]
     Add {
-        /// Who, by the name that they have as owner of grants
+        /// User name, as in the --owner of the user's grants
+        #[arg(value_name = "USER")]
         person: String,
-        /// Each role includes those before it
+        /// `monitor` reads metrics and status; `reader` also reads the audit log and settings;
+        /// `approver` also approves requests; `administrator` can do everything
         #[arg(long, value_parser = one_of(StaffRole::ALL, StaffRole::name))]
         role: StaffRole,
-        /// When the role ends, as `30d` or `2027-01-31T00:00:00Z` [default: 90d]
+        /// Lifetime, such as `30d`, or expiry date, such as `2027-01-31` [default: 90d]
         #[arg(long, value_name = "TIME")]
         expires: Option<String>,
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// List the people who have a role
+    /// List users who have a role
+    #[command(after_help = "Example:\n  tollbook role list")]
+    #[command(alias = "ls")]
     List {
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Give a person another token; the one before ends at once
+    /// Issue a new token for a user; the previous token stops working immediately
+    #[command(after_help = "Example:\n  tollbook role rotate ben@example.com > ben.token")]
     Rotate {
-        /// Who
+        /// User name
+        #[arg(value_name = "USER")]
         person: String,
-        /// Another end of the role [default: as it is; 90d if it has expired]
+        /// New lifetime or expiry date [default: unchanged, or 90d if the role has expired]
         #[arg(long, value_name = "TIME")]
         expires: Option<String>,
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// End a person's role, at every node
+    /// Remove a user's role on all nodes
+    #[command(after_help = "Example:\n  tollbook role remove ben@example.com")]
     Remove {
-        /// Who
+        /// User name
+        #[arg(value_name = "USER")]
         person: String,
         #[command(flatten)]
         node: NodeArgs,
     },
 }
 
-const HEADS: [&str; 3] = ["person", "role", "expires"];
+const HEADS: [&str; 3] = ["user", "role", "expires"];
+/// Keys of the `key  value` lines, which scripts may read.
+const KEYS: [&str; 3] = ["person", "role", "expires"];
 
 pub(super) fn run(command: Admins, output: Output) -> Result<Exit, Failure> {
     match command {
@@ -101,9 +112,12 @@ fn issued(holder: &RoleHolder, output: Output) -> Result<(), Failure> {
         Output::Table => out::line(holder.token.as_deref().unwrap_or_default())?,
         Output::Json | Output::Jsonl => out::json(holder)?,
     }
-    for (name, value) in HEADS.into_iter().zip(cells(holder)) {
+    for (name, value) in KEYS.into_iter().zip(cells(holder)) {
         note(&format!("{name:8} {value}"));
     }
-    note("the token is shown only now; its holder keeps it in a file, for `--token-file`");
+    note(
+        "the token is shown only once; the user saves it in a file and passes it with \
+         `--token-file`",
+    );
     Ok(())
 }

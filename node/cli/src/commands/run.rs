@@ -16,42 +16,54 @@ use crate::dev::{self, DevError};
 use crate::dev_gateway::TrialError;
 use crate::serve::{self, ServeError};
 
-/// Serves until SIGTERM or SIGINT, then stops in good order.
+/// Run a node
+///
+/// Prints `ready data=… admin=… peer=…` on stderr once it is serving. Shuts down gracefully on
+/// SIGTERM or SIGINT.
 #[derive(Args, Debug)]
-#[command(after_help = "When it serves, one line on stderr says where: `ready data=… admin=…`")]
+#[command(after_help = "Examples:\n  \
+    tollbook serve --dir /var/lib/tollbook\n  \
+    tollbook serve --dir /var/lib/tollbook --config /etc/tollbook/tollbook.toml --init")]
 pub(super) struct ServeArgs {
-    /// The node's directory
-    #[arg(long, value_name = "D", env = "TOLLBOOK_DIR")]
+    /// Data directory of the node
+    #[arg(long, value_name = "DIR", env = "TOLLBOOK_DIR")]
     dir: PathBuf,
-    /// A configuration file that overrides the one in the data directory
+    /// Configuration file that overrides the one in the data directory
     #[arg(long, value_name = "FILE", env = "TOLLBOOK_CONFIG")]
     config: Option<PathBuf>,
-    /// Create the data directory if it is empty, alone or in the cluster of `[bootstrap]`
+    /// Create the data directory if it is missing or empty, as a single node or as part of the
+    /// cluster in `[bootstrap]`
     #[arg(long)]
     init: bool,
-    /// Go on though this machine's clock is far from the log's; recorded
+    /// Start even if the system clock is more than 90 days ahead of the audit log; this is recorded
     #[arg(long)]
     accept_clock: bool,
-    /// Append number, first record and hash of each frame to this file or FIFO as it is applied
+    /// Append each audit frame's number, first record and hash to this file or FIFO, for external
+    /// comparison
     #[arg(long, value_name = "FILE")]
     frames_to: Option<PathBuf>,
 }
 
-/// One node before the built-in sample MCP server, with a policy and a grant, ready to be tried.
+/// Run a development gateway with a sample server, policy and grant
+///
+/// Prints the configuration to paste into an MCP client. Not for production.
 #[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  tollbook dev\n  tollbook dev --dir ./sandbox --port 7300")]
 pub(super) struct Dev {
-    /// Keep the node here; without it, a temporary directory that is removed at the end
-    #[arg(long, value_name = "D")]
+    /// Data directory, to reuse the same ports and token at the next start [default: a temporary
+    /// directory]
+    #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Port of the data plane; 0 is any free one
-    #[arg(long, value_name = "N", default_value_t = 0)]
+    /// Port for MCP clients; 0 picks a free port
+    #[arg(long, value_name = "PORT", default_value_t = 0)]
     port: u16,
 }
 
-/// An agent's calls through a gate, each with its verdict; then the book is verified.
+/// Watch a scripted demo of policy decisions and audit log verification
 #[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  tollbook demo\n  tollbook demo --nodes 3")]
 pub(super) struct Demo {
-    /// How many nodes: 1, or 3 as processes of their own
+    /// Number of nodes: 1, or 3 to show a failover
     #[arg(long, value_name = "N", default_value_t = 1)]
     nodes: u32,
 }

@@ -11,17 +11,20 @@ use super::{Exit, Failure, NodeArgs, Output, note, out};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SealCommand {
-    /// Whether this node opens the credentials, and by which keys
+    /// Show whether this node can decrypt stored credentials, and which keys are in use
+    #[command(after_help = "Example:\n  tollbook seal status")]
     Status(OfNode),
-    /// Seal all credentials by another key, while everybody goes on working
+    /// Re-encrypt all credentials with a new data key, in the background
+    #[command(after_help = "Examples:\n  tollbook seal rotate\n  tollbook seal rotate --leaked")]
     Rotate(SealRotateArgs),
-    /// Print the key for emergencies, once; keep it on paper, away from the nodes
+    /// Print the recovery key, which is shown only once; store it offline
+    #[command(after_help = "Example:\n  tollbook seal recovery-key")]
     RecoveryKey(OfNode),
 }
 
 #[derive(Args, Debug)]
 pub(super) struct SealRotateArgs {
-    /// Somebody else may have the keys: replace the sealing key and the recovery key, too
+    /// Also replace the key-encryption key and the recovery key, if they may be compromised
     #[arg(long)]
     leaked: bool,
     #[command(flatten)]
@@ -44,8 +47,8 @@ pub(super) fn run(seal: SealCommand, output: Output) -> Result<Exit, Failure> {
             show(&status, output)?;
             if leaked {
                 note(
-                    "print the new recovery key with `tollbook seal recovery-key`; backups and \
-                     logs of before open with the old keys: replace the credentials, too",
+                    "print the new recovery key with `tollbook seal recovery-key`; the old keys \
+                     still decrypt earlier backups and Raft logs, so replace the credentials too",
                 );
             }
         }
@@ -59,7 +62,7 @@ pub(super) fn run(seal: SealCommand, output: Output) -> Result<Exit, Failure> {
             }
             // It was printed: from here on it is shown to nobody.
             let _status: SealStatus = client.delete(&path)?;
-            note("the recovery key is shown this once; it opens all credentials of a backup");
+            note("the recovery key is shown only once; it decrypts all credentials in a backup");
         }
     }
     Ok(Exit::Done)

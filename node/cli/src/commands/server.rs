@@ -19,36 +19,57 @@ mod tools;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ServerCommand {
-    /// Put a gate in front of an MCP server
+    /// Add an upstream MCP server, over HTTP or stdio
+    #[command(after_help = "Examples:\n  \
+        tollbook server add github --url https://mcp.example/mcp \
+        --header 'Authorization: stored:github'\n  \
+        tollbook server add files --stdio --write /srv/docs -- mcp-files /srv/docs")]
     Add(Add),
-    /// Change where a server is, or how it is reached; its grants and endpoint stay
+    /// Change a server's settings; its grants and endpoint stay the same
+    ///
+    /// A repeatable flag replaces the whole existing list. Settings that you do not name are
+    /// unchanged.
+    #[command(after_help = "Examples:\n  \
+        tollbook server set github --url https://new.example/mcp\n  \
+        tollbook server set github --without header")]
     Set(set::ServerSetArgs),
-    /// List all servers
+    /// List servers
+    #[command(after_help = "Example:\n  tollbook server list")]
+    #[command(alias = "ls")]
     List(ServerListArgs),
-    /// Show one server
+    /// Show a server and its endpoint
+    #[command(after_help = "Example:\n  tollbook server show github")]
+    #[command(alias = "get")]
     Show(ServerNameArgs),
-    /// List a server's tools, and which of them wait for a person
+    /// List a server's pinned and quarantined tools, and the hash of that list
+    #[command(after_help = "Example:\n  tollbook server tools github --diff")]
     Tools(tools::ListTools),
-    /// Accept new and changed tools as they were shown
+    /// Accept new and changed tools after reviewing them
+    #[command(after_help = "Example:\n  \
+        tollbook server accept github --hash \"$HASH\" --tool create_issue")]
     Accept(tools::AcceptTools),
-    /// Remove a server that no live grant points at
+    /// Remove a server that no active grant uses
+    #[command(after_help = "Example:\n  tollbook server remove github")]
     Remove(ServerNameArgs),
-    /// Sign the gate in at a server that wants OAuth
+    /// Authorize the gateway at a server that requires OAuth
+    ///
+    /// Opens the browser in `BROWSER`, or the desktop's default. Without --client-id or
+    /// --client-document, the gateway registers itself with the issuer.
+    #[command(after_help = "Examples:\n  \
+        tollbook server connect-oauth notion\n  \
+        tollbook server connect-oauth github --each-owner --client-id \"$ID\" \
+        --client-secret file:secret")]
     ConnectOauth(oauth::ConnectOAuth),
-    /// Delete its tokens for a server, and revoke them at their issuer
+    /// Delete a server's OAuth tokens and revoke them at the issuer
+    #[command(after_help = "Example:\n  tollbook server disconnect-oauth notion")]
     DisconnectOauth(ServerNameArgs),
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Examples:\n  tollbook server add github --url https://mcp.example/mcp \\\n    \
-                        --header 'Authorization: file:/etc/tollbook/github.header'\n  \
-                  tollbook server add files --stdio --write /srv/docs -- mcp-files /srv/docs"
-)]
 pub(super) struct Add {
-    /// What to call it
+    /// Name of the new server
     name: String,
-    /// Where it is; `https`, or `http` on a network that you trust
+    /// Server URL; use `http` only on a trusted network
     #[arg(
         long,
         value_name = "URL",
@@ -56,40 +77,42 @@ pub(super) struct Add {
         conflicts_with = "stdio"
     )]
     url: Option<String>,
-    /// A header for every request, its value by reference; may be repeated
+    /// Header to add to every request, with a reference to its value; repeatable
     #[arg(
         long = "header",
         value_name = "NAME: stored:NAME|file:PATH|env:VAR",
         value_parser = header
     )]
     headers: Vec<HeaderReference>,
-    /// A header of the clients' that the server gets too; may be repeated
+    /// Client header to forward; `Authorization`, cookies, connection and MCP headers cannot be
+    /// named; repeatable
     #[arg(long = "pass-header", value_name = "NAME", conflicts_with = "stdio")]
     pass_headers: Vec<String>,
-    /// How it takes messages
+    /// HTTP transport
     #[arg(long, value_enum, default_value_t, conflicts_with = "stdio")]
     transport: Transport,
-    /// A network that its address must be in, as `10.0.0.0/8`; may be repeated
+    /// Network that the server's address must be in, such as `10.0.0.0/8`; repeatable
     #[arg(long = "network", value_name = "CIDR", conflicts_with = "stdio")]
     networks: Vec<String>,
-    /// PEM file of the private CA that issued its certificate; no other CA is trusted for it
-    #[arg(long, value_name = "F", conflicts_with = "stdio")]
+    /// PEM file of the private CA that issued the server's certificate; no other CA is then trusted
+    #[arg(long, value_name = "FILE", conflicts_with = "stdio")]
     server_ca_file: Option<PathBuf>,
-    /// A changed tool is held, kept if only its texts changed, or only noted [default: hold]
+    /// How to treat a changed tool: `hold` quarantines it, `text` serves the pinned text if only
+    /// texts changed, `note` records and accepts the change [default: hold]
     #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
     on_change: Option<OnChange>,
-    /// The server is a program that each node runs and speaks with over its stdin and stdout
+    /// Run the command after `--` as a stdio server on each node
     #[arg(long, requires = "command")]
     stdio: bool,
-    /// A variable for the program, its value by reference; may be repeated
+    /// Environment variable for the stdio server, with a reference to its value; repeatable
     #[arg(long = "env", value_name = "NAME: file:PATH|env:VAR", value_parser = header)]
     #[arg(requires = "stdio")]
     environment: Vec<HeaderReference>,
-    /// A folder that the program may write to, beside its own; may be repeated
+    /// Additional directory that the stdio server may write to; repeatable
     #[arg(long = "write", value_name = "DIR", requires = "stdio")]
     writes: Vec<String>,
-    /// The program and its arguments; no shell reads them
-    #[arg(last = true, value_name = "CMD ARG", requires = "stdio")]
+    /// Command and arguments of the stdio server; no shell is used
+    #[arg(last = true, value_name = "COMMAND", requires = "stdio")]
     command: Vec<String>,
     #[command(flatten)]
     node: NodeArgs,
@@ -103,7 +126,7 @@ pub(super) struct ServerListArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct ServerNameArgs {
-    /// Its name or id
+    /// Server name or ID
     name: String,
     #[command(flatten)]
     node: NodeArgs,
@@ -275,7 +298,8 @@ fn removed(server: &api::Server, output: Output) -> Result<(), Failure> {
 /// Splits `Name: reference`. Whether both are good the node says, which is to use them.
 fn header(text: &str) -> Result<HeaderReference, &'static str> {
     let (name, from) = text.split_once(':').ok_or(
-        "give `Name: file:PATH` or `Name: env:VAR`; a secret itself stays out of the command line",
+        "expected `Name: stored:NAME`, `Name: file:PATH` or `Name: env:VAR`; never put the secret \
+         itself on the command line",
     )?;
     Ok(HeaderReference {
         name: name.trim().to_owned(),

@@ -20,37 +20,47 @@ use super::{Exit, Failure, NodeArgs, Output, out};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SignIns {
-    /// Put the provider and the rules in force; access tokens of before end
+    /// Apply the identity provider settings and SSO rules; existing access tokens become invalid
+    #[command(after_help = "Example:\n  tollbook sso apply sso.json")]
     Apply {
-        /// The document, in JSON
+        /// SSO rules file, in JSON
         file: PathBuf,
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Print the document that is in force
+    /// Print the active SSO rules
+    #[command(after_help = "Example:\n  tollbook sso show")]
+    #[command(alias = "get")]
     Show(NodeArgs),
-    /// Say what a document would give a person; needs no node, and exits with 3 if it is nothing
+    /// Show what access a rules file would give a user (offline)
+    ///
+    /// Exits with 3 if the user would get no access.
+    #[command(after_help = "Example:\n  \
+        tollbook sso test sso.json --owner anna@example.com --group engineering")]
     Test {
-        /// The document, in JSON
+        /// SSO rules file, in JSON
         file: PathBuf,
-        /// The person
-        #[arg(long, value_name = "PERSON")]
+        /// User to test
+        #[arg(long, value_name = "USER")]
         owner: String,
-        /// A group that the person is in; may be repeated
-        #[arg(long = "group", value_name = "G")]
+        /// Group that the user belongs to; repeatable
+        #[arg(long = "group", value_name = "GROUP")]
         groups: Vec<String>,
     },
-    /// List who is signed in, with which client
+    /// List active sign-ins and their clients
+    #[command(after_help = "Example:\n  tollbook sso list --owner anna@example.com")]
+    #[command(alias = "ls")]
     List {
-        /// Of this person only
-        #[arg(long, value_name = "PERSON")]
+        /// List only this user's sign-ins
+        #[arg(long, value_name = "USER")]
         owner: Option<String>,
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// End one sign-in; the person may sign in again
+    /// End one sign-in; the user can sign in again
+    #[command(after_help = "Example:\n  tollbook sso end \"$ID\"")]
     End {
-        /// Its id
+        /// Sign-in ID, from `sso list`
         id: String,
         #[command(flatten)]
         node: NodeArgs,
@@ -96,7 +106,7 @@ pub(super) fn run(command: SignIns, output: Output) -> Result<Exit, Failure> {
                 Bytes::new(),
             )?;
             if let Some(owner) = owner.filter(|_| all.is_empty()) {
-                out::note(&format!("no sign-in belongs to `{owner}`"));
+                out::note(&format!("`{owner}` has no active sign-in"));
             }
             let heads = ["id", "owner", "server", "client", "refreshed"];
             out::list(output, &all, &heads, |one| {
@@ -158,7 +168,7 @@ fn read(path: &Path) -> Result<String, Failure> {
             .read_to_end(&mut bytes)?
             > OAUTH_TEXT_BYTES
         {
-            return Err(io::Error::other("it has more than 1 MiB"));
+            return Err(io::Error::other("it is larger than 1 MiB"));
         }
         String::from_utf8(text_files::plain(&bytes).into_owned())
             .map_err(|_| io::Error::other("it is not UTF-8; save it as UTF-8"))

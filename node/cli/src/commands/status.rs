@@ -8,12 +8,11 @@ use tollbook_gate::units::approximate_size;
 use super::{Exit, Failure, NodeArgs, Output, cluster, doctor, out};
 use crate::text::shown;
 
-/// Show the health of the node and its cluster on one screen
+/// Show the health of a node and its cluster
+///
+/// Exits with 0 if healthy, 3 if degraded, and 1 if the node does not respond.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Exits with 0 if healthy, 3 if degraded, and 1 if the node does not answer.\n\n\
-                        Example:\n  tollbook status --dir /var/lib/tollbook"
-)]
+#[command(after_help = "Example:\n  tollbook status --dir /var/lib/tollbook")]
 pub(super) struct StatusArgs {
     #[command(flatten)]
     node: NodeArgs,

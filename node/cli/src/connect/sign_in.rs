@@ -26,7 +26,7 @@ use crate::browser::{self, BrowserError, Callback};
 pub(crate) enum SignInError {
     #[error(transparent)]
     Browser(#[from] BrowserError),
-    #[error("the tokens cannot be kept in `~/.tollbook`")]
+    #[error("cannot store the tokens in `~/.tollbook`")]
     Folder(#[from] io::Error),
     #[error(transparent)]
     Gate(#[from] OAuthError),
@@ -118,7 +118,9 @@ impl SignInClient {
         .await?;
         let attempt = Attempt::draw();
         let address = client.address(&attempt)?;
-        (self.tell)(&format!("sign in with a browser at:\n{address}"));
+        (self.tell)(&format!(
+            "open this URL in a browser to sign in:\n{address}"
+        ));
         browser::open(&address);
         let answer = Parameters::parse(callback.answer(&attempt.state).await?.as_bytes());
         let answer = answer.expect("the callback has read it so");

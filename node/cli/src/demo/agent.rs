@@ -21,7 +21,7 @@ pub struct Agent {
 
 /// Why a call had no answer.
 #[derive(Debug, thiserror::Error)]
-#[error("the demo's agent got no answer")]
+#[error("the demo's agent got no response")]
 pub struct AgentError(#[source] Box<dyn std::error::Error + Send + Sync>);
 
 impl Agent {

@@ -52,10 +52,10 @@ pub(super) async fn run(show: Printer<'_>) -> Result<(), DemoError> {
         tasks: TaskTracker::new(),
     };
     let sample = Sample::start(TcpListener::bind("127.0.0.1:0").await?, &tool.tasks)?;
-    show("Three processes, one cluster, before the built-in sample MCP server.\n");
+    show("Starting a three-node cluster in front of the built-in sample MCP server.\n");
     let mut nodes = tool.three(show).await?;
     let granted = tool.grant(&first(&nodes)?.dir, &sample, show).await?;
-    show("\nOne grant, called at each node:");
+    show("\nThe same grant works on every node:");
     for node in &nodes {
         call(node, &granted, show).await?;
     }
@@ -65,18 +65,20 @@ pub(super) async fn run(show: Printer<'_>) -> Result<(), DemoError> {
     let at = nodes
         .iter()
         .position(|node| node.name == leader)
-        .ok_or(DemoError::Verdict("a leader that is no node"))?;
+        .ok_or(DemoError::Verdict("unknown leader"))?;
     let mut killed = nodes.remove(at);
     killed.child.kill().await?;
     for node in &nodes {
         call(node, &granted, show).await?;
     }
     let took = begin.elapsed().as_millis();
-    show(&format!("  both others answer {took} ms after the kill"));
+    show(&format!(
+        "  both remaining nodes responded within {took} ms of the kill"
+    ));
     let at = first(&nodes)?;
     tool.say(&["grant", "revoke", "agent"], &at.dir, show)
         .await?;
-    show("The grant is revoked there; every node refuses it:");
+    show("The grant is revoked and the killed node restarts. Every node rejects the token:");
     nodes.push(tool.serve(&killed.name, &killed.dir).await?);
     for node in &nodes {
         call(node, &granted, show).await?;
@@ -200,7 +202,7 @@ impl DemoProgram {
                 _ => tokio::time::sleep(Duration::from_millis(100)).await,
             }
         };
-        show("\nThe newest checkpoint, the same bytes on all three disks:");
+        show("\nThe newest signed checkpoint is identical on all three nodes:");
         note.lines().for_each(|line| show(&format!("  {line}")));
         let dirs: Vec<_> = nodes
             .iter()
@@ -209,7 +211,7 @@ impl DemoProgram {
         for mut node in nodes {
             stop(&mut node).await?;
         }
-        show("\nEach node's book, verified offline:");
+        show("\nVerifying each node's audit log offline:");
         for (name, dir) in &dirs {
             let report = verify(dir, &VerifyOptions::default());
             let verdict = report.verdict.name();
@@ -253,7 +255,7 @@ impl DemoProgram {
             }
             Err(std::io::Error::other(format!("{name} did not start")))
         });
-        let late = |_| std::io::Error::other(format!("{name} does not serve in time"));
+        let late = |_| std::io::Error::other(format!("{name} was not ready in time"));
         let ready = ready.await.map_err(late)??;
         // What it says from here on is read and dropped, so that it never waits for a reader.
         self.tasks

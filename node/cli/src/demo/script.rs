@@ -25,7 +25,7 @@ pub(super) const ACTS: &[DemoStory] = &[
         ],
     },
     DemoStory {
-        title: "An injected agent posts the customer list to a paste site",
+        title: "A prompt-injected agent posts the customer list to a paste site",
         policy: "http-egress",
         text: include_str!("../../../../deploy/policies/http-egress.json"),
         calls: &[
@@ -64,7 +64,8 @@ pub(super) const ACTS: &[DemoStory] = &[
         ],
     },
     DemoStory {
-        title: "A cluster agent: production, five deletions an hour, a tool that is not there",
+        title: "A Kubernetes agent: no production access, five deletions per hour, and a hidden \
+                tool",
         policy: "kubernetes-namespaces",
         text: include_str!("../../../../deploy/policies/kubernetes-namespaces.json"),
         calls: &[
@@ -82,7 +83,7 @@ pub(super) const ACTS: &[DemoStory] = &[
         ],
     },
     DemoStory {
-        title: "An issue tracker, one organisation only",
+        title: "An issue tracker that is limited to one organisation",
         policy: "github-issues",
         text: include_str!("../../../../deploy/policies/github-issues.json"),
         calls: &[

@@ -22,7 +22,7 @@ const DRAWS: usize = 1_000;
 const BEYOND_MIN: f64 = 10.0;
 /// How the intervals are made, in the words of whoever reads them.
 pub(crate) const METHOD: &str =
-    "95 % intervals by a bootstrap over parts of the time (up to 20 of each run)";
+    "95 % confidence intervals from a block bootstrap (up to 20 time slices per run)";
 
 /// Two runs beside each other.
 #[derive(Clone, Debug, Serialize)]

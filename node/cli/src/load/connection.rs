@@ -45,7 +45,7 @@ pub(crate) enum ConnectionReuse {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoPlace {
     /// The host's name.
-    #[error("the address of its host cannot be found")]
+    #[error("cannot resolve the host name")]
     Name(#[source] io::Error),
     /// The URL.
     #[error(transparent)]

@@ -79,16 +79,16 @@ impl CallFault {
 impl fmt::Display for CallFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self {
-            Self::AsksBack => "the tool asked something back",
+            Self::AsksBack => "the tool asked for more input",
             Self::Broken => "the connection broke before the answer",
             Self::Error => "answered with an error",
             Self::Late => "no answer in time",
-            Self::NoConnection => "no connection was taken",
+            Self::NoConnection => "could not connect",
             Self::OtherId => "answered another request",
             Self::Status(status) => return write!(f, "answered with HTTP status {status}"),
             Self::ToolError => "the tool answered with an error",
             Self::TooLarge => "the answer was too large",
-            Self::Unreadable => "the answer is no MCP message",
+            Self::Unreadable => "the response is not an MCP message",
             Self::Unsent => "never sent: all connections were busy for too long",
         };
         f.write_str(text)

@@ -27,7 +27,7 @@ pub(crate) fn of_run(report: &LoadReport, comparison: Option<&Comparison>) -> St
         .collect();
     let begun = report.begun.get(..16).unwrap_or(&report.begun);
     let how = format!(
-        "{}; begun {} UTC",
+        "{}; started {} UTC",
         show::setup(report),
         begun.replace('T', " ")
     );
@@ -58,7 +58,7 @@ pub(crate) fn of_two(
             measured: other,
         },
     ];
-    let mut out = head(&subjects, "two runs beside each other");
+    let mut out = head(&subjects, "comparison of two runs");
     body(&subjects, Some(comparison), warnings, &mut out);
     out + "</body>\n</html>\n"
 }
@@ -180,7 +180,7 @@ fn over_time(subjects: &[PageSubject<'_>]) -> String {
         slices.map(point).collect()
     };
     svg(
-        "Time of a call, by when it was due",
+        "Latency over time",
         Across::Time,
         &curves(subjects, points),
         &[],
@@ -195,7 +195,7 @@ fn over_rate(subjects: &[PageSubject<'_>], rates: &[Vec<(f64, Figures)>]) -> Str
             .collect()
     };
     svg(
-        "Time of a call, by how many are due a second",
+        "Latency by request rate",
         Across::Rate,
         &curves(subjects, points),
         &[],
@@ -205,13 +205,17 @@ fn over_rate(subjects: &[PageSubject<'_>], rates: &[Vec<(f64, Figures)>]) -> Str
 fn differences(subjects: &[PageSubject<'_>], comparison: &Comparison, out: &mut String) {
     let name = |at: usize| escaped(subjects.get(at).map_or("", |subject| subject.name));
     *out += &format!(
-        "<h2>The difference</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th></th>\
+        "<h2>Comparison</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th></th>\
          <th class=\"n\">{}</th><th class=\"n\">{}</th><th>difference</th></tr></thead>\n<tbody>\n",
         name(0),
         name(1)
     );
     for figure in &comparison.figures {
-        let unit = if figure.unit == "ms" { "" } else { " a second" };
+        let unit = if figure.unit == "ms" {
+            ""
+        } else {
+            " per second"
+        };
         let class = match figure.verdict {
             Significance::Higher | Significance::Lower => "",
             Significance::Chance | Significance::TooFew => " class=\"soft\"",
@@ -235,13 +239,14 @@ fn differences(subjects: &[PageSubject<'_>], comparison: &Comparison, out: &mut 
 fn figures(subject: &PageSubject<'_>, rates: &[(f64, Figures)], out: &mut String) {
     let name = match subject.name {
         "" => "Figures".to_owned(),
-        name => format!("Figures: {}", escaped(name)),
+        name => format!("Results: {}", escaped(name)),
     };
     *out += &format!(
-        "<h2>{name}</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th>due a second</th>\
-         <th class=\"n\">calls</th><th class=\"n\">failed</th><th class=\"n\">answers a second</th>\
-         <th class=\"n\">p50</th><th class=\"n\">p90</th><th class=\"n\">p99</th>\
-         <th class=\"n\">p99.9</th><th class=\"n\">longest</th></tr></thead>\n<tbody>\n"
+        "<h2>{name}</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th>calls due per \
+         second</th><th class=\"n\">calls</th><th class=\"n\">failed</th><th class=\"n\">responses \
+         per second</th><th class=\"n\">p50</th><th class=\"n\">p90</th><th \
+         class=\"n\">p99</th><th class=\"n\">p99.9</th><th \
+         class=\"n\">longest</th></tr></thead>\n<tbody>\n"
     );
     let several = rates.iter().filter(|_| rates.len() > 1);
     let several = several.map(|(rate, figures)| (show::digits(*rate), figures));
@@ -260,8 +265,8 @@ fn faults(subjects: &[PageSubject<'_>], out: &mut String) {
     {
         return;
     }
-    *out += "<h2>What went wrong</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th>what</th>\
-             <th>the server said first</th><th class=\"n\">calls</th></tr></thead>\n<tbody>\n";
+    *out += "<h2>Failures</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th>failure</th>\
+             <th>first server message</th><th class=\"n\">calls</th></tr></thead>\n<tbody>\n";
     for PageSubject { name, measured } in subjects {
         for seen in &measured.faults {
             *out += &format!(

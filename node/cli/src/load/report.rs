@@ -137,10 +137,10 @@ pub(crate) struct Figures {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoReport {
     /// It is something else.
-    #[error("it holds no report of `tollbook load`; give a file that `--report` has written")]
+    #[error("it is not a `tollbook load` report; pass a file that `--report` wrote")]
     Other(#[source] Option<serde_json::Error>),
     /// A form of another version.
-    #[error("its form is `{form}`, and this program reads `{FORM}`; use a newer one")]
+    #[error("its format is `{form}`, but this version reads `{FORM}`; upgrade tollbook")]
     Newer {
         /// As it calls itself.
         form: String,
@@ -198,15 +198,15 @@ impl LoadReport {
         // A delay that hides in the answers' own times changes nothing that anybody reads.
         if behind_p99_ms > BEHIND_MS && behind_p99_ms > p50 / 10.0 {
             warnings.push(format!(
-                "the generator fell behind its own schedule: 1 of 100 calls was over \
-                 {behind_p99_ms:.1} ms late before it was sent, which is in the figures; give it \
-                 more `--threads`, or a machine of its own"
+                "the load generator fell behind its schedule: 1 % of calls were sent more than \
+                 {behind_p99_ms:.1} ms late, which inflates the latencies; use more `--threads` or \
+                 a dedicated machine"
             ));
         }
         if busy > BUSY {
             warnings.push(format!(
-                "the generator was busy for {:.0} % of the time, so the figures may be its own \
-                 limit; give it more `--threads`, or a machine of its own",
+                "the load generator was busy {:.0} % of the time, so it may be the bottleneck; use \
+                 more `--threads` or a dedicated machine",
                 busy * 100.0
             ));
         }

@@ -199,7 +199,7 @@ impl Hand {
 
     /// Which part of its time it was busy.
     pub(super) fn busy(self) -> io::Result<f64> {
-        let panicked = |_| io::Error::other("a thread that makes calls ended early");
+        let panicked = |_| io::Error::other("a load generator thread exited early");
         self.thread.join().map_err(panicked)?
     }
 }

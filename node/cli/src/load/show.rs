@@ -72,13 +72,17 @@ pub(crate) fn setup(report: &LoadReport) -> String {
 
 fn how(setup: &Setup) -> Vec<String> {
     let pace = match (setup.pace.as_str(), setup.rate) {
-        ("steady", Some((from, _))) => format!("{} calls a second", digits(from)),
+        ("steady", Some((from, _))) => format!("{} calls per second", digits(from)),
         ("steps", Some((from, to))) => {
-            format!("{} to {} calls a second in steps", digits(from), digits(to))
+            format!(
+                "{} to {} calls per second in steps",
+                digits(from),
+                digits(to)
+            )
         }
-        (_, Some((from, to))) => format!("{} to {} calls a second", digits(from), digits(to)),
+        (_, Some((from, to))) => format!("{} to {} calls per second", digits(from), digits(to)),
         (_, None) => format!(
-            "{} connections, each with one call after another",
+            "{} connections, each sending calls back to back",
             setup.connections
         ),
     };
@@ -87,7 +91,7 @@ fn how(setup: &Setup) -> Vec<String> {
         parts.push("a new connection for each call".to_owned());
     }
     if setup.accept_errors {
-        parts.push("errors count as answers".to_owned());
+        parts.push("errors count as successes".to_owned());
     }
     parts
 }
@@ -112,10 +116,10 @@ pub(crate) fn verdict(measured: &Measured) -> String {
         return "no call was made".to_owned();
     }
     if total.failed() == 0 {
-        return format!("all {calls} calls were answered as they should be");
+        return format!("all {calls} calls succeeded");
     }
     let parts = [
-        (total.wrong, "answered wrongly"),
+        (total.wrong, "failed"),
         (total.lost, "lost"),
         (total.unsent, "never sent"),
     ];
@@ -123,10 +127,7 @@ pub(crate) fn verdict(measured: &Measured) -> String {
     let parts: Vec<String> = parts
         .map(|(calls, what)| format!("{} {what}", count(calls)))
         .collect();
-    format!(
-        "{right} of {calls} calls were answered as they should be; {}",
-        parts.join(", ")
-    )
+    format!("{right} of {calls} calls succeeded; {}", parts.join(", "))
 }
 
 /// A figure with its unit.
@@ -146,10 +147,10 @@ pub(crate) fn difference(compared: &Compared) -> String {
     };
     match (compared.verdict, compared.difference) {
         (Significance::TooFew, _) | (_, None) => {
-            "too few calls, or too little time, to tell".to_owned()
+            "too few calls or too short a run to compare".to_owned()
         }
         (Significance::Chance, Some([_, low, high])) => format!(
-            "no difference that can be told from chance ({} to {})",
+            "no significant difference ({} to {})",
             signed(low),
             signed(high)
         ),
@@ -173,20 +174,20 @@ pub(crate) fn unlike(one: &LoadReport, other: &LoadReport) -> Vec<String> {
         }
     };
     let of = |report: &LoadReport| how(&report.setup).join(", ");
-    compare("how calls were made", of(one), of(other));
+    compare("load pattern", of(one), of(other));
     let bytes =
         |report: &LoadReport| format!("{} bytes", digits(report.setup.request_bytes as f64));
-    compare("a request's size", bytes(one), bytes(other));
+    compare("request size", bytes(one), bytes(other));
     let called = |report: &LoadReport| {
         let first = report.endpoints.first();
         first.map_or_else(String::new, |one| one.called.clone())
     };
-    compare("what was called", called(one), called(other));
+    compare("tool or method", called(one), called(other));
     let revision = |report: &LoadReport| {
         let first = report.endpoints.first();
         first.map_or_else(String::new, |one| one.revision.clone())
     };
-    compare("the revision", revision(one), revision(other));
+    compare("MCP revision", revision(one), revision(other));
     unlike
 }
 

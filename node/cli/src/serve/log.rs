@@ -37,7 +37,7 @@ impl LogLevel {
             .with(stderr)
             .with(recent);
         if all.try_init().is_err() {
-            super::say("a log writer was set before; it goes on");
+            super::say("a log writer is already installed and stays in use");
         }
         Self(handle)
     }

@@ -6,6 +6,7 @@
     reason = "a test that cannot set itself up must stop; its files need not last"
 )]
 
+mod aliases;
 #[path = "../binary/mod.rs"]
 mod binary;
 mod evaluating;

@@ -21,58 +21,44 @@ use tollbook_control::admin::api::{CommitmentOpening, Erased, Erasure, OpeningOf
 use super::proof::{failure, not_proved};
 use crate::commands::{Exit, Failure, NodeArgs, Output, out};
 
-/// Prints what lets somebody check one argument, or the reply, of one call: the record with its
-/// proof, and the key of that one value. Who has it can also try out values, so give it only to who
-/// may know. The node records that it was asked.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook audit disclose /var/lib/tollbook --path args.amount --call \
-                        01890a5d-ac96-774b-bcce-b302099a8057 > amount.disclosure"
-)]
 pub(in crate::commands) struct Disclose {
-    /// A node's directory or its log/; a copy will do
+    /// Data directory, its log/ folder, or a copy of either
     #[arg(value_name = "DIR")]
     log: PathBuf,
-    /// The call's id
+    /// Call ID
     #[arg(long, value_name = "ID")]
     call: String,
-    /// `args.<key>`, `args` for all of them, `reply`, or `delivered` for a redacted reply
+    /// Value to disclose: `args.<key>`, `args`, `reply`, or `delivered` for a response that was
+    /// redacted or blocked
     #[arg(long)]
     path: String,
     #[command(flatten)]
     node: NodeArgs,
 }
 
-/// Exit 0 if the call had exactly this value there, 3 if not, 4 if the files cannot be read.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook audit check-disclosure amount.disclosure --trust \
-                        ~/auditor/trust.policy --value 250"
-)]
 pub(in crate::commands) struct CheckDisclosure {
-    /// What `audit disclose` printed
+    /// Output of `audit disclose`
     #[arg(value_name = "FILE")]
     disclosure: PathBuf,
-    /// Whose keys count
+    /// Trust file with the accepted signing keys
     #[arg(long, value_name = "FILE")]
     trust: PathBuf,
-    /// The value as it was sent: JSON, a string with its quotes
+    /// The value as it was sent, in JSON; a string needs its quotes
     #[arg(long, value_name = "JSON", required_unless_present = "value_file")]
     value: Option<String>,
-    /// The same in a file
+    /// File that contains the value
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     value_file: Option<PathBuf>,
 }
 
-/// Destroys the key by which a grant's calls of one day are committed to. The records stay and
-/// verify; nobody can check a value against them any more. Older backups still hold the key.
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  tollbook audit erase --grant ci-bot --day 2026-12-31")]
 pub(in crate::commands) struct EraseArgs {
-    /// Name or id of the grant
+    /// Grant name or ID
     #[arg(long)]
     grant: String,
-    /// The day, UTC, as `2026-12-31` or `yesterday`
+    /// Day in UTC, such as `2026-12-31` or `yesterday`
     #[arg(long)]
     day: String,
     #[command(flatten)]
@@ -165,7 +151,7 @@ pub(super) fn erase(erase: EraseArgs, output: Output) -> Result<Exit, Failure> {
         .send(Method::POST, &["audit", "erasures"], &asked)?;
     match output {
         Output::Table => out::line(&format!(
-            "erased what opens the calls of {} on {}; on record as {:?}",
+            "erased the key for the calls of {} on {}; recorded as {:?}",
             erased.grant, erased.day, erased.records
         ))?,
         Output::Json | Output::Jsonl => out::json(&erased)?,

@@ -13,15 +13,15 @@ pub(super) fn explain(client: &AdminClient, query: &[(&str, String)]) {
         let (known, unknown) = match *filter {
             "kind" => (
                 Some(RecordKind::ALL.map(|kind| kind.name().to_owned()).into()),
-                "no kind of record",
+                "not a record kind",
             ),
             "grant" => (
                 listed(client, "grants", &["name", "id"]),
-                "no current grant",
+                "not a current grant",
             ),
             "server" => (
                 listed(client, "servers", &["name", "id"]),
-                "no current server",
+                "not a current server",
             ),
             "owner" => (
                 listed(client, "grants", &["owner"]),
@@ -36,7 +36,7 @@ pub(super) fn explain(client: &AdminClient, query: &[(&str, String)]) {
             Some(near) => format!("did you mean `{near}`?"),
             None if *filter == "kind" => {
                 format!(
-                    "the kinds are {}; `--verdict deny` finds denied calls",
+                    "the kinds are {}; `--decision deny` finds denied calls",
                     known.join(", ")
                 )
             }
@@ -46,6 +46,7 @@ pub(super) fn explain(client: &AdminClient, query: &[(&str, String)]) {
     }
     let shown = |(filter, value): &(&str, String)| match (*filter, value.parse()) {
         ("from", Ok(0)) => None,
+        ("verdict", _) => Some(format!(" --decision {value}")),
         ("since" | "until", Ok(micros)) => Some(format!(" --{filter} {}", time(Micros(micros)))),
         _ => Some(format!(" --{filter} {value}")),
     };

@@ -12,71 +12,59 @@ use tollbook_audit::report::Strictness;
 
 use super::proof::failure;
 use super::{exit_of, witness};
-use crate::commands::{Exit, Failure, note, out};
+use crate::commands::{Exit, Failure, note, out, warn};
 
-/// Who did what, with the verdict on the log on top. Exit codes are those of `audit verify`.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook audit report /var/lib/tollbook --grant ci-bot --from \
-                        2026-04-01 --to 2026-06-30 --format html > report.html"
-)]
 pub(in crate::commands) struct AuditReportArgs {
     #[command(flatten)]
     of: EvidenceFilterArgs,
-    /// How it is written
-    #[arg(long, value_enum, default_value = "text", value_name = "FORM")]
+    /// Report format
+    #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     format: EvidenceFormat,
 }
 
-/// Makes a folder with the log, the report, and how to verify them elsewhere.
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  tollbook audit export /var/lib/tollbook ./evidence")]
 pub(in crate::commands) struct Export {
     #[command(flatten)]
     of: EvidenceFilterArgs,
-    /// The new folder
-    #[arg(value_name = "OUT")]
+    /// Folder to create
+    #[arg(value_name = "OUT_DIR")]
     out: PathBuf,
 }
 
-/// Puts what a witness signed beside the log's own signatures. A witness with an address is asked
-/// for it.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook audit attach /var/lib/tollbook https://witness.example \
-                        --trust with-witness.policy"
-)]
 pub(in crate::commands) struct Attach {
-    /// A node's directory or its log/
+    /// Data directory, or its log/ folder
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// What `tollbook-verify witness` printed, or a witness's http or https address
-    #[arg(value_name = "NOTE|URL")]
+    /// File with the output of `tollbook-verify witness`, or the URL of a witness to ask
+    #[arg(value_name = "CHECKPOINT|URL")]
     from: PathBuf,
-    /// Names the witness; default: DIR/trust.policy
+    /// Trust file that lists the witness [default: DIR/trust.policy]
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
 struct EvidenceFilterArgs {
-    /// A node's directory or its log/; a copy will do
+    /// Data directory, its log/ folder, or a copy of either
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Of one grant only, by its id or name
-    #[arg(long, value_name = "G")]
+    /// Limit the report to one grant, by name or ID. Only the report is filtered: an exported
+    /// folder holds the records of all grants
+    #[arg(long, value_name = "GRANT")]
     grant: Option<String>,
-    /// Since how long ago, as `30d`, a date, or an instant, as `2026-04-01T12:00:00+02:00`
-    #[arg(long, value_name = "T")]
+    /// Start of the report, such as `30d`, `2026-04-01` or `2026-04-01T12:00:00+02:00`
+    #[arg(long, value_name = "TIME")]
     from: Option<String>,
-    /// The same; a date counts to its end
-    #[arg(long, value_name = "T")]
+    /// End of the report; a date includes the whole day
+    #[arg(long, value_name = "TIME")]
     to: Option<String>,
-    /// Whose keys count; default: DIR/trust.policy
+    /// Trust file with the accepted signing keys [default: DIR/trust.policy]
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
-    /// A signed checkpoint that you kept; the log must continue it
-    #[arg(long, value_name = "NOTE")]
+    /// Signed checkpoint that you saved earlier; the audit log must extend it
+    #[arg(long, value_name = "CHECKPOINT")]
     known: Option<PathBuf>,
 }
 
@@ -124,6 +112,13 @@ pub(super) fn export(Export { of, out }: &Export) -> Result<Exit, Failure> {
     let (wanted, options) = of.read()?;
     let made = evidence::export(&of.dir, out, &wanted, &options);
     let made = made.map_err(|error| failure(Exit::Failed, error))?;
+    if let Some(grant) = &of.grant {
+        warn(&format!(
+            "only the report is filtered by `--grant {grant}`; `{}` holds the audit records of \
+             all grants",
+            out.display()
+        ));
+    }
     let report = made.verification();
     out::text(&report.to_string())?;
     Ok(exit_of(report, Strictness::Lenient))
@@ -140,7 +135,7 @@ pub(super) fn attach(attach: &Attach) -> Result<Exit, Failure> {
     let size = dir::attach(&attach.dir, &cosigned?, &trust)
         .map_err(|error| failure(Exit::Failed, error))?;
     note(&format!(
-        "the checkpoint of {size} records has the witness's signature"
+        "attached the witness's signature to the checkpoint at size {size}"
     ));
     Ok(Exit::Done)
 }

@@ -9,15 +9,9 @@ use tollbook_audit::dir::{self, CheckError, CheckedProof, ProveError, RecordToPr
 
 use crate::commands::{Exit, Failure, note, out};
 
-/// Prints a C2SP tlog-proof: the record, its place in the log, and the newest signed checkpoint.
-/// Reads the whole log; needs no node.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook audit prove /var/lib/tollbook --call \
-                        01890a5d-ac96-774b-bcce-b302099a8057 > call.proof"
-)]
 pub(in crate::commands) struct Prove {
-    /// A node's directory or its log/; a copy will do
+    /// Data directory, its log/ folder, or a copy of either
     #[arg(env = "TOLLBOOK_DIR", value_name = "DIR")]
     dir: PathBuf,
     #[command(flatten)]
@@ -27,44 +21,34 @@ pub(in crate::commands) struct Prove {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
 struct Which {
-    /// The intent of the call with this id
+    /// Prove the intent record of this call
     #[arg(long, value_name = "ID")]
     call: Option<String>,
-    /// The record at this index
-    #[arg(long, value_name = "N")]
+    /// Prove the record at this index
+    #[arg(long, value_name = "INDEX")]
     index: Option<u64>,
 }
 
-/// Prints what a C2SP witness asks for: the size of the checkpoint that it knows, hashes, and the
-/// newest signed checkpoint. Reads the whole log; needs no node.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook audit consistency /var/lib/tollbook kept.note > growth.proof"
-)]
 pub(in crate::commands) struct Consistency {
-    /// A node's directory or its log/; a copy will do
+    /// Data directory, its log/ folder, or a copy of either
     #[arg(env = "TOLLBOOK_DIR", value_name = "DIR")]
     dir: PathBuf,
-    /// The signed checkpoint that somebody kept; without one: what a new witness is asked
-    #[arg(value_name = "NOTE")]
+    /// File with the earlier signed checkpoint; omit it to print the request for a new witness
+    #[arg(value_name = "CHECKPOINT")]
     known: Option<PathBuf>,
 }
 
-/// Exit 0 if the proof holds, 3 if it does not, 4 if it cannot be read.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook audit check-proof call.proof --trust \
-                        ~/auditor/trust.policy | jq .verdict"
-)]
 pub(in crate::commands) struct CheckProof {
-    /// What `audit prove` or `audit consistency` printed
+    /// Output of `audit prove` or `audit consistency`
     #[arg(value_name = "FILE")]
     proof: PathBuf,
-    /// Whose keys count
+    /// Trust file with the accepted signing keys
     #[arg(long, value_name = "FILE")]
     trust: PathBuf,
-    /// Of `audit consistency`: the checkpoint that you kept
-    #[arg(long, value_name = "NOTE")]
+    /// The earlier signed checkpoint, for a consistency proof
+    #[arg(long, value_name = "CHECKPOINT")]
     known: Option<PathBuf>,
 }
 

@@ -9,15 +9,12 @@ use tollbook_control::admin::api::{Prunable, Pruning};
 use super::proof::failure;
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out};
 
-/// Lets the nodes delete old records, whole segments of them, within seconds. What stands for them
-/// in the tree stays, so the rest verifies, and the book says who did it.
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  tollbook audit prune --before 2025-01-01 --yes")]
 pub(in crate::commands) struct PruneArgs {
-    /// All that go are older than this: `365d`, a date, or an instant
+    /// Delete only records older than this, such as `365d` or `2025-01-01`
     #[arg(long, value_name = "TIME")]
     before: String,
-    /// Do it; without this, say what would go
+    /// Delete the records; without this flag, only show what would be deleted
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -36,11 +33,11 @@ pub(super) fn prune(prune: PruneArgs, output: Output) -> Result<Exit, Failure> {
     match output {
         Output::Table => match done.record {
             Some(record) => out::line(&format!(
-                "records before {first} go at each node; on record as {record}"
+                "every node is deleting the records before {first}; recorded as {record}"
             ))?,
             None => {
-                out::line(&format!("records before {first} would go"))?;
-                note("nothing was changed: say --yes, and they cannot be had back");
+                out::line(&format!("records before {first} would be deleted"))?;
+                note("nothing was changed; pass `--yes` to delete them permanently");
             }
         },
         Output::Json | Output::Jsonl => out::json(&done)?,

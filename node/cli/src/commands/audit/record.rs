@@ -37,6 +37,16 @@ struct ShownRecord<'r> {
     shown: Option<u64>,
 }
 
+/// The column titles for [`row`].
+pub(super) fn header() -> String {
+    columns("INDEX", "TIME", "KIND", "DETAILS")
+}
+
+fn columns(index: &str, time: &str, kind: &str, details: &str) -> String {
+    let line = format!("{index:>7}  {time:<27}  {kind:<9}  {details}");
+    line.trim_end().to_owned()
+}
+
 /// Index, time, kind, and what tells this record from others of its kind.
 pub(super) fn row(line: &[u8]) -> String {
     let Ok(record) = serde_json::from_slice::<ShownRecord<'_>>(line) else {
@@ -74,14 +84,12 @@ pub(super) fn row(line: &[u8]) -> String {
         count.as_deref(),
     ];
     let words: Vec<&str> = words.into_iter().flatten().collect();
-    format!(
-        "{:>7}  {time}  {:<9}  {}",
-        record.index,
-        record.k,
-        words.join("  ")
+    columns(
+        &record.index.to_string(),
+        &time,
+        &record.k,
+        &words.join("  "),
     )
-    .trim_end()
-    .to_owned()
 }
 
 #[cfg(test)]
@@ -96,6 +104,7 @@ mod tests {
         let shown = "      7  2023-11-14T22:13:20.000000Z  intent     \
                      c1  ci-bot  gh  refund  deny  /default";
         assert_eq!(row(denied), shown);
+        assert_eq!(header().find("DETAILS"), shown.find("c1"));
         let list =
             br#"{"index":8,"v":1,"k":"list","t":0,"node":1,"grant":"g","offered":9,"shown":4}"#;
         assert_eq!(

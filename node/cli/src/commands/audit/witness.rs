@@ -17,24 +17,18 @@ use crate::commands::{Exit, Failure, note, out};
 
 /// A witness that others ask too may know more each time.
 const TRIES: usize = 3;
-/// Signs checkpoints of one log for whoever asks, each only if the log grew since the one before.
-/// Prints its address. Runs until it is ended.
 #[derive(Args, Clone, Debug)]
-#[command(
-    after_help = "Example:\n  tollbook audit witness --trust trust.policy --key witness.key \
-                        --kept witnessed.note"
-)]
 pub(in crate::commands) struct WitnessArgs {
-    /// Whose signatures a checkpoint needs before yours; name no other witness
+    /// Trust file with the signatures that a checkpoint must already have; list no other witness
     #[arg(long, value_name = "FILE")]
     trust: PathBuf,
-    /// Your key, which `tollbook-verify witness --new` made
+    /// The witness's signing key, from `tollbook-verify witness --new`
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
-    /// Where the newest signed checkpoint is kept
-    #[arg(long, value_name = "NOTE")]
+    /// File in which the witness stores the newest checkpoint that it signed
+    #[arg(long, value_name = "CHECKPOINT")]
     kept: PathBuf,
-    /// Where it listens; other machines need something with TLS before it
+    /// Listen address; put a TLS proxy in front of it for remote access
     #[arg(long, default_value = "127.0.0.1:7305", value_name = "HOST:PORT")]
     listen: String,
 }
@@ -44,28 +38,28 @@ pub(in crate::commands) struct WitnessArgs {
 pub(super) enum Unsigned {
     /// It knows more than the log has.
     #[error(
-        "the witness has signed {known} records of this log, more than are here: this is an older \
-         copy, or records are missing"
+        "the witness has signed {known} records of this audit log, more than this copy has; the \
+         copy is out of date, or records are missing"
     )]
     Ahead { known: u64 },
     /// It knows another history of the log.
     #[error(
-        "this log has two histories: the {known} records that the witness has signed are not the \
-         first {known} of this one; keep this copy as it is, and ask the witness for its \
-         checkpoint, which is the other half of the proof"
+        "this audit log has two histories: the {known} records that the witness has signed are not \
+         the first {known} of this copy; preserve this copy and ask the witness for its \
+         checkpoint, which together prove the fork"
     )]
     Forked { known: u64 },
     /// The request cannot be made.
-    #[error("nothing shows that the log goes on from what the witness knows")]
+    #[error("cannot prove that the audit log extends the witness's checkpoint")]
     Growth(#[from] ProveError),
     /// Others ask it all the time.
-    #[error("the witness knows more each time that it is asked; try again")]
+    #[error("the witness's checkpoint changed during each attempt; try again")]
     Moving,
     /// It says no.
-    #[error("the witness does not sign: {status} {text}")]
+    #[error("the witness refused to sign: {status} {text}")]
     Refused { status: StatusCode, text: String },
     /// No answer.
-    #[error("the witness at {url} cannot be asked")]
+    #[error("the request to the witness at {url} failed")]
     Silent { url: Url, source: Box<ClientError> },
 }
 

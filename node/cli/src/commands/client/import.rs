@@ -31,34 +31,30 @@ use crate::text::shown;
 const SHOWN_CHARS_MAX: usize = 300;
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Examples:\n  tollbook client import\n  tollbook client import ~/.cursor/mcp.json \
-                  --apply --owner ann --policy read-only\n  tollbook client import --undo"
-)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(in crate::commands) struct ImportArgs {
-    /// Files of clients; without any, all that are found at their usual places
+    /// Client configuration files [default: all that exist in the usual locations]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Put the servers behind the gate, and change their entries in the files
+    /// Add the servers to the gateway, and rewrite their entries in the files
     #[arg(long, requires = "owner", conflicts_with_all = ["undo", "forget"])]
     apply: bool,
-    /// The person whose files they are
-    #[arg(long, value_name = "PERSON")]
+    /// User who owns the files and the new grants
+    #[arg(long, value_name = "USER")]
     owner: Option<String>,
-    /// Policy of the new grants; without one every call is denied
-    #[arg(long, value_name = "P")]
+    /// Policy for the new grants; without one, every call is denied
+    #[arg(long, value_name = "POLICY")]
     policy: Option<String>,
-    /// Where the gate has the server already: keep this person's key for this person
+    /// If the gateway already has the server, store this user's key as a personal credential
     #[arg(long, conflicts_with = "keep")]
     own: bool,
-    /// Where the gate has the server already: use the key that the gate keeps
+    /// If the gateway already has the server, use the gateway's stored key
     #[arg(long)]
     keep: bool,
-    /// Restore the files as they were before
+    /// Restore the original files
     #[arg(long, conflicts_with = "forget")]
     undo: bool,
-    /// Remove the old files, which hold the secrets
+    /// Delete the saved original files, which still contain the secrets
     #[arg(long)]
     forget: bool,
     #[command(flatten)]
@@ -108,7 +104,7 @@ pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure
             }
         }
     }
-    let heads = ["file", "entry", "does", "why", "secrets"];
+    let heads = ["file", "entry", "action", "reason", "secrets"];
     out::list(output, &rows, &heads, |row| {
         vec![
             row.file.clone(),
@@ -125,10 +121,8 @@ pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure
 fn found(named: &[PathBuf]) -> Result<Vec<(Kind, PathBuf)>, Failure> {
     if !named.is_empty() {
         let of = |path: &PathBuf| {
-            let kind = Kind::of(path).ok_or_else(|| Failure::Argument {
-                name: "FILE",
-                found: harmless(&path.to_string_lossy()),
-                wanted: "a file by the name that its client has for it",
+            let kind = Kind::of(path).ok_or_else(|| Failure::UnknownClient {
+                file: harmless(&path.to_string_lossy()),
             })?;
             Ok((kind, path.clone()))
         };
@@ -163,12 +157,15 @@ fn found(named: &[PathBuf]) -> Result<Vec<(Kind, PathBuf)>, Failure> {
         .partition(|(kind, path)| is_there(*kind, path));
     let (headline, listed) = match found.len() {
         0 => (
-            "found no client's file; name it, if it is at none of these places:".to_owned(),
+            "found no client configuration file; pass its path if it is not in one of these \
+             locations:"
+                .to_owned(),
             &missing,
         ),
         count => (
             format!(
-                "found a client's file at {count} of {} usual places; name any other:",
+                "found client configuration in {count} of {} usual locations; pass any other file \
+                 by path:",
                 seen.len()
             ),
             &found,
@@ -208,7 +205,7 @@ fn restore(found: &[(Kind, PathBuf)], undo: bool) -> Result<Exit, Failure> {
             out::line(&format!("restored {shown}"))?;
         } else {
             files::forget(path).map_err(|error| failed(Exit::Failed, error))?;
-            out::line(&format!("forgot the old file of {shown}"))?;
+            out::line(&format!("deleted the saved original of {shown}"))?;
         }
     }
     Ok(Exit::Done)
@@ -278,7 +275,8 @@ fn one(
         .replace(&new)
         .map_err(|error| failed(Exit::Failed, error))?;
     note(&format!(
-        "changed {file}; the old file stays beside it, for its owner alone, until `--forget`"
+        "changed {file}; the original is saved next to it, readable only by its owner, until you \
+         run `--forget`"
     ));
     let stays = import
         .entries()
@@ -453,7 +451,7 @@ fn hosts(servers: &[api::Server]) -> Vec<String> {
 
 /// A file that nobody may change.
 #[derive(Debug, thiserror::Error)]
-#[error("`{}` is left as it is", harmless(&path.to_string_lossy()))]
+#[error("`{}` was not changed", harmless(&path.to_string_lossy()))]
 struct UnusableFile {
     path: PathBuf,
     source: ReadError,
@@ -462,8 +460,8 @@ struct UnusableFile {
 /// The gate has the server, and its own key for it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the gate has the server of `{server}` already; give `--own` to keep this person's key for \
-     this person, or `--keep` to use the gate's"
+    "the gateway already has the server for `{server}`; pass `--own` to store this user's key as a \
+     personal credential, or `--keep` to use the gateway's key"
 )]
 struct KnownServer {
     server: String,

@@ -77,7 +77,7 @@ fn journal() -> Result<Vec<u8>, String> {
         .map(|line| without_secrets(line) + "\n")
         .collect();
     if lines.is_empty() {
-        return Err("the node is not running, and the journal has no lines of it".to_owned());
+        return Err("the node is not running, and the journal has no entries for it".to_owned());
     }
     Ok(lines.into_bytes())
 }

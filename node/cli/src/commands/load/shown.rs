@@ -33,8 +33,8 @@ impl Told {
                 }
                 if *is_our_choice && !is_tool {
                     note(
-                        "no tool says that it only reads and needs no arguments, so the list of \
-                         tools is asked for; give `--tool NAME` to call one",
+                        "no tool is read-only and needs no arguments, so `tools/list` is measured; \
+                         pass `--tool NAME` to call a tool",
                     );
                 }
             }
@@ -55,7 +55,7 @@ impl Told {
                     None => String::new(),
                 };
                 let line = format!(
-                    "{:>4.0} of {of:.0} s  {:>7} answers a second{}{}{failed}",
+                    "{:>4.0} of {of:.0} s  {:>7} responses/s{}{}{failed}",
                     seconds.min(*of),
                     show::digits(*per_second),
                     time("p50", p50_ms),
@@ -133,7 +133,7 @@ fn print_one(measured: &Measured) -> Result<(), Failure> {
         "due/s",
         "calls",
         "failed",
-        "answers/s",
+        "responses/s",
         "p50",
         "p90",
         "p99",
@@ -157,7 +157,7 @@ pub(super) fn differences(comparison: &Comparison, names: &[String]) -> Result<(
     out::list(Output::Table, &comparison.figures, &heads, |figure| {
         let name = match figure.unit {
             "ms" => figure.name.to_owned(),
-            unit => format!("{} {unit}", figure.name),
+            _ => format!("{} per second", figure.name),
         };
         vec![
             name,

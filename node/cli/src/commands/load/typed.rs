@@ -50,13 +50,19 @@ pub(super) fn read_length(
 ) -> Result<Duration, Failure> {
     let length = units::read_duration(text);
     let length = length.filter(|length| (least..=most).contains(length));
-    length.ok_or_else(|| argument(name, text, "a time, as `30s`, `5m` or `2h`"))
+    length.ok_or_else(|| argument(name, text, "a duration, such as `30s`, `5m` or `2h`"))
 }
 
 pub(super) fn read_size(text: &str) -> Result<usize, Failure> {
     let bytes = units::read_size(text).and_then(|bytes| usize::try_from(bytes).ok());
     let bytes = bytes.filter(|bytes| *bytes <= REQUEST_BYTES_MAX);
-    bytes.ok_or_else(|| argument("--size", text, "up to 64 MiB, as `4096`, `64k` or `1m`"))
+    bytes.ok_or_else(|| {
+        argument(
+            "--size",
+            text,
+            "a size up to 64 MiB, such as `4096`, `64k` or `1m`",
+        )
+    })
 }
 
 pub(super) fn read_revision(text: &str) -> Result<Version, Failure> {

@@ -132,7 +132,7 @@ impl MalformedCall {
                 "arguments",
                 "the arguments must be in a field named `arguments`".to_owned(),
             ),
-            Self::Object => ("object", "a call is an object".to_owned()),
+            Self::Object => ("object", "a call must be an object".to_owned()),
             Self::Tool => ("tool", "`tool` is not the name of a tool".to_owned()),
             Self::Utf8 => ("utf8", "not UTF-8".to_owned()),
         };
@@ -267,7 +267,7 @@ pub(super) fn each_call(
             let mut rest = reader.take(DOCUMENT_BYTES_MAX);
             rest.read_to_end(&mut bytes).map_err(failed)?;
             if rest.limit() == 0 {
-                let why = "it has over 256 MiB; save it in UTF-8 with one call a line";
+                let why = "it is larger than 256 MiB; save it in UTF-8 with one call per line";
                 return Err(failed(io::Error::new(io::ErrorKind::InvalidData, why)));
             }
             return each_of_document(&plain(&bytes), number, show);
@@ -324,7 +324,7 @@ fn each_of_document(
 pub(super) fn no_calls(path: &Path) -> String {
     format!(
         "`{}` has no call, so nothing was evaluated; write one `{{\"tool\": …, \"arguments\": …}}` \
-         a line",
+         per line",
         path.display()
     )
 }

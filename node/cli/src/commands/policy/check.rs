@@ -13,18 +13,16 @@ use tollbook_policy::{check_among, load};
 
 use super::{api_all, read_bytes};
 use crate::commands::{Exit, Failure, OutputForm, findings, note, out};
+use crate::text::plural;
 
 mod sarif;
 
-/// Warnings are looked for once there are no errors. Exit 3 if a file has errors, else 0.
-/// `--output sarif` prints SARIF 2.1.0.
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  tollbook policy check --deny-warnings policies/*.json")]
 pub(in crate::commands) struct PolicyCheckArgs {
-    /// Policies, JSON
+    /// Policy files, in JSON
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// Exit 3 for warnings too
+    /// Also exit with 3 if there are warnings
     #[arg(long)]
     deny_warnings: bool,
 }
@@ -79,7 +77,10 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
         OutputForm::Sarif => out::json(&sarif::log(&all)),
     };
     note(&format!(
-        "{files} files, {errors} errors, {warnings} warnings"
+        "{}, {}, {}",
+        plural(files, "file"),
+        plural(errors, "error"),
+        plural(warnings, "warning")
     ));
     out::verdict(if bad { Exit::Negative } else { Exit::Done }, printed)
 }
@@ -101,7 +102,7 @@ fn no_utf8(bytes: &[u8], at: usize) -> Finding {
         end_line: line,
         end_column: column + 1,
         pointer: String::new(),
-        message: "a byte that is no UTF-8".to_owned(),
+        message: "invalid UTF-8".to_owned(),
         help: Some(help.to_owned()),
     }
 }

@@ -11,27 +11,19 @@ use tollbook_policy::{Change, Direction};
 
 use super::call::{ALLOW, CallVerdict, PolicyTrial, TrialCall, each_call, no_calls};
 use crate::commands::{Exit, Failure, Output, findings, out, warn};
+use crate::text::plural;
 
 /// Calls that cannot be read and are named one by one.
 const UNREADABLE_SHOWN: u64 = 10;
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Each change is marked: `loosens` can only turn denials into permissions, \
-                  `tightens` only\npermissions into denials, `changes` may do either, and no \
-                  verdict depends on `neutral`.\n\n\
-                  Exit 0; with --calls 3 if NEW permits a call that OLD denies, else 4 if a call \
-                  cannot be read\nor there is none; 2 if a policy has errors.\n\n\
-                  Example:\n  tollbook policy diff refunds.json refunds.next.json --calls \
-                  calls.jsonl"
-)]
 pub(in crate::commands) struct Diff {
-    /// The policy as it is, JSON
+    /// Current policy file
     old: PathBuf,
-    /// The policy as it would be, JSON
+    /// Changed policy file
     new: PathBuf,
-    /// Calls to judge by both, one `{"tool": …, "arguments": {…}}` a line or a JSON array of them;
-    /// counters start at zero and add up, for each policy its own
+    /// Calls to evaluate against both policies, as `{"tool": …, "arguments": {…}}` per line or in a
+    /// JSON array; each policy's limit counters start at zero
     #[arg(long, value_name = "FILE|-")]
     calls: Option<PathBuf>,
 }
@@ -273,8 +265,9 @@ impl CallDifferences {
             count => format!(", {count} unreadable"),
         };
         text + &format!(
-            "{total} calls: {loosened} newly allowed, {tightened} newly denied, \
-             {others} by another rule{unreadable}\n"
+            "{}: {loosened} newly allowed, {tightened} newly denied, {others} by another \
+             rule{unreadable}\n",
+            plural(*total, "call")
         )
     }
 }

@@ -17,38 +17,27 @@ use super::call::{
 use super::trace;
 use crate::commands::{Exit, Failure, Output, findings, out};
 
-/// Prints the verdict on each call as one line of JSON, or with `--output table` for people.
-/// Counters start at zero and add up over the lines. Exit 0 if all are allowed, 3 if any is denied
-/// or malformed.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Each call is one line of JSON; with --output table it is shown for people.\n\
-                  Exit 0 if all are allowed, 3 if any is denied or malformed.\n\n\
-                  Example:\n  echo '{\"tool\":\"create_refund\",\"arguments\":{\"amount\":\
-                        500000}}' |\n    tollbook policy eval --policy refunds.json --call - \
-                        --trace --output table"
-)]
 pub(in crate::commands) struct Eval {
-    /// The policy, JSON
+    /// Policy file, in JSON
     #[arg(long, value_name = "FILE")]
     policy: PathBuf,
-    /// The call, `{"tool": …, "arguments": {…}}`; `-` reads standard input
+    /// File with the call, as `{"tool": …, "arguments": {…}}`; `-` reads stdin
     #[arg(long, value_name = "FILE|-")]
     call: PathBuf,
-    /// The server's answer to `tools/list`, or its array of tools: what `schema` goes by
+    /// The server's `tools/list` response or its array of tools, for `schema` rules
     #[arg(long, value_name = "FILE")]
     tools: Option<PathBuf>,
-    /// What the owner has received under a label before the first call; may be repeated
+    /// Initial value of one of the owner's label counters; repeatable
     #[arg(long, value_name = "LABEL=BYTES", value_parser = seen)]
     seen: Vec<(String, u64)>,
-    /// One call a line
+    /// Read one call per line
     #[arg(long)]
     jsonl: bool,
-    /// Show each step, condition and limit, what came of it, and the types of what was found
+    /// Show each step, condition and limit with its result, and the types of the values found
     #[arg(long)]
     trace: bool,
-    /// Show the values that were found too, shortened. Arguments may hold secrets: keep the output
-    /// as you would keep the call
+    /// Also show the values, shortened; the output may then contain secrets
     #[arg(long, requires = "trace")]
     show_values: bool,
 }
@@ -171,7 +160,7 @@ fn headline(line: &CallVerdict, tool: &str) -> String {
 fn seen(text: &str) -> Result<(String, u64), &'static str> {
     let parts = text.split_once('=').filter(|(label, _)| is_label(label));
     let read = parts.and_then(|(label, bytes)| Some((label.to_owned(), bytes.parse().ok()?)));
-    read.ok_or("give a label and a whole number, as `public=60000`")
+    read.ok_or("expected a label and a whole number, such as `public=60000`")
 }
 
 /// The schemas in a file of tools. One that cannot be used is warned of.

@@ -15,19 +15,11 @@ use super::call::text_of;
 use crate::commands::{Exit, Failure, findings, note, out};
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "White space and the order of members change, nothing else: strings and numbers \
-                  stay as they\nare written, and so does the digest. A file with errors is left \
-                  alone.\n\n\
-                  Exit 0; 3 if a file has errors, and with --check if one would change.\n\n\
-                  Example:\n  tollbook policy fmt --check policies/*.json || \
-                  tollbook policy fmt policies/*.json"
-)]
 pub(in crate::commands) struct Fmt {
-    /// Policies, JSON, written anew in their place; `-` alone prints standard input laid out
+    /// Policy files to format in place; `-` alone formats stdin to stdout
     #[arg(required = true, value_name = "FILE|-")]
     files: Vec<PathBuf>,
-    /// Write nothing; print the names of files that would change
+    /// Write nothing; list the files that would change, and exit with 3 if there are any
     #[arg(long)]
     check: bool,
 }
@@ -38,7 +30,7 @@ pub(in crate::commands) fn run(fmt: &Fmt) -> Result<Exit, Failure> {
         return Err(Failure::Argument {
             name: "FILE",
             found: "-".to_owned(),
-            wanted: "standard input alone, or files",
+            wanted: "either `-` alone or file names",
         });
     }
     let mut exit = Exit::Done;
@@ -73,7 +65,7 @@ pub(in crate::commands) fn run(fmt: &Fmt) -> Result<Exit, Failure> {
         return Ok(exit);
     }
     let verb = if fmt.check { "would change" } else { "changed" };
-    note(&format!("{changed} {verb}, {unchanged} laid out already"));
+    note(&format!("{changed} {verb}, {unchanged} already formatted"));
     Ok(exit)
 }
 

@@ -20,13 +20,12 @@ const BAR_CHARS: u64 = 40;
 const SHOWN: usize = 10;
 
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  tollbook policy rehearse refunds draft.json --since 1d")]
 pub(in crate::commands) struct Rehearse {
-    /// The policy whose calls are judged again
+    /// Name of the policy whose calls are replayed
     name: String,
-    /// The draft, JSON
+    /// Draft policy file
     file: PathBuf,
-    /// How long ago the first call was, or its day or time
+    /// Replay the calls since this time
     #[arg(long, value_name = "TIME", default_value = "7d")]
     since: String,
     #[command(flatten)]
@@ -52,7 +51,7 @@ pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {
     );
     let client = asked.node.client()?;
     note(&format!(
-        "judging the calls since {} again; this takes at most 45 s",
+        "replaying the calls since {}; this takes at most 45 s",
         time(since.begin)
     ));
     let found: Rehearsal = client.with(
@@ -69,18 +68,21 @@ pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {
         warn("no call was made under this policy in that time, so nothing was compared");
     }
     if found.unknown.count > 0 && !found.keeps_arguments {
-        warn("this node keeps no arguments; set `rehearsal.keep` to judge later calls in full");
+        warn(
+            "this node does not store arguments; set `replay.retention` so that future calls can \
+             be replayed in full",
+        );
     }
     for node in &found.silent_nodes {
         warn(&format!(
-            "node {node} did not give the arguments of its calls"
+            "node {node} did not return the arguments of its calls"
         ));
     }
     if found.is_complete {
         return Ok(Exit::Done);
     }
     warn(&format!(
-        "calls after {} were not judged; give a later `--since`",
+        "calls after {} were not evaluated; pass a later `--since`",
         time(Micros(found.until))
     ));
     Ok(Exit::Inconclusive)
@@ -89,8 +91,8 @@ pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {
 fn print(found: &Rehearsal) -> Result<(), Failure> {
     let changed = [
         ("would be denied", &found.denied),
-        ("would pass", &found.passed),
-        ("cannot be said", &found.unknown),
+        ("would be allowed", &found.passed),
+        ("inconclusive", &found.unknown),
     ];
     for (result, count) in changed
         .iter()
@@ -119,7 +121,7 @@ fn print(found: &Rehearsal) -> Result<(), Failure> {
     out::list(
         Output::Table,
         &newest,
-        &["result", "record", "time", "grant", "tool", "why"],
+        &["result", "record", "time", "grant", "tool", "reason"],
         |(result, call)| {
             [
                 *result,

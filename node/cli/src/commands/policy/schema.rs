@@ -6,12 +6,6 @@ use serde_json::Value;
 use crate::commands::{Exit, Failure, Output, out};
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "A policy names it by a member \"$schema\": \"policy.schema.json\", which \
-                  decides nothing.\nWhat it cannot see, such as a pattern's syntax, \
-                  `policy check` finds.\n\n\
-                  Example:\n  tollbook policy schema > policy.schema.json"
-)]
 pub(in crate::commands) struct PolicySchemaArgs {}
 
 /// What the checker refuses in the structure of a policy, and a text for each field. Tests hold

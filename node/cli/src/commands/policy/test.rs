@@ -24,20 +24,14 @@ mod coverage;
 mod report;
 
 #[derive(Args, Debug)]
-#[command(after_help = "A file holds a policy's name and cases:\n  \
-    { \"policy\": \"refunds.json\",\n    \"cases\": [\n      \
-    { \"name\": \"small ones pass\", \"expect\": \"allow\",\n        \
-    \"call\": { \"tool\": \"create_refund\", \"arguments\": { \"amount\": 50 } } } ] }\n\n\
-    Exit 0 if all is as expected, 3 if anything is not, 2 if a file cannot be used.\n\n\
-    Example:\n  tollbook policy test refunds.test.json --junit refunds.xml --require-coverage")]
 pub(in crate::commands) struct PolicyTestArgs {
-    /// Files of cases, JSON; the policy that each names is looked for beside it
+    /// Test files, in JSON; policy paths in them are relative to the test file
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// Write the results as `JUnit` XML too; `-` prints them instead of the rest
+    /// Also write the results as `JUnit` XML; `-` prints only the XML
     #[arg(long, value_name = "FILE|-")]
     junit: Option<PathBuf>,
-    /// Exit 3 if there is a rule or limit by which no case is denied
+    /// Exit with 3 unless every rule and limit denies at least one test case
     #[arg(long)]
     require_coverage: bool,
 }
@@ -174,7 +168,7 @@ fn run_file(
     let mut trial = match open_policy(&beside) {
         Ok(trial) => trial,
         Err(why) => {
-            let help = "`policy` is a file beside this one".to_owned();
+            let help = "`policy` is a path relative to this test file".to_owned();
             let what = ("TB-TEST-POLICY", why, Some(help));
             let mut found = cases::finding(&text, None, policy_at, what);
             found.pointer.push_str("/policy");

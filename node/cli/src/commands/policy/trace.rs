@@ -153,7 +153,7 @@ fn operand(policy: Option<&Json>, pointer: &str) -> Option<String> {
 fn verb(result: &str, decides: bool) -> &'static str {
     match (result == "deny", decides) {
         (true, true) => "denies",
-        (true, false) => "would deny too",
+        (true, false) => "would also deny",
         (false, _) => "passes",
     }
 }
@@ -336,14 +336,15 @@ impl ShownLimit {
             ..
         } = self;
         let amount = amount.map_or_else(
-            || "an amount that cannot be read".to_owned(),
+            || "an unreadable amount".to_owned(),
             |amount| format!("{amount} more"),
         );
         let counter = shown(counter, 128);
         let told = verb(self.result, *decides);
         let mark = mark(*decides);
         format!(
-            "{mark}{counter} a {window}, by {scope}: {used} used, {amount}, at most {max}: {told}\n"
+            "{mark}{counter} per {window}, by {scope}: {used} used, {amount}, at most {max}: \
+             {told}\n"
         )
     }
 }

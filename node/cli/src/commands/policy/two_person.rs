@@ -9,10 +9,11 @@ use crate::commands::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct SetSecondPerson {
-    /// `loosens`: all changes but those that only make a policy stricter
+    /// New setting; `loosens` covers all changes except those that only make a policy stricter
     #[arg(value_parser = one_of(SecondPerson::ALL, SecondPerson::name))]
     setting: Option<SecondPerson>,
-    /// Set it without anybody's approval, with a node's `admin.token`; on record, and as an alert
+    /// Change the setting without approval, using a node's `admin.token`; this is recorded and
+    /// raises an alert
     #[arg(long, value_name = "REASON", requires = "setting")]
     break_glass: Option<String>,
     #[command(flatten)]
@@ -56,7 +57,8 @@ pub(in crate::commands) fn run(
 /// Prints the id of a change that is not made yet.
 pub(super) fn waits(request: &str, output: Output) -> Result<Exit, Failure> {
     note(&format!(
-        "this waits for a second person, who runs `tollbook approval give {request}`"
+        "this change needs two-person approval; another approver must run `tollbook approval \
+         approve {request}`"
     ));
     out::verdict(
         Exit::Temporary,

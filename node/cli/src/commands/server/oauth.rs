@@ -20,55 +20,51 @@ use crate::commands::{Exit, Failure, NodeArgs, Output, note, out};
 const PASTED_BYTES_MAX: u64 = 16 << 10;
 
 #[derive(Args, Debug)]
-#[command(after_help = "\
-Examples:
-  tollbook server connect-oauth notion
-  tollbook server connect-oauth github --each-owner --client-id ID --client-secret file:secret")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(in crate::commands) struct ConnectOAuth {
-    /// The server's name or id
+    /// Server name or ID
     name: String,
-    /// Each person connects an account of their own, in the browser
+    /// Let each user connect their own account in the browser
     #[arg(long, conflicts_with_all = ["port", "redirect", "headless"])]
     each_owner: bool,
-    /// Call as a service account: get tokens with the app's id and secret, without a browser
+    /// Use a service account: get tokens with the client ID and secret, without a browser
     #[arg(long, requires = "client_secret")]
     #[arg(conflicts_with_all = ["each_owner", "client_document", "port", "redirect"])]
     client_credentials: bool,
-    /// The id of an app that you have made at the issuer
+    /// ID of an OAuth client that you registered with the issuer
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
-    /// Where that app's secret is; never the secret itself
-    #[arg(long, value_name = "file:F|env:V", requires = "client_id")]
+    /// Where to read the client secret
+    #[arg(long, value_name = "file:PATH|env:VAR", requires = "client_id")]
     client_secret: Option<String>,
-    /// A client metadata document of yours, used where the issuer takes one
+    /// URL of your client metadata document, if the issuer supports one
     #[arg(long, value_name = "URL")]
     client_document: Option<String>,
-    /// The issuer's exact name, where the server publishes another or none
+    /// Exact issuer identifier, if the server publishes none or a different one
     #[arg(long, value_name = "URL")]
     issuer: Option<String>,
-    /// A scope to ask for, in place of those that the server names; may be repeated
-    #[arg(long = "scope", value_name = "S")]
+    /// Scope to request instead of those that the server advertises; repeatable
+    #[arg(long = "scope", value_name = "SCOPE")]
     scopes: Vec<String>,
-    /// What the tokens are for; `none` for issuers that refuse the parameter
+    /// Resource indicator, or `none` if the issuer rejects it [default: the server's URL]
     #[arg(long, value_name = "URL|none")]
     resource: Option<String>,
-    /// One more parameter for the issuer's page; may be repeated
-    #[arg(long = "parameter", value_name = "K=V", value_parser = parameter)]
+    /// Extra parameter for the authorization request; repeatable
+    #[arg(long = "parameter", value_name = "NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
-    /// Go on although the issuer's metadata do not name PKCE
+    /// Continue even if the issuer's metadata does not list PKCE
     #[arg(long)]
     assume_pkce: bool,
-    /// A private network in which the issuer may be, as `10.0.0.0/8`; may be repeated
+    /// Private network that the issuer may be in, such as `10.0.0.0/8`; repeatable
     #[arg(long = "auth-network", value_name = "CIDR", value_parser = network)]
     networks: Vec<String>,
-    /// The browser comes back to `http://127.0.0.1:N/callback` [default: any free port]
-    #[arg(long, value_name = "N")]
+    /// Port of the redirect URI `http://127.0.0.1:PORT/callback` [default: a free port]
+    #[arg(long, value_name = "PORT")]
     port: Option<u16>,
-    /// The app's redirect address, as `http://localhost:8910/callback`; `https` needs --headless
+    /// Registered redirect URI; anything but `http` on `localhost` or `127.0.0.1` needs --headless
     #[arg(long, value_name = "URL", value_parser = redirect, conflicts_with = "port")]
     redirect: Option<String>,
-    /// Start no browser: print the address, and read from stdin where the browser ended
+    /// Print the authorization URL instead of opening a browser, and read the final URL from stdin
     #[arg(long)]
     headless: bool,
     #[command(flatten)]
@@ -119,12 +115,14 @@ pub(super) fn connect(asked: ConnectOAuth, output: Output) -> Result<(), Failure
     let Some(state) = state else {
         if asked.each_owner {
             note(&format!(
-                "people connect when they sign in, or at {address}"
+                "users connect their accounts when they sign in, or at {address}"
             ));
         }
         return super::show(&client.get(&["servers", &asked.name])?, output);
     };
-    note(&format!("sign in with a browser at:\n{address}"));
+    note(&format!(
+        "open this URL in a browser to sign in:\n{address}"
+    ));
     let query = if let Some(callback) = callback {
         let answer = async {
             browser::open(&address);
@@ -153,7 +151,7 @@ fn local_port(redirect: &str) -> Result<u16, Failure> {
 
 /// The query of the address that a person pastes. It has a code, so no error repeats it.
 fn pasted() -> Result<String, Failure> {
-    note("the browser ends at a page that does not load; paste that page's address here:");
+    note("the browser will end on a page that does not load; paste that page's URL here:");
     let mut lines = std::io::stdin()
         .lock()
         .take(PASTED_BYTES_MAX)
@@ -172,7 +170,7 @@ fn pasted() -> Result<String, Failure> {
     query.ok_or_else(|| Failure::Argument {
         name: "stdin",
         found: "…".to_owned(),
-        wanted: "the whole address at which the browser ended",
+        wanted: "the full URL of the browser's final page",
     })
 }
 
@@ -193,7 +191,7 @@ pub(super) fn disconnect(
 }
 
 fn parameter(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("give it as `name=value`")?;
+    let (name, value) = text.split_once('=').ok_or("expected `name=value`")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
@@ -201,11 +199,11 @@ fn redirect(text: &str) -> Result<String, &'static str> {
     let is_safe = Target::parse(text).is_ok_and(|url| url.is_tls() || url.is_loopback());
     is_safe
         .then(|| text.to_owned())
-        .ok_or("give an `https` address, or an `http` address on this machine")
+        .ok_or("expected an `https` URL, or an `http` URL on this machine")
 }
 
 fn network(text: &str) -> Result<String, &'static str> {
     is_network(text)
         .then(|| text.to_owned())
-        .ok_or("give a network like `10.0.0.0/8`")
+        .ok_or("expected a network such as `10.0.0.0/8`")
 }

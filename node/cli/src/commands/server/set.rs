@@ -11,14 +11,8 @@ use super::Transport;
 use super::{Failure, NodeArgs, Output, header, one_of, read_ca, show, warn};
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Examples:\n  tollbook server set github --url https://new.example/mcp\n  \
-                        tollbook server set github --header 'Authorization: \
-                        file:/etc/tollbook/new.header'\n  \
-                        tollbook server set files --stdio -- mcp-files /srv/new"
-)]
 pub(in crate::commands) struct ServerSetArgs {
-    /// Its name or id
+    /// Server name or ID
     name: String,
     #[command(flatten)]
     changes: ServerChanges,
@@ -28,44 +22,44 @@ pub(in crate::commands) struct ServerSetArgs {
 
 #[derive(Args, Debug)]
 struct ServerChanges {
-    /// What to call it from now on
+    /// New name
     #[arg(long, value_name = "NAME")]
     rename: Option<String>,
-    /// Where it is
+    /// New URL
     #[arg(long, value_name = "URL", conflicts_with = "stdio")]
     url: Option<String>,
-    /// A header for every request, in place of all that it had; may be repeated
+    /// Header to add to every request, with a reference to its value; repeatable
     #[arg(long = "header", value_name = "NAME: file:PATH|env:VAR", value_parser = header)]
     headers: Vec<HeaderReference>,
-    /// A header of the clients' that goes along, in place of all that did; may be repeated
+    /// Client header to forward; repeatable
     #[arg(long = "pass-header", value_name = "NAME", conflicts_with = "stdio")]
     pass_headers: Vec<String>,
-    /// How it takes messages
+    /// HTTP transport
     #[arg(long, value_enum, conflicts_with = "stdio")]
     transport: Option<Transport>,
-    /// A network that its address must be in, in place of all that it had; may be repeated
+    /// Network that the server's address must be in; repeatable
     #[arg(long = "network", value_name = "CIDR", conflicts_with = "stdio")]
     networks: Vec<String>,
-    /// PEM file of the private CA that issued its certificate; no other CA is trusted for it
-    #[arg(long, value_name = "F", conflicts_with = "stdio")]
+    /// PEM file of the private CA that issued the server's certificate; no other CA is then trusted
+    #[arg(long, value_name = "FILE", conflicts_with = "stdio")]
     server_ca_file: Option<PathBuf>,
-    /// A changed tool is held, kept if only its texts changed, or only noted
+    /// How to treat a changed tool; see `server add`
     #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
     on_change: Option<OnChange>,
-    /// The server is a program that each node runs and speaks with over its stdin and stdout
+    /// Run the command after `--` as a stdio server on each node
     #[arg(long, requires = "command")]
     stdio: bool,
-    /// A variable for the program, in place of all that it had; may be repeated
+    /// Environment variable for the stdio server, with a reference to its value; repeatable
     #[arg(long = "env", value_name = "NAME: file:PATH|env:VAR", value_parser = header)]
     environment: Vec<HeaderReference>,
-    /// A folder that the program may write to, in place of all that it had; may be repeated
+    /// Additional directory that the stdio server may write to; repeatable
     #[arg(long = "write", value_name = "DIR")]
     writes: Vec<String>,
-    /// Take all of these away; may be repeated
-    #[arg(long, value_enum, value_name = "WHAT")]
+    /// Clear this setting; repeatable
+    #[arg(long, value_enum, value_name = "SETTING")]
     without: Vec<ServerListSetting>,
-    /// The program and its arguments; no shell reads them
-    #[arg(last = true, value_name = "CMD ARG")]
+    /// Command and arguments of the stdio server; no shell is used
+    #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 

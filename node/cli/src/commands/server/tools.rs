@@ -24,7 +24,7 @@ const NAME_CHARS: usize = 128;
 pub(in crate::commands) struct ListTools {
     #[command(flatten)]
     server: ServerNameArgs,
-    /// Show findings in full, and what is not accepted, word by word: `[-removed-]{+added+}`
+    /// Show full findings, and pending changes word by word as `[-removed-]{+added+}`
     #[arg(long)]
     diff: bool,
 }
@@ -33,13 +33,13 @@ pub(in crate::commands) struct ListTools {
 pub(in crate::commands) struct AcceptTools {
     #[command(flatten)]
     server: ServerNameArgs,
-    /// The hash that `server tools` printed; exit 6 if the tools have changed since
-    #[arg(long, value_name = "H")]
+    /// Hash that `server tools` printed; exits with 6 if the tools have changed since
+    #[arg(long, value_name = "HASH")]
     hash: String,
-    /// Only this tool; may be repeated
-    #[arg(long = "tool", value_name = "T")]
+    /// Accept only this tool; repeatable
+    #[arg(long = "tool", value_name = "TOOL")]
     tools: Vec<String>,
-    /// Only the definition with this hash, for a tool that has several; may be repeated
+    /// Accept only this definition of a tool that has several; repeatable
     #[arg(long = "definition", value_name = "HASH")]
     definitions: Vec<String>,
 }

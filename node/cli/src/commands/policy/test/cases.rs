@@ -214,7 +214,7 @@ impl<'d> CaseReader<'d> {
             ["policy", "cases", "description"],
             if only_stories { 0 } else { 2 },
         );
-        let [policy, cases, description] = self.fields(root, "a file of cases", known, needed)?;
+        let [policy, cases, description] = self.fields(root, "a test file", known, needed)?;
         if let Some(description) = description {
             self.text(description, "`description`")?;
         }
@@ -240,7 +240,7 @@ impl<'d> CaseReader<'d> {
             return self.story(value);
         }
         let grouped = value.get("calls").is_some();
-        let what = "a case";
+        let what = "a test case";
         let (name, steps) = if grouped {
             let [name, calls] = self.fields(value, what, ["name", "calls"], 2)?;
             let calls = calls.map(|calls| self.list(calls, "`calls`"));
@@ -343,7 +343,7 @@ impl<'d> CaseReader<'d> {
         let call = TrialCall::read(value.raw().as_bytes().to_vec());
         if let Err(fault) = &call {
             let message = fault.line().message.unwrap_or_default();
-            let help = "to expect `malformed`, give the call's text in a string".to_owned();
+            let help = "to expect `malformed`, write the call's text as a string".to_owned();
             self.error("TB-TEST-VALUE", value, message, Some(help));
             return None;
         }

@@ -3,7 +3,7 @@
 use super::coverage::Coverage;
 use super::{CaseResult, ExpectedVerdict, StepResult, TestReport, Tested};
 use crate::commands::policy::call::CallVerdict;
-use crate::text::{escaped, shown};
+use crate::text::{escaped, plural, shown};
 
 /// Characters of a text of the cases that are shown.
 const TEXT_CHARS: usize = 400;
@@ -29,8 +29,8 @@ pub(super) fn text(report: &TestReport) -> String {
     }
     let (passed, failed) = (report.passed, report.failed);
     text + &format!(
-        "{} cases, {passed} as expected, {failed} not\n",
-        passed + failed
+        "{}, {passed} as expected, {failed} not\n",
+        plural(passed + failed, "case")
     )
 }
 
@@ -104,7 +104,7 @@ fn covered(coverage: &Coverage) -> String {
             shown(&one.rule, TEXT_CHARS),
             shown(&one.pointer, TEXT_CHARS),
         );
-        text += &format!("  no case is denied by {rule} ({pointer})\n");
+        text += &format!("  no test case is denied by {rule} ({pointer})\n");
     }
     for one in coverage.one_sided() {
         let what = if one.held == 0 {

@@ -39,7 +39,7 @@ impl<'d> CaseReader<'d> {
     pub(super) fn story(&mut self, value: Value<'d>) -> Option<TestCase> {
         let known = ["name", "policies", "grants", "steps", "tools", "on_change"];
         let [name, policies, grants, steps, tools, modes] =
-            self.fields(value, "a story", known, 4)?;
+            self.fields(value, "a scenario", known, 4)?;
         let mut story = Story::default();
         for (name, document) in self.members(policies?, "`policies`") {
             self.apply(&mut story, name, document)?;
@@ -109,7 +109,11 @@ impl<'d> CaseReader<'d> {
             .as_str()
             .filter(|name| is_known(name))
             .map(String::from);
-        self.or_error(name, value, &format!("this names no {what} of the story"))
+        self.or_error(
+            name,
+            value,
+            &format!("the scenario has no {what} with this name"),
+        )
     }
 
     fn definitions(&mut self, list: Value<'d>) -> Option<Value<'d>> {
@@ -122,7 +126,7 @@ impl<'d> CaseReader<'d> {
         self.or_error(
             is_list.then_some(list),
             list,
-            "give an array of tools, each with a `name` of its own",
+            "expected an array of tools, each with a unique `name`",
         )
     }
 
@@ -171,7 +175,7 @@ impl<'d> CaseReader<'d> {
         self.or_error(
             (added == Effect::Done).then_some(()),
             grant,
-            "a name here is over 128 bytes",
+            "a name in this grant is longer than 128 bytes",
         )
     }
 
@@ -180,7 +184,7 @@ impl<'d> CaseReader<'d> {
         let kind = self.or_error(
             kind,
             step,
-            &format!("a step has one of `{}`", STEPS.join("`, `")),
+            &format!("a step needs one of `{}`", STEPS.join("`, `")),
         )?;
         if kind == "by" {
             return self.play_call(story, number, step);
@@ -220,9 +224,11 @@ impl<'d> CaseReader<'d> {
             "wait" => {
                 let [time] = self.fields(step, what, [kind], 1)?;
                 let read = time?.as_str().and_then(|text| read_duration(&text));
-                story
-                    .stage
-                    .wait(self.or_error(read, time?, "give a time such as \"25h\"")?);
+                story.stage.wait(self.or_error(
+                    read,
+                    time?,
+                    "expected a duration such as \"25h\"",
+                )?);
                 Effect::Done
             }
             "approve" | "refuse" => {
@@ -235,7 +241,7 @@ impl<'d> CaseReader<'d> {
                 let request = self.or_error(
                     request,
                     asked?,
-                    "give the number of an earlier call; the first step is 1",
+                    "expected the step number of an earlier call; the first step is 1",
                 )?;
                 story
                     .stage
@@ -289,42 +295,45 @@ impl<'d> CaseReader<'d> {
         let request = story.requests.entry(number).or_default();
         let grant = self.named(by?, "grant", |name| story.grants.contains_key(name))?;
         let read = self.step(step, [call, expect, rule, reason, message], UNAUTHORISED)?;
-        let call = self.or_error(read.call.ok(), call?, "this is no call")?;
+        let call = self.or_error(read.call.ok(), call?, "this is not a valid call")?;
         let result = result.map_or("{}", Value::raw);
         let played = story
             .stage
             .call(&grant, &call.tool(), call.arguments(), result);
-        let (got, delivery) =
-            match self.or_error(played, step, "a gate would have no room for this call")? {
-                Played::Allowed(delivery) => (CallVerdict::allow(), Some(delivery)),
-                Played::Unauthorised => (
+        let (got, delivery) = match self.or_error(
+            played,
+            step,
+            "this call exceeds the gateway's system limits",
+        )? {
+            Played::Allowed(delivery) => (CallVerdict::allow(), Some(delivery)),
+            Played::Unauthorised => (
+                CallVerdict {
+                    verdict: UNAUTHORISED,
+                    ..CallVerdict::default()
+                },
+                None,
+            ),
+            Played::Denied(denial) => {
+                request.extend(denial.request.map(|(id, _)| id));
+                let file = story
+                    .grants
+                    .get(&grant)
+                    .and_then(|name| story.policies.get(name)?.as_ref());
+                if let Some(covered) = file.and_then(|file| self.coverage.get_mut(file)) {
+                    covered.count_denial(&denial.rule, denial.pointer.as_deref());
+                }
+                (
                     CallVerdict {
-                        verdict: UNAUTHORISED,
-                        ..CallVerdict::default()
+                        verdict: DENY,
+                        rule: Some(denial.rule),
+                        pointer: denial.pointer,
+                        reason: denial.reason.map(str::to_owned),
+                        message: denial.message,
                     },
                     None,
-                ),
-                Played::Denied(denial) => {
-                    request.extend(denial.request.map(|(id, _)| id));
-                    let file = story
-                        .grants
-                        .get(&grant)
-                        .and_then(|name| story.policies.get(name)?.as_ref());
-                    if let Some(covered) = file.and_then(|file| self.coverage.get_mut(file)) {
-                        covered.count_denial(&denial.rule, denial.pointer.as_deref());
-                    }
-                    (
-                        CallVerdict {
-                            verdict: DENY,
-                            rule: Some(denial.rule),
-                            pointer: denial.pointer,
-                            reason: denial.reason.map(str::to_owned),
-                            message: denial.message,
-                        },
-                        None,
-                    )
-                }
-            };
+                )
+            }
+        };
         let mut judged = read.expect.judge(read.line, got);
         if let Some(wanted) = given {
             let got = delivery

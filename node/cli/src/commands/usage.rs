@@ -1,0 +1,50 @@
+//! Reports command-line errors, and replaces clap's suggestion where the most similar word would
+//! mislead.
+
+use std::process::ExitCode;
+
+use clap::error::{ContextKind, ContextValue};
+
+use super::{Exit, note, out};
+
+const LOGIN_TIP: &str = "the CLI has no login and does not use SSO; pass `--addr URL \
+                         --token-file FILE` with a token from `tollbook role add`, or `--dir DIR` \
+                         on the node's machine";
+const AUDITOR_TIP: &str = "to let an auditor read the audit log, use `--role reader`";
+
+/// Prints help and the version on stdout. Everything else from clap is a usage error.
+pub(super) fn report(mut error: clap::Error) -> ExitCode {
+    correct_tip(&mut error);
+    let text = error.render().to_string();
+    if !error.use_stderr() {
+        return match out::text(&text) {
+            Ok(()) => Exit::Done.into(),
+            Err(failure) => failure.report(),
+        };
+    }
+    let text = text.strip_prefix("error: ").unwrap_or(&text);
+    note(&format!("error[TB-USAGE]: {}", text.trim_end()));
+    Exit::Usage.into()
+}
+
+fn correct_tip(error: &mut clap::Error) {
+    let given = |kind| {
+        let value = error.get(kind).map(ToString::to_string);
+        value.unwrap_or_default().to_lowercase()
+    };
+    let tip = if matches!(&*given(ContextKind::InvalidSubcommand), "login" | "logout") {
+        LOGIN_TIP
+    } else if given(ContextKind::InvalidArg).starts_with("--role")
+        && given(ContextKind::InvalidValue).starts_with("audit")
+    {
+        AUDITOR_TIP
+    } else {
+        return;
+    };
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.remove(ContextKind::SuggestedValue);
+    error.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(vec![tip.into()]),
+    );
+}
