@@ -1,7 +1,7 @@
-//! Makes a backup, or brings an earlier one up to date. Closed segments never change, so only what
-//! is new is copied.
+//! Creates a backup, or updates an earlier one incrementally. Closed segments never change, so only
+//! new data is copied.
 //!
-//! An earlier backup stays one at each step: segments are added whole and in their order, then the
+//! An earlier backup stays valid at every step: complete segments are added in order, then the
 //! checkpoint that covers them, and the state last.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};

@@ -1,4 +1,4 @@
-//! Sends a person's browser to an issuer, and takes its answer on this machine (RFC 8252).
+//! Opens the user's browser at an OAuth issuer and receives the redirect on loopback (RFC 8252).
 
 use std::convert::Infallible;
 use std::io;

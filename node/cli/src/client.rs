@@ -1,4 +1,4 @@
-//! The commands' client of the admin API: one request, one answer, over HTTP/1.1.
+//! The CLI's HTTP/1.1 client for the admin API.
 
 use std::ffi::OsString;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The command line: what may be asked, who answers it, and what the program exits with.
+//! Defines the command line and dispatches each command.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -1,11 +1,12 @@
-//! `tollbook connect`: joins a client that speaks only over its server's stdin and stdout with a
-//! gate, or any other server, behind HTTP. It keeps what such a client knows nothing of: the
-//! token, the session, the headers, and streams that break and go on.
+//! The bridge behind `tollbook connect`, from a stdio client to the gateway or any other HTTP MCP
+//! server. It handles the token, the session, headers and the resumption of broken streams.
 //!
-//! It decides nothing. A request is sent again only where the server says that it did not take it.
+//! It makes no policy decisions. A request is retried only if the server says that it did not
+//! accept it.
 //!
-//! The client may write everything at once and close its end, as one does with a pipe: nothing is
-//! sent before `initialize` is answered, the rest goes in its order, and all answers come.
+//! The client may write all its messages at once and close stdin, as a pipe does. Nothing else is
+//! sent until `initialize` has a response; the rest is sent in order, and all responses are
+//! delivered.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! `tollbook demo`: an agent's calls through a real gate on a fresh directory, each with its
-//! verdict, its rule and what the agent saw; then the book is verified, and a copy with one byte
-//! flipped is caught.
+//! `tollbook demo`: sends scripted calls through a real gateway in a temporary directory, and shows
+//! each decision, rule and response. Then it verifies the audit log, and detects a tampered copy.
 
 pub mod agent;
 mod cluster;

@@ -1,4 +1,4 @@
-//! `tollbook dev`: one node before the built-in sample server, ready to be tried.
+//! `tollbook dev`: a development node in front of the built-in sample server.
 
 use std::path::PathBuf;
 use std::time::Duration;

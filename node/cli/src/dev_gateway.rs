@@ -1,5 +1,6 @@
-//! A gate before the built-in sample server, for `tollbook dev`, `tollbook demo` and tests: a real
-//! node on a real directory, with servers, policies and grants made as the admin API makes them.
+//! A gateway in front of the built-in sample server, for `tollbook dev`, `tollbook demo` and tests.
+//! It is a real node with a real data directory; servers, policies and grants are created as the
+//! admin API creates them.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! The program `tollbook`: its commands, and what they need to try it out. How a node works inside
-//! stands in the crates below.
+//! The `tollbook` binary's commands, demo, sample server and load generator. The node itself is
+//! implemented in the other crates.
 
 pub mod backup;
 mod browser;

@@ -1,7 +1,7 @@
-//! `tollbook load`: measures any MCP endpoint, this project's or not, from outside.
+//! The load generator behind `tollbook load`, which measures any MCP endpoint from outside.
 //!
-//! Times count from when a call was due, not from when it could be sent: a server that stops for a
-//! second is seen by all calls of that second, and not by the one that happened to be on its way.
+//! Latency counts from the time a call was scheduled, not from when it could be sent. This avoids
+//! coordinated omission: a one-second stall affects every call due in that second.
 
 use std::io;
 use std::sync::Arc;

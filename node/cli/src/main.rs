@@ -1,4 +1,4 @@
-//! The program `tollbook`. Everything is in the library; this only starts it.
+//! Entry point of the `tollbook` binary. All logic is in the library.
 
 use std::process::ExitCode;
 

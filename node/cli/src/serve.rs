@@ -1,4 +1,4 @@
-//! `tollbook serve`: the node of a directory, until it is told to stop.
+//! `tollbook serve`: runs a node until a signal stops it.
 
 mod log;
 mod systemd;

@@ -1,4 +1,4 @@
-//! Texts from outside as a terminal, a page or a file of XML may have them.
+//! Text helpers: makes untrusted text safe for a terminal, HTML or XML, and forms plurals.
 
 use std::fmt::Display;
 

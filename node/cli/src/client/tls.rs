@@ -1,4 +1,4 @@
-//! TLS towards a node's admin listener.
+//! TLS for connections to a node's admin listener.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `tollbook approval …`: calls that wait for a person.
+//! `tollbook approval`: lists, shows, approves and rejects approval requests.
 
 use std::collections::BTreeSet;
 use std::thread;

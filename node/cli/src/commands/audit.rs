@@ -1,4 +1,4 @@
-//! `tollbook audit …`.
+//! `tollbook audit`: defines the audit log commands, and implements `tail`, `search` and `verify`.
 
 use std::io::{self, IsTerminal as _};
 use std::num::NonZero;

@@ -1,4 +1,4 @@
-//! `tollbook backup …`.
+//! `tollbook backup`: creates, verifies and restores backups.
 
 use std::path::{Path, PathBuf};
 

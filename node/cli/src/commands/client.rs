@@ -1,4 +1,4 @@
-//! `tollbook client …`: what AI clients are configured with.
+//! `tollbook client`: generates and imports MCP client configuration.
 
 mod import;
 

@@ -1,4 +1,4 @@
-//! `tollbook cluster …`.
+//! `tollbook cluster`: membership, leadership transfer, draining and CA rotation.
 
 use clap::{Args, Subcommand};
 use http::Method;

@@ -1,4 +1,4 @@
-//! `tollbook config …`.
+//! `tollbook config`: checks, shows and reloads a node's configuration.
 
 use std::path::PathBuf;
 

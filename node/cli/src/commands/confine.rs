@@ -1,4 +1,4 @@
-//! `tollbook confine`: what a node starts its servers' programs with.
+//! `tollbook confine`: the internal launcher with which a node starts stdio servers in a sandbox.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `tollbook connect`.
+//! `tollbook connect`: reads the arguments and the token, and starts the stdio bridge.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `tollbook console`.
+//! `tollbook console`: opens the web console with a single-use link.
 
 use clap::Args;
 use http::Method;

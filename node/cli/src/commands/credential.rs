@@ -1,4 +1,5 @@
-//! `tollbook credential …` and `tollbook owner …`.
+//! `tollbook credential` and `tollbook user`: stored upstream credentials, and the users who own
+//! grants and credentials.
 
 use std::io::Read as _;
 

@@ -1,4 +1,4 @@
-//! `tollbook doctor`.
+//! `tollbook doctor`: runs diagnostic checks and prints the findings.
 
 mod bundle;
 

@@ -1,4 +1,4 @@
-//! Why a command did not do what it was asked, and what the program exits with.
+//! Command errors, with their stable error codes and exit codes.
 
 use std::error::Error;
 use std::io;

@@ -1,4 +1,4 @@
-//! Findings of a policy, each with its place and the line that it is about.
+//! Renders a policy's errors and warnings, each with its position and source line.
 
 use tollbook_control::admin::api::{Finding, Severity};
 

@@ -1,4 +1,4 @@
-//! `tollbook grant …`.
+//! `tollbook grant`: creates, lists, rotates, extends and revokes grants.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `tollbook init`.
+//! `tollbook init`: creates the data directory of a cluster's first node.
 
 use std::net::UdpSocket;
 use std::path::PathBuf;

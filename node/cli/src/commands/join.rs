@@ -1,4 +1,4 @@
-//! `tollbook join`.
+//! `tollbook join`: creates the data directory of a node that joins an existing cluster.
 
 use std::path::PathBuf;
 

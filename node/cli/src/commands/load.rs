@@ -1,4 +1,4 @@
-//! `tollbook load …`.
+//! `tollbook load`: the arguments of load tests, and their report files.
 
 use std::fs::Permissions;
 use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! Data on stdout, everything else on stderr. A reader that has gone away is no failure of ours.
+//! Command output: data on stdout, everything else on stderr. A closed pipe is not an error.
 //!
 //! Agents, servers and identity providers choose much of what commands print. So all text is
 //! escaped here, and no command has to remember it.

@@ -1,4 +1,5 @@
-//! `tollbook policy …`.
+//! `tollbook policy`: defines the policy commands, and implements those that manage a node's
+//! policies.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read as _};

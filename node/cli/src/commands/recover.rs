@@ -1,4 +1,4 @@
-//! `tollbook recover`.
+//! `tollbook recover`: turns one surviving node into a cluster after permanent loss of quorum.
 
 use std::io;
 use std::path::PathBuf;

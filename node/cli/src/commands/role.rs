@@ -1,4 +1,4 @@
-//! `tollbook admin …`: people with roles.
+//! `tollbook role`: admin roles (RBAC) and their tokens.
 
 use clap::Subcommand;
 use http::Method;

@@ -1,4 +1,4 @@
-//! `tollbook serve`, `dev`, `demo`: the commands that are a node.
+//! `tollbook serve`, `dev` and `demo`: the commands that run a node.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `tollbook seal …`.
+//! `tollbook seal`: status and rotation of the keys that encrypt stored credentials.
 
 use bytes::Bytes;
 use clap::{Args, Subcommand};

@@ -1,4 +1,4 @@
-//! `tollbook server …`.
+//! `tollbook server`: adds, lists and removes upstream servers.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! `tollbook sign-in …`.
+//! `tollbook sso`: applies and tests single sign-on rules, and lists and ends sign-ins.
 
 use std::collections::BTreeSet;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! `tollbook status`.
+//! `tollbook status`: a health summary of a node and its cluster.
 
 use clap::Args;
 

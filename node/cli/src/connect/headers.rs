@@ -1,4 +1,4 @@
-//! What the bridge sends with each message.
+//! The HTTP headers that the bridge sends with each message.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the bridge reads from messages, and how it writes answers.
+//! Inspects the JSON-RPC messages that pass the bridge, and writes responses.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Arguments that a tool wants repeated in headers (2026-07-28, `x-mcp-header`), so that who stands
-//! on the way need not read the body. A client that knows only stdio does not know of them.
+//! Copies tool arguments into headers (2026-07-28, `x-mcp-header`), so that intermediaries need not
+//! parse the body. Stdio clients do not do this themselves.
 
 use std::collections::HashMap;
 

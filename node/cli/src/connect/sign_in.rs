@@ -1,5 +1,5 @@
-//! `connect --sign-in`: an ordinary OAuth client of a gate. Its tokens stand in `~/.tollbook`, in
-//! one file for each address, which all its processes share under a lock.
+//! `connect --sign-in`: a standard OAuth client for the gateway. Tokens are stored in
+//! `~/.tollbook`, in one file per URL, which all processes share under a lock.
 
 use std::fs::{DirBuilder, File};
 use std::io;

@@ -1,5 +1,5 @@
-//! `tollbook demo --nodes 3`: three processes of this very program, set up by its own commands;
-//! calls through each of them, the leader killed, a grant revoked, and one book on three disks.
+//! `tollbook demo --nodes 3`: sets up three processes of this binary with the ordinary commands,
+//! calls through each, kills the leader, revokes a grant and verifies all three audit logs.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! What the demo's agent does: the published stories under the published policies.
+//! The demo's scenarios: calls under the example policies in `deploy/policies`.
 
 /// One story: a policy and the calls of one grant under it.
 pub(super) struct DemoStory {

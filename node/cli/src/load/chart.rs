@@ -1,4 +1,4 @@
-//! Curves of times as SVG, which stands alone or in a page, in light or dark surroundings.
+//! Latency charts as SVG, standalone or embedded, for light and dark themes.
 
 use crate::text::escaped;
 

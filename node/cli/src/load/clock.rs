@@ -1,5 +1,5 @@
-//! Time as a generator of load needs it. The runtime's own timers round up to a millisecond, which
-//! would be most of a fast server's answer; these are as exact as the kernel.
+//! High-resolution timers for the load generator. The runtime's timers round up to a millisecond,
+//! which would be most of a fast server's latency; these are as exact as the kernel's.
 
 use std::io;
 use std::os::fd::OwnedFd;

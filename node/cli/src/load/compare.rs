@@ -1,9 +1,8 @@
-//! Whether two endpoints or two runs differ, or only seem to.
+//! Tests whether two endpoints or two runs differ significantly, with a block bootstrap.
 //!
-//! Each run is cut into equal parts of its time. A bootstrap draws from them with replacement, a
-//! thousand times, and looks at how far the figures of what it drew differ. Whole parts are drawn
-//! and not calls, since neighbouring calls suffer from the same things. Parts that belong together,
-//! as the turns of two endpoints do, are drawn together.
+//! Each run is cut into equal time slices, which are resampled with replacement 1,000 times. Whole
+//! slices are drawn rather than calls, because neighbouring calls are correlated. Paired slices,
+//! such as the alternating turns of two endpoints, are drawn together.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Where an endpoint is, and one connection to it.
+//! An endpoint's address, and one connection to it.
 
 use std::io;
 use std::net::SocketAddr;

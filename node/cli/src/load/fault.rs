@@ -1,4 +1,4 @@
-//! Why a call was not answered as it should be.
+//! Checks responses and classifies failed calls.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! How long calls took: counts by time, each time within 1 %.
+//! A latency histogram with a precision of 1 %.
 
 use hdrhistogram::Histogram;
 use serde::de::Error as _;

@@ -1,5 +1,5 @@
-//! A report as one page of HTML: no script, nothing from elsewhere, and every text escaped. The
-//! report itself stands in it as data, so that the page can be compared with others later.
+//! Renders a report as one self-contained HTML page, without scripts and with all text escaped. The
+//! report's JSON is embedded, so that the page can be compared with other runs later.
 
 use super::chart::{Across, Colour, Curve, svg};
 use super::compare::{Comparison, Significance};

@@ -1,5 +1,5 @@
-//! When calls are due: a rate that stays, climbs in steps or rises evenly, or a call whenever a
-//! connection is free. Two endpoints that are compared take turns.
+//! The schedule of calls: a constant, stepped or ramped rate, or a closed loop. Two endpoints that
+//! are compared take turns.
 
 use std::time::Duration;
 

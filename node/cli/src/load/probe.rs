@@ -1,6 +1,5 @@
-//! Gets to know an endpoint before the load begins: which revision it speaks, which tools it has,
-//! and whether one call is answered as it should be. Whatever is wrong is said here, once, and not
-//! by a million failed calls.
+//! Probes an endpoint before the run: its MCP revision, its tools, and whether one call succeeds. A
+//! setup problem is reported once here, rather than as a million failed calls.
 
 use std::time::Duration;
 

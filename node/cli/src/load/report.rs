@@ -1,5 +1,5 @@
-//! What a run found, as JSON that other programs may read: `docs/load.md` describes the form. All
-//! figures for people are made from it, so a report that was kept says the same later.
+//! The JSON report of a run, a public format that `docs/how-to/load-testing.md` describes. All
+//! displayed figures derive from it, so a saved report shows the same results later.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
-//! What requests say, in both eras of the protocol. The bytes are made once; a call changes only
-//! its id, which always has as many digits.
+//! Builds requests for both the session-based and the stateless MCP revisions. The bytes are built
+//! once; each call changes only its fixed-width ID.
 
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue};

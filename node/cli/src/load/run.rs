@@ -1,4 +1,4 @@
-//! A run: threads that each have a runtime and connections of their own, and begin together.
+//! Runs a load test on threads that start together, each with its own runtime and connections.
 
 use std::io;
 use std::sync::{Arc, Barrier, OnceLock};

@@ -1,4 +1,4 @@
-//! Figures of a run in words, for the terminal and for a page.
+//! Formats a run's results as text, for the terminal and the HTML report.
 
 use super::compare::{Compared, Significance};
 use super::report::{Figures, LoadReport, Measured, Setup};

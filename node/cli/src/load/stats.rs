@@ -1,4 +1,4 @@
-//! What one thread has seen of one endpoint, kept apart by when calls were due.
+//! One thread's statistics for one endpoint, bucketed by the time at which calls were due.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! HTTP/1.1 as far as a generator of load needs it: a request is bytes that were made before, and
-//! an answer is read in the task that waits for it. A general client takes twice as long for both,
-//! which would then be missing at the server on the same machine.
+//! A minimal HTTP/1.1 client for the load generator: requests are prebuilt bytes, and each response
+//! is read in the task that awaits it. A general client takes twice the CPU time, which a server on
+//! the same machine would then lack.
 
 use bytes::{Buf as _, BytesMut};
 use futures_util::FutureExt as _;

@@ -1,8 +1,8 @@
-//! One thread's connections to one endpoint. Calls that are due wait in a queue for whichever
-//! connection is free first, and their times count from when they were due, however long that was.
+//! One thread's connection pool for one endpoint. Due calls queue for the next free connection, and
+//! their latency includes that wait.
 //!
-//! A call takes the connection that was used last, so that at a low rate few are in use and none
-//! grows so old that its server hangs up. Where all are busy more are opened, up to a limit.
+//! A call takes the most recently used connection, so that at a low rate few are in use and none of
+//! those idles until the server closes it. If all are busy, more are opened, up to a limit.
 
 use std::collections::VecDeque;
 use std::io;

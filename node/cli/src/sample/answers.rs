@@ -1,4 +1,4 @@
-//! JSON-RPC answers of the sample, as bytes.
+//! Serializes the sample server's JSON-RPC responses.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The sample's tools: `tools.json`, read once, and what each answers.
+//! The sample server's tools and their responses, loaded once from `tools.json`.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};

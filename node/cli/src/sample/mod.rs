@@ -1,8 +1,9 @@
-//! The sample server: a real MCP server over HTTP with the tools of the published stories, which
-//! touches nothing. `tollbook dev` and the load tests stand a gate before it.
+//! The sample server: a real MCP server over HTTP whose tools match the example policies and have
+//! no side effects. `tollbook dev` and the load tests put a gateway in front of it.
 //!
-//! It speaks both eras at `/mcp`, answers in JSON but for `slow_report`, and counts each call that
-//! reaches it, so that a test can say how often a call was really sent (`GET /counters`).
+//! It serves session-based and stateless MCP revisions at `/mcp`, and responds in JSON except for
+//! `slow_report`. It counts every call, so that tests can check how often one was really sent
+//! (`GET /counters`).
 
 mod answers;
 mod catalogue;

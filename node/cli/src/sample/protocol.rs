@@ -1,4 +1,4 @@
-//! MCP as the sample speaks it: which era a message is under, and what each method answers.
+//! The sample server's MCP handling: revision detection and method dispatch.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The sample as a client sees it, through the node's own pool.
+//! Tests the sample server as a client, through the node's own connection pool.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! `tollbook audit disclose`, `check-disclosure` and `erase`: values that the book only commits to.
+//! `tollbook audit disclose`, `check-disclosure` and `erase`: discloses, verifies and crypto-shreds
+//! values that the audit log stores only as keyed hashes.
 
 use std::fs;
 use std::path::{Path, PathBuf};

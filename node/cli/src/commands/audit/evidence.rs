@@ -1,4 +1,5 @@
-//! `tollbook audit report`, `export` and `attach`: the book for people, and for other machines.
+//! `tollbook audit report`, `export` and `attach`: readable reports, evidence folders and witness
+//! signatures.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! `tollbook audit prove`, `consistency` and `check-proof`: evidence that leaves the log's machine.
+//! `tollbook audit prove`, `consistency` and `check-proof`: inclusion and consistency proofs, which
+//! can be checked without the audit log.
 
 use std::error::Error;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! `tollbook audit prune`: how long records are kept.
+//! `tollbook audit prune`: deletes audit records that are past their retention.
 
 use clap::Args;
 use http::Method;

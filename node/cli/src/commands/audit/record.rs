@@ -1,4 +1,4 @@
-//! A record as one line for people.
+//! Formats an audit record as one table row.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,5 @@
-//! The witness of C2SP `tlog-witness` over HTTP: `tollbook audit witness`, and who asks it.
+//! The C2SP `tlog-witness` protocol over HTTP: the server behind `tollbook audit witness`, and the
+//! client that `audit attach` uses.
 
 use std::path::{Path, PathBuf};
 

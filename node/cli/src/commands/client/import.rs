@@ -1,8 +1,8 @@
-//! `tollbook client import`: existing configurations of clients go behind the gate, with the keys
-//! that lie open in them.
+//! `tollbook client import`: moves the servers in existing client configuration files behind the
+//! gateway, together with their plaintext secrets.
 //!
-//! A file is changed last: what fails before leaves it as it is, and the gate with a server, a
-//! credential or a grant more, which the next attempt uses.
+//! The file is rewritten last. An earlier failure leaves it unchanged, and may leave a server,
+//! credential or grant in the gateway, which the next attempt reuses.
 
 use std::collections::HashSet;
 use std::error::Error;

@@ -1,4 +1,4 @@
-//! What `tollbook load` says while it runs, and what it prints in the end.
+//! Terminal output of `tollbook load`: progress and final results.
 
 use std::io::{IsTerminal as _, Write as _, stderr};
 

@@ -1,4 +1,4 @@
-//! Reads what people type behind the flags of `tollbook load`.
+//! Parses the flag values of `tollbook load`.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Calls as files hold them, and what a policy makes of them: all by one grant at one moment.
+//! Reads calls from files and evaluates them against a policy, as if one grant made them all at the
+//! same instant.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

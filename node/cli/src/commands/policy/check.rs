@@ -1,4 +1,4 @@
-//! `tollbook policy check`: all that is wrong with policy files, and what is worth a look.
+//! `tollbook policy check`: reports the errors and warnings in policy files.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! `tollbook policy diff`: what one policy means that another does not.
+//! `tollbook policy diff`: the semantic differences between two policies.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! `tollbook policy eval`: what a policy does with calls, all by one grant at one moment.
+//! `tollbook policy eval`: evaluates calls offline, as if one grant made them all at the same
+//! instant.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,4 @@
-//! `tollbook policy fmt`: lays policy files out in the one way.
+//! `tollbook policy fmt`: rewrites policy files in the canonical format.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

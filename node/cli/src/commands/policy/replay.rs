@@ -1,4 +1,4 @@
-//! `tollbook policy rehearse`.
+//! `tollbook policy replay`: a dry run of a draft policy on recorded calls.
 
 use std::path::PathBuf;
 

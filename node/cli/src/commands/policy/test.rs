@@ -1,4 +1,4 @@
-//! `tollbook policy test`: holds a policy to what its author expects of calls.
+//! `tollbook policy test`: runs test cases against a policy.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;

@@ -1,4 +1,4 @@
-//! A trace as it is shown: as JSON, and as a tree for people.
+//! Renders an evaluation trace as JSON or as a text tree.
 
 use serde::Serialize;
 

@@ -1,4 +1,4 @@
-//! `tollbook policy second-person`.
+//! `tollbook two-person`: shows or sets which policy changes need two-person approval.
 
 use clap::Args;
 use http::Method;

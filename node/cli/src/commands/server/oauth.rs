@@ -1,4 +1,4 @@
-//! `tollbook server connect-oauth` and `disconnect-oauth`.
+//! `tollbook server connect-oauth` and `disconnect-oauth`: upstream OAuth.
 
 use std::io::{BufRead as _, Read as _};
 

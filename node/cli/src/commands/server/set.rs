@@ -1,4 +1,4 @@
-//! `tollbook server set`: what the flags say of a server changes, all else stays.
+//! `tollbook server set`: changes only the server settings that flags name.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `tollbook server tools` and `tollbook server accept`.
+//! `tollbook server tools` and `accept`: tool pinning, and the review of quarantined tools.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Findings as SARIF 2.1.0, for what shows them beside a change.
+//! Policy findings as SARIF 2.1.0, for code review tools.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! Reading a file of cases strictly: whatever nobody would judge is an error with its place.
+//! Strict parser for policy test files. Anything that would be ignored is an error with a position.
 
 mod scenario;
 

@@ -1,4 +1,4 @@
-//! Which rules of a policy decided a case's call, and what its conditions came to.
+//! Policy test coverage: which rules decided a call, and how each condition evaluated.
 
 use std::collections::BTreeMap;
 

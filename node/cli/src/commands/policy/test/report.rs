@@ -1,4 +1,4 @@
-//! What came of the cases: for people, and as `JUnit` XML.
+//! Policy test results, as text and as `JUnit` XML.
 
 use super::coverage::Coverage;
 use super::{CaseResult, ExpectedVerdict, StepResult, TestReport, Tested};

@@ -1,4 +1,5 @@
-//! A case with a story: several grants and policies, results, time, and people who decide.
+//! Scenario tests: test cases with several grants and policies, tool results, elapsed time and
+//! approvals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
