@@ -146,5 +146,5 @@ fn a_panic_in_apply_ends_the_node_and_lets_all_go() {
         assert_eq!(cluster.commit(&genesis).await, Err(CommitError::Stopping));
     });
     // Blank and membership before it: the genesis is the first entry with a frame.
-    assert_eq!(*told.lock().unwrap(), ["entry 2 cannot be applied"]);
+    assert_eq!(*told.lock().unwrap(), ["cannot apply Raft entry 2"]);
 }
