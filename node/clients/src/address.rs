@@ -1,4 +1,4 @@
-//! The address of a server, and the secrets in it.
+//! Parses a server's URL and finds the secrets in it.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Decides what an import does with one entry, and finds the secrets in it. It knows no format.
+//! Decides what an import does with one entry, and finds its secrets. Independent of file format.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! The ten clients: what they are called, where their files are, and what each understands.
+//! The ten supported MCP clients: their names, configuration file locations and capabilities.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

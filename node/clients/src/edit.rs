@@ -1,4 +1,4 @@
-//! Changes the entries of servers that moved, and nothing else of a file.
+//! Rewrites the entries of imported servers, leaving the rest of the file unchanged.
 
 use zeroize::Zeroizing;
 

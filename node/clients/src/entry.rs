@@ -1,4 +1,4 @@
-//! What an import would do with one entry of a client's file.
+//! The planned import action for one entry of a client's configuration file.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,4 +1,4 @@
-//! Why a client's file cannot be read in exactly one way.
+//! Errors for a client configuration file that is invalid or ambiguous.
 
 use thiserror::Error;
 

@@ -1,12 +1,10 @@
-//! Puts a changed file in the old one's place, and keeps the old one until it is restored or
-//! forgotten.
+//! Atomically replaces a configuration file, and keeps a backup until it is restored or deleted.
 //!
-//! The old file stands beside the new one, under its name with `.tollbook-old.` and 16 hex digits
-//! behind it, as `mcp.json.tollbook-old.0123456789abcdef`. Only its owner may read it (mode 0600).
-//! The digits begin the SHA-256 of the file that took its place. By them [`undo`] knows whether
-//! somebody has changed that file since.
+//! The backup is stored next to the file, with the suffix `.tollbook-old.` and 16 hex digits, as in
+//! `mcp.json.tollbook-old.0123456789abcdef`. Only its owner can read it (mode 0600). The digits are
+//! the start of the new file's SHA-256, which lets [`undo`] detect later modifications.
 //!
-//! Every file is written whole: to a temporary beside it, synced, renamed, the directory synced.
+//! Each write goes to a temporary file that is synced and renamed; then the directory is synced.
 
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};

@@ -1,4 +1,4 @@
-//! Reads a client's file for an import, and writes it as it is once servers have moved.
+//! Reads a client's configuration file for an import, and produces the rewritten file.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;

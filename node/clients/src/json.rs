@@ -1,5 +1,5 @@
-//! JSON as people write it: with comments, a byte order mark, and a comma after the last member
-//! where the client takes one. What could be read in two ways is refused.
+//! A JSON parser for hand-written files. It accepts comments, a byte order mark, and trailing
+//! commas if the client does. Ambiguous input is rejected.
 
 use std::ops::Range;
 

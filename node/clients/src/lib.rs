@@ -1,10 +1,10 @@
-//! Reads and writes the MCP configuration files of AI clients. Knows no gate, socket or clock.
+//! Reads and rewrites the configuration files of MCP clients. Uses no gateway, network or clock.
 //!
-//! - [`read`] says what an import would do with each entry of a file: [`Import::entries`].
-//! - [`Import::edit`] gives the file in which the moved entries lead to the gate.
-//! - [`snippet`] gives a text to paste into a client's file.
-//! - [`files`] replaces a file and keeps the old one beside it, until it is restored or forgotten.
-//!   Nothing else here touches a disk.
+//! - [`read`] plans the import of each entry in a file: [`Import::entries`].
+//! - [`Import::edit`] returns the file with the imported entries pointing to the gateway.
+//! - [`snippet`] generates configuration to paste into a client's file.
+//! - [`files`] replaces a file and keeps a backup until it is restored or deleted. It is the only
+//!   module that accesses the disk.
 //!
 //! ```
 //! use tollbook_clients::{Client, Does, GateLink, read, variable};
@@ -13,7 +13,7 @@
 //!   "url": "https://mcp.example/", "headers": { "Authorization": "Bearer 12345" } } } }"#;
 //! let import = read(Client::Cursor, text, &["gate.example"])?;
 //! let Does::Move(server) = &import.entries()[0].does else {
-//!     panic!("a secret lies open");
+//!     panic!("the entry has a plaintext secret");
 //! };
 //! assert_eq!(server.headers(), ["Authorization: Bearer {stored:github.authorization}"]);
 //! let edited = import.edit(|server| {

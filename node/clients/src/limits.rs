@@ -1,4 +1,4 @@
-//! How large a file may be, and how deep. Nothing here grows without a bound.
+//! Limits on file size and nesting depth, which bound this crate's memory use.
 
 /// Bytes of a client's file in JSON. `~/.claude.json` keeps whole conversations and grows to
 /// several MiB.

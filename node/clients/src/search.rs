@@ -1,4 +1,4 @@
-//! Finds what lies open in the arguments, variables and settings of an entry.
+//! Finds plaintext secrets in an entry's arguments, environment variables and settings.
 
 use zeroize::Zeroizing;
 

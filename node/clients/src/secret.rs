@@ -1,4 +1,4 @@
-//! A value that nobody but its owner may see.
+//! A wrapper for secret values that keeps them out of output.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! What counts as a secret. In doubt a value does: to keep an id in the gate does no harm.
+//! Heuristics for detecting secrets. A doubtful value counts as a secret, because storing a
+//! harmless ID in the gateway costs nothing.
 
 use tollbook_policy::Detector;
 

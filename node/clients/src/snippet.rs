@@ -1,4 +1,4 @@
-//! A text to paste into a client's file, so that it finds one server on the gate.
+//! Generates the configuration snippet that connects a client to one server through the gateway.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Codex's TOML, as the same tree that JSON becomes.
+//! Parses Codex's TOML into the same tree as JSON.
 
 use std::ops::Range;
 

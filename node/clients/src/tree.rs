@@ -1,4 +1,4 @@
-//! What a file says, each value with its place in the text: the same for JSON and TOML.
+//! A syntax tree with source positions, shared by JSON and TOML.
 
 use std::borrow::Cow;
 use std::ops::{Deref, Range};

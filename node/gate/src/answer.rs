@@ -1,4 +1,4 @@
-//! What goes back to the client: a server's reply, or why there is none.
+//! Responses to MCP clients: the upstream server's response, or an error that explains its absence.
 
 pub(crate) mod denial;
 pub(crate) mod position;

@@ -1,5 +1,5 @@
-//! One message of a client, held to the protocol: what the policy judges and what is forwarded,
-//! byte for byte.
+//! One client message, validated against the protocol. The policy evaluates exactly the bytes that
+//! are forwarded.
 
 use std::borrow::Cow;
 use std::net::IpAddr;

@@ -1,5 +1,5 @@
-//! What the book keeps of a call besides its verdict, by the section `audit` of its policy: salted
-//! commitments to arguments and reply, and the values that may stand there openly.
+//! The call data that the audit log records besides the decision, as set by the policy's `audit`
+//! section: salted commitments to the arguments and the response, and values allowed in plain text.
 
 use std::time::Duration;
 

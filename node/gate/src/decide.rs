@@ -1,4 +1,4 @@
-//! Who asks, and whether the policy allows it.
+//! Authentication and authorization: identifies the caller and evaluates the policy.
 
 pub mod approvals;
 pub mod grants;

@@ -1,5 +1,5 @@
-//! To the server and back: what was admitted is sent, byte for byte as it was judged, and what
-//! comes back goes to the client, but for its end, which waits for the outcome's record.
+//! Forwards an admitted call to the upstream server, byte for byte as it was evaluated, and relays
+//! the response. The end of the response is held back until the outcome is recorded.
 
 mod classify;
 mod exchange;

@@ -1,4 +1,4 @@
-//! What the steps of a call share.
+//! The gateway's shared state, used by every step of a call.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

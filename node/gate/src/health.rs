@@ -1,4 +1,4 @@
-//! Whether this node takes calls, and if not, why.
+//! Node readiness: whether this node accepts calls, and if not, why.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

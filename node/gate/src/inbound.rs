@@ -1,4 +1,4 @@
-//! A request as it arrived, with everything checked that needs neither a grant nor its body.
+//! Validates an incoming HTTP request, as far as possible without its grant or its body.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! How clients reach this node: by which names and address, with which certificate, and what its
-//! operator is told of those who do not get in.
+//! Ingress settings: the host names, base URL and certificate by which clients reach this node, and
+//! warnings for the operator about rejected clients.
 
 mod warnings;
 

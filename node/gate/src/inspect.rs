@@ -1,4 +1,4 @@
-//! The rules and labels that judge one call's messages, and what they have found so far.
+//! Applies response rules and data labels to the messages of one call, and accumulates the matches.
 
 use std::cell::RefCell;
 use std::mem;

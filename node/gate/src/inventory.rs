@@ -1,4 +1,4 @@
-//! Compares what a server lists with its inventory, and puts the difference on record.
+//! Compares a server's tool list with its stored inventory, and records the differences.
 
 mod findings;
 

@@ -1,5 +1,5 @@
-//! Judges and forwards calls: the steps of one call, from its connection to its answer. Knows no
-//! directory, no admin API and no change of members.
+//! The gateway's data plane: evaluates and forwards MCP calls, from the client connection to the
+//! response. Independent of the data directory, the admin API and cluster membership changes.
 //!
 //! Start with `request.rs`.
 

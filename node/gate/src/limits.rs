@@ -1,6 +1,6 @@
-//! Every bound of the gateway, by name. Reaching one is a refusal, never a silent wait.
-//! `tollbook.toml` sets them in `[limits]` and `[deadlines]`; `docs/configuration.md` has the
-//! table.
+//! The gateway's system limits and timeouts. Reaching one rejects the request; it never causes a
+//! silent wait. They are set under `[limits]` and `[timeouts]` in `tollbook.toml`; see
+//! `docs/reference/configuration.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

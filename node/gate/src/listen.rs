@@ -1,4 +1,4 @@
-//! The data plane's listener: our own accept loop with time-outs on hyper's HTTP/1.1.
+//! The data plane listener: a custom accept loop with timeouts, on top of hyper's HTTP/1.1.
 
 use std::convert::Infallible;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Small tasks that look after the gate until the node stops.
+//! Periodic background tasks that run until the node stops.
 
 use std::sync::Arc;
 

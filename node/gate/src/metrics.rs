@@ -1,5 +1,5 @@
-//! Counters and gauges, as Prometheus reads them. No label ever carries a token, an argument or
-//! anything else that a client chose.
+//! Prometheus metrics. No label ever contains a token, an argument or any other client-chosen
+//! value.
 
 use std::sync::atomic::AtomicU64;
 

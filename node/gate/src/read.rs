@@ -1,4 +1,4 @@
-//! The body of a request, read in full and held to the protocol: all that needs no policy.
+//! Reads a request body in full and validates it against the protocol. No policy is involved.
 
 use std::net::IpAddr;
 

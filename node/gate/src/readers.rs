@@ -1,4 +1,4 @@
-//! Scratch memory for reading messages: each reader keeps what it has for the next message.
+//! A pool of message readers, each of which reuses its scratch memory for the next message.
 
 use parking_lot::Mutex;
 

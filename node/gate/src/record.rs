@@ -1,4 +1,4 @@
-//! What the log is told of calls before and after they run, and of those that are refused.
+//! Audit logging of calls: intents before they run, outcomes afterwards, and rejected requests.
 
 pub(crate) mod ledger;
 pub(crate) mod refusals;

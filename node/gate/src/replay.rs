@@ -1,4 +1,5 @@
-//! Judges recorded calls again by a draft, with the code that judged them when they came.
+//! Policy replay: evaluates recorded calls against a draft policy, with the code that evaluates
+//! live calls.
 
 mod limits;
 

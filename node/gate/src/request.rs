@@ -1,6 +1,6 @@
-//! One call's way through the gate: all its steps, in their order. Read this file first.
-//! Each step takes, by value, what the one before made, so the compiler checks the order: only the
-//! policy makes a `Permit`, only the ledger an `Admitted` of it, and `forward` wants that.
+//! The request pipeline: every step of a call through the gateway, in order. Read this file first.
+//! Each step consumes the previous step's result, so the compiler checks the order: only the policy
+//! creates a `Permit`, only the ledger turns it into an `Admitted`, and `forward` requires that.
 
 mod batch;
 mod enter;

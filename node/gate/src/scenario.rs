@@ -1,5 +1,6 @@
-//! A gate without disk, network or clock, for the stories of `tollbook policy test`. It runs the
-//! same policy code and the same state as a node, so a story cannot end otherwise than a real call.
+//! An in-memory gateway without disk, network or clock, for the scenarios of
+//! `tollbook policy test`. It runs the same policy code and state machine as a node, so results
+//! match those of real calls.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

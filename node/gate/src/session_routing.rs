@@ -1,9 +1,10 @@
-//! What only one node knows, while a client's messages may come to any. A server that is a program
-//! runs where its session began, and who comes back for an answer must find the node that followed
-//! its call: such requests are passed on to that node, whole, over the cluster's own connections;
-//! there they are judged, recorded and answered as if they had come there. A client's answer to a
-//! server's question goes to the server from any node, once the one that let the question through
-//! says so.
+//! Routes requests to the node that owns their session; a client may send them to any node.
+//!
+//! A stdio server runs on the node where its session began, and a resumed stream must reach the
+//! node that handled the call. Such requests are forwarded whole over the peer connections, and the
+//! owner evaluates, records and responds to them as if it had received them directly. A client's
+//! response to a server request goes to the server from any node, once the node that relayed the
+//! request confirms it.
 
 use std::io;
 use std::pin::Pin;

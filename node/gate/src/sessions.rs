@@ -1,4 +1,4 @@
-//! What this node knows of clients' sessions with servers, beyond what their sealed ids say.
+//! Node-local state of MCP sessions, beyond what their encrypted session IDs contain.
 
 pub(crate) mod pending;
 pub(crate) mod resumable;

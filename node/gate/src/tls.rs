@@ -1,4 +1,4 @@
-//! The certificate that clients are shown: loading it, its names and its dates.
+//! The TLS certificate presented to clients: loads it and checks its names and validity period.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Tokens: `tbg_<12 base62 id>_<32 base62 secret><6 base62 CRC32>`.
 //!
-//! The id is a public handle. The node keeps only [`Token::hash`]; the text is shown once, when the
-//! token is made. 190 bits of secret need no slow hash.
+//! The ID is public. The node stores only [`Token::hash`]; the token itself is shown once, when it
+//! is created. A 190-bit secret does not need a slow hash.
 
 use std::fmt;
 

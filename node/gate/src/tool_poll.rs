@@ -1,4 +1,4 @@
-//! The gate's own `tools/list`, so that a change is found even if no client asks.
+//! Polls each server with `tools/list`, to detect changed tools even if no client lists them.
 
 mod failure;
 

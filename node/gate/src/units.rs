@@ -1,4 +1,4 @@
-//! The one grammar for durations and sizes, used by settings, flags, the admin API and test files.
+//! Parses and formats durations and sizes for settings, flags, the admin API and test files.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! Keys that a lax reader would take for a key of the protocol.
+//! Detects JSON keys that a lenient parser could mistake for protocol keys.
 //!
-//! Many servers match keys without regard to case (Go's `encoding/json`, some with Unicode
-//! folding), stop at a NUL, or normalise. A key that such a reader takes for one of ours, though
-//! it is spelt otherwise, would let it read what was not judged.
+//! Many servers match keys case-insensitively (Go's `encoding/json`, some with Unicode folding),
+//! stop at a NUL, or normalise. With a differently spelled key, such a server could read a value
+//! that the policy did not evaluate.
 
 use tollbook_policy::folded;
 

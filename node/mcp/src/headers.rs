@@ -1,11 +1,11 @@
-//! The HTTP headers that say something about the message, held against the message.
+//! Validates MCP's HTTP headers against the message body.
 //!
-//! Decisions are made on the body alone. In the modern era the headers must agree with it, since
-//! others on the way may route or decide by them; in the legacy era nobody compares `Mcp-Method`,
-//! `Mcp-Name` and `Mcp-Param-*`, so they are not to be forwarded ([`Era::mirrors_headers`]).
+//! Decisions are based on the body alone. In the modern era the headers must agree with it, because
+//! intermediaries may route or authorize by them. In the legacy era `Mcp-Method`, `Mcp-Name` and
+//! `Mcp-Param-*` are not compared, so they must not be forwarded ([`Era::mirrors_headers`]).
 //!
-//! `Mcp-Param-*` mirror arguments that a tool's input schema marks. Which ones is known only with
-//! the schema at hand: see [`crate::ParamHeaders`]. Here they are checked for repetition.
+//! `Mcp-Param-*` headers mirror arguments that a tool's input schema marks. Comparing them requires
+//! the schema: see [`crate::ParamHeaders`]. This module only checks them for duplicates.
 
 use std::borrow::Cow;
 

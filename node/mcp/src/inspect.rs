@@ -1,15 +1,14 @@
-//! What an upstream's message is, as far as a gate must know before it passes the bytes on.
+//! Classifies a message from an upstream server, as far as the gateway must before forwarding it.
 //!
-//! Strict where a second reading would change what happens, lenient elsewhere. The envelope, the
-//! top level of a result and its requests for input may have no key twice and none that could be
-//! mistaken for a protocol key: otherwise an upstream could show us a notification and the client
-//! a result, or a request for input that is denied. What is deeper in a result decides nothing
-//! here: duplicate keys, numbers out of range and lone surrogates in it are the client's to read,
-//! and the bytes pass as they are. A message that is refused here is [`ServerMessage::Rubbish`] and
-//! must not be passed on.
+//! Parsing is strict where ambiguity could change behaviour, and lenient elsewhere. The envelope,
+//! the top level of a result and its input requests may have no duplicate key, and no key that
+//! could be mistaken for a protocol key. Otherwise a server could show the gateway a notification
+//! and the client a result or a denied input request. Deeper content affects no decision here:
+//! duplicate keys, out-of-range numbers and lone surrogates are left to the client, and the bytes
+//! pass unchanged. A rejected message is [`ServerMessage::Rubbish`] and must not be forwarded.
 //!
-//! Some clients take the id `"1"` or `1.0` for `1`. So on the stream that answers a call, a
-//! response that does not have exactly the call's id must not be passed on either.
+//! Some clients treat the ID `"1"` or `1.0` as `1`. So on a call's response stream, a response that
+//! does not have exactly the call's ID must not be forwarded either.
 
 use std::fmt;
 

@@ -1,10 +1,11 @@
-//! Reads MCP on the wire, and writes it. Knows no socket, HTTP server, clock, thread or rule.
+//! Parses and serializes MCP messages. Has no sockets, HTTP server, clock, threads or policy.
 //!
-//! From a client: [`Reader`] makes one [`Message`] of a body, [`Headers`] are held against it;
-//! [`Glimpse`] finds whom a refusal is for where there is no message.
-//! From an upstream: [`sse::Splitter`] cuts a stream into events, [`inspect::inspect`] says what a
-//! message is, [`list::filter`] takes hidden tools out of a list. Our own answers: [`reply`]; what
-//! we add to a server's: [`with_meta`], [`with_changing_tools`].
+//! - From clients: [`Reader`] parses a body into a [`Message`], [`Headers`] are validated against
+//!   it, and [`Glimpse`] finds the request ID in a body that is rejected.
+//! - From servers: [`sse::Splitter`] splits a stream into events, [`inspect::inspect`] classifies a
+//!   message, and [`list::filter`] removes hidden tools from a list.
+//! - From the gateway: [`reply`] builds its own responses; [`with_meta`] and
+//!   [`with_changing_tools`] add to a server's.
 
 pub mod headers;
 pub mod inspect;

@@ -1,4 +1,4 @@
-//! What a message may be at most. Reaching a limit is a refusal with a reason of its own.
+//! Size limits for messages. Each limit has its own rejection reason.
 
 use tollbook_policy::json::ProfileLimits;
 

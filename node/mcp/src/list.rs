@@ -1,12 +1,10 @@
-//! Takes hidden tools out of a `tools/list` result. What is shown keeps its exact bytes.
+//! Removes hidden tools from a `tools/list` result. The remaining tools keep their exact bytes.
 //!
-//! Strict throughout, by the same parser as requests: a list that cannot be read in exactly one
-//! way is refused, never passed unfiltered. But one odd tool does not take the others away: what is
-//! wrong inside of a single entry leaves out that entry. Left out, too, are entries that cannot be
-//! judged: no object, no `name` or one that is no string, a key that could be mistaken for `name`,
-//! and all entries of a name that stands twice, since which of them a client would take is not
-//! known. Numbers decide nothing here and pass as they are: the bounds in many schemas fit no 64
-//! bits.
+//! It uses the same strict parser as requests: an ambiguous list is rejected, never forwarded
+//! unfiltered. An error inside one entry removes only that entry. Entries that cannot be evaluated
+//! are removed too: those that are not objects, lack a string `name`, or have a key that could be
+//! mistaken for `name`, and all entries with a duplicate name, because a client might pick any of
+//! them. Numbers affect no decision and pass unchanged: the bounds in many schemas exceed 64 bits.
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Why a body is not one MCP message that can be read in exactly one way.
+//! Errors for a body that is not exactly one unambiguous MCP message.
 
 use thiserror::Error;
 

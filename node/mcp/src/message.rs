@@ -1,4 +1,4 @@
-//! One message of a client: a request, a notification or a response.
+//! Parses one client message: a request, a notification or a response.
 
 use std::borrow::Cow;
 

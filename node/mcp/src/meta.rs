@@ -1,4 +1,4 @@
-//! What the gate itself says in a server's result.
+//! Adds the gateway's own fields to a server's result.
 
 use crate::fold::{ENVELOPE, RESULT};
 use crate::inspect::RawMembers;

@@ -1,4 +1,4 @@
-//! The methods that the specification names, by revision era and direction.
+//! The methods defined by the MCP specification, by protocol era and direction.
 
 use crate::versions::Era;
 

@@ -1,5 +1,5 @@
-//! Arguments that a tool's schema wants repeated in `Mcp-Param-*` headers. Others on the way may
-//! route by those headers, so they must say what the policy has judged.
+//! Validates the arguments that a tool's schema mirrors in `Mcp-Param-*` headers. Intermediaries
+//! may route by those headers, so they must match the values that the policy evaluated.
 
 use tollbook_policy::json::{Kind, Value};
 

@@ -1,4 +1,4 @@
-//! Body bytes to one JSON document of the strict profile, in the body's own memory.
+//! Parses a body in place into one JSON document of the strict profile.
 
 use tollbook_policy::json::{self, Json, ParseError, ProfileErrorKind, ProfileLimits, Spare};
 

@@ -1,9 +1,9 @@
-//! The id of a request that is refused, or too large to keep: found in passing, with nothing of
-//! the rest judged.
+//! Extracts the ID of a request that is rejected or too large to buffer, without validating the
+//! rest.
 //!
-//! Clients tie an answer to its request by the id alone, and some end their session over a refusal
-//! without one. So the id is read where the strict reader gives up, but only where no two readers
-//! could find different ones: at the top, once, with no other key that could be taken for it.
+//! Clients match responses to requests by ID alone, and some end their session on an error without
+//! one. So the ID is extracted even where the strict parser fails, but only if it is unambiguous:
+//! at the top level, exactly once, and with no other key that could be mistaken for it.
 
 use serde_json::value::RawValue;
 

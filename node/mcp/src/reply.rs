@@ -1,7 +1,7 @@
-//! Answers that are our own, as bytes.
+//! Serializes the gateway's own responses.
 //!
-//! What the agent sees is little: a denial says the policy's own words or the rule's pointer, a
-//! hidden tool is an unknown one, and nothing else about the policy is revealed.
+//! They reveal little to the agent: a denial contains the policy's message or the rule's pointer, a
+//! hidden tool is reported as unknown, and nothing else about the policy is disclosed.
 
 use std::borrow::Cow;
 

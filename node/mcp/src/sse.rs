@@ -1,13 +1,13 @@
-//! Server-sent events, cut out of a byte stream without changing a byte.
+//! Splits a byte stream into server-sent events (SSE) without changing it.
 //!
-//! A stream is cut into [`Event`]s whose raw bytes, put together again, are the stream. What is
-//! forwarded is the raw bytes; the data is for looking at. Comments and stray line feeds come as
-//! pieces of their own at once, so that a keep-alive is not held back until the next event.
+//! Concatenating the raw bytes of the [`Event`]s reproduces the stream. The raw bytes are
+//! forwarded; the data is only inspected. Comments and stray line feeds are emitted immediately as
+//! separate pieces, so that a keep-alive is not delayed until the next event.
 //!
-//! Byte order marks are the one exception. The specification has a reader skip one at the start of
-//! the stream, but not every reader does, and some skip one at the start of whatever chunk they
-//! decode: a line after a mark is data to some and nothing to others. So the one at the start is
-//! taken away, and one before any other line ends the stream.
+//! Byte order marks are the one exception. The specification says to skip one at the start of the
+//! stream, but some parsers do not, and others skip one at the start of every chunk. A line after a
+//! mark is then data to some parsers and ignored by others. So a mark at the start is removed, and
+//! a mark before any other line ends the stream.
 
 use std::mem;
 

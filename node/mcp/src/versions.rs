@@ -1,4 +1,4 @@
-//! The protocol's revisions and its two eras on the wire.
+//! MCP protocol versions, and the two eras (legacy and modern) that they belong to.
 
 /// How a conversation works: with a handshake and sessions, or stateless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

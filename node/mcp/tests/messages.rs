@@ -1,4 +1,4 @@
-//! What is read from a message, and what our own answers say.
+//! Tests of message parsing and of the gateway's own responses.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! What must hold of any bytes.
+//! Property tests that must hold for any input.
 #![expect(
     clippy::indexing_slicing,
     clippy::panic,

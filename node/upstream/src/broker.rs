@@ -1,4 +1,5 @@
-//! The handle by which calls get tokens that come from an issuer, and have to be renewed there.
+//! The interface through which calls obtain upstream OAuth tokens, which are refreshed at the
+//! issuer.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The node's only sources of time. Everything else asks these, so that tests own time.
+//! The node's clocks. All other code gets the time from here, so that tests can control it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,5 +1,5 @@
-//! Makes one connection: look-up, address check, TCP, TLS. One look-up, and the address that was
-//! checked is the one that is dialled.
+//! Opens one connection: DNS lookup, address check, TCP, TLS. There is only one lookup, so the
+//! address that was checked is the address that is dialled.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

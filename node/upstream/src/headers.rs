@@ -1,4 +1,4 @@
-//! Which headers pass, by name, in both directions. What is not named here does not pass.
+//! Allowlists of the HTTP headers that are forwarded in each direction. All others are dropped.
 
 use http::header::{
     ACCEPT, ACCEPT_ENCODING, ALLOW, AUTHORIZATION, CACHE_CONTROL, CONNECTION, CONTENT_TYPE,

@@ -1,15 +1,14 @@
-//! The way to the servers, behind HTTP or as programs of this machine. Knows no token, policy or
-//! log. This file and its neighbours are the first of the two: HTTP/1.1 connections that are kept
-//! and reused, and say exactly whether a byte of a request has left this process. Knows no call,
-//! grant or policy.
+//! Connections to upstream MCP servers, over HTTP or stdio. Independent of tokens, grants, policies
+//! and the audit log. The top-level modules implement HTTP: a pool of HTTP/1.1 connections that
+//! report exactly whether any byte of a request has left this process.
 //!
-//! What is certain and what is not:
+//! Delivery guarantees:
 //! - [`NotSent`]: no byte of the request was given to the kernel, and none will be.
 //! - [`SentRequest`], and any [`Broken`] after it: the request may have run, whatever came back.
 //!
-//! hyper alone cannot tell: it takes a request, puts it into its buffer, and an error then may mean
-//! either. The gate around each socket (`gate.rs`) sees the bytes themselves, and lets the first
-//! one pass only before the admit deadline.
+//! hyper alone cannot tell these apart, because it buffers a request and a later error may mean
+//! either. A guard around each socket (`send_guard.rs`) sees the actual writes, and allows the
+//! first byte only before the admit timeout.
 
 pub mod broker;
 pub mod clock;
@@ -142,7 +141,9 @@ pub enum ConnectFailure {
     ProxyCredentials(#[source] Option<Box<SecretError>>),
     /// It could not be reached several times in a row, and is left alone for a while.
     #[error(
-        "the server was unreachable (failed attempts: {failures}); retrying in {} s", left.as_secs())]
+        "the server was unreachable (failed attempts: {failures}); retrying in {} s",
+        left.as_secs()
+    )]
     Resting {
         /// In a row.
         failures: u32,

@@ -1,4 +1,5 @@
-//! Kept connections: taken for one request, returned when its response was read to the end.
+//! The HTTP connection pool. A connection serves one request at a time, and returns to the pool
+//! once the response has been read to the end.
 
 mod decompress;
 mod filter;

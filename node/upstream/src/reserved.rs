@@ -1,4 +1,4 @@
-//! Headers that are the gate's own.
+//! HTTP header names reserved for the gateway.
 
 use http::header::{
     ACCEPT, ACCEPT_ENCODING, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, COOKIE,

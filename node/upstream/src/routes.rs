@@ -1,4 +1,4 @@
-//! Where each server is, parsed once a revision, and the way there.
+//! The route to each upstream server, parsed once per revision of its definition.
 
 use std::collections::BTreeMap;
 use std::path::Path;

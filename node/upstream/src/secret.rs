@@ -1,5 +1,5 @@
-//! A server's fixed headers, whose values stand elsewhere: `stored:NAME`, `own:NAME`, `file:PATH`,
-//! `env:VAR`, `cred:NAME`. The values are read when they are used, and never shown.
+//! A server's configured headers, whose values are secret references: `stored:NAME`, `own:NAME`,
+//! `file:PATH`, `env:VAR`, `cred:NAME`. Values are resolved when used, and never displayed.
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};

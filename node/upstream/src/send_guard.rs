@@ -1,5 +1,5 @@
-//! The last place before the kernel: decides whether a request's first byte may still pass, and
-//! remembers whether it did.
+//! A socket wrapper that decides whether a request's first byte may still be written to the kernel,
+//! and records whether it was.
 
 use std::io;
 use std::pin::Pin;

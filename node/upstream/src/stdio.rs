@@ -1,12 +1,12 @@
-//! Servers that are programs: each session is a process of this machine, spoken with line by line
-//! over its stdin and stdout. To the call's way it looks like a server behind HTTP, so that one
-//! order of steps, and one way of following replies, serves both.
+//! Stdio servers. Each session is a local process that exchanges one message per line over stdin
+//! and stdout. The request path sees it as an HTTP server, so both share one pipeline and one way
+//! of handling responses.
 //!
-//! Who may run what: only an administrator names a program, only the node's own configuration
-//! lets it run any, and `tollbook confine` starts it with less than the node itself may do.
+//! Only an administrator can define a stdio server, only the node's own configuration can enable
+//! them, and `tollbook confine` runs them with fewer privileges than the node.
 //!
-//! Servers of 2024-11-05 behind HTTP are kept the same way (`events.rs`): they too have one stream
-//! for all answers.
+//! Servers that use the HTTP+SSE transport of 2024-11-05 are managed here too (`legacy_sse.rs`),
+//! because they also send all responses on one stream.
 
 mod child;
 mod children;

@@ -1,4 +1,4 @@
-//! Where a server is, parsed once from its URL.
+//! A server's parsed and validated URL.
 
 use std::borrow::Cow;
 use std::fmt;

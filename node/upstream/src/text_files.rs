@@ -1,4 +1,4 @@
-//! Files that people write, as their editors save them. The code is with the verifier, which needs
-//! it too and uses no other crate of ours.
+//! Decodes hand-edited text files as editors save them. The implementation is in the verifier's
+//! crate, which needs it too and depends on no other Tollbook crate.
 
 pub use tollbook_audit::text_files::{plain, value};

@@ -1,8 +1,9 @@
-//! Sealing of credentials: values by a data key, data keys by the key of the nodes.
+//! Envelope encryption of credentials: a data key encrypts values, and the nodes' key-encryption
+//! key encrypts data keys.
 //!
-//! Sealed: `format u8 ‖ cipher u8 ‖ number of the data key u32 ‖ nonce (24) ‖ XChaCha20-Poly1305 of
-//! (length u32 ‖ bytes ‖ zeros up to a multiple of 64)`, little endian. What it is for is
-//! authenticated with it, so that a value opens in its own place only.
+//! Format: `format u8 ‖ cipher u8 ‖ number of the data key u32 ‖ nonce (24) ‖ XChaCha20-Poly1305 of
+//! (length u32 ‖ bytes ‖ zeros up to a multiple of 64)`, little endian. The value's purpose is
+//! authenticated as associated data, so it cannot be decrypted in another context.
 
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};

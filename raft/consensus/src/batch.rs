@@ -1,5 +1,5 @@
-//! Commands in, entries out: what waits is packed into one entry while the ones before are on
-//! their way, so that all who wait share a sync.
+//! Group commit: while earlier entries are in flight, waiting commands are batched into one Raft
+//! entry, so that they share one sync.
 
 use std::collections::BTreeSet;
 use std::future::Future;

@@ -1,4 +1,4 @@
-//! Changes of the members, at the node that leads.
+//! Cluster membership changes, as carried out by the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! Whose clock may stamp the log. The log's time never goes back, so one entry from the future
-//! would hold it there: a leader whose clock is far ahead of its quorum's proposes nothing, and
-//! hands over.
+//! Protects the Raft log's timestamps from clock skew. Log time never goes back, so one entry from
+//! the future would freeze it there. A leader whose clock is far ahead of its quorum's therefore
+//! proposes nothing and transfers leadership.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The handle, and the life of a node from start to orderly stop.
+//! The cluster handle, and a node's lifecycle from startup to graceful shutdown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! What this crate writes to disk: our own bytes, never the library's types.
+//! The on-disk encoding of this crate's data. It never serializes openraft's types directly.
 //!
-//! Every value is `version ‖ body ‖ CRC-32 of all before`. Its length is the row's. Integers are
-//! big endian, texts and lists carry their length. `FORMAT` below is the version of all of them.
+//! Every value is `version ‖ body ‖ CRC-32 of all before`, and fills its row. Integers are big
+//! endian; strings and lists are length-prefixed. `FORMAT` below is the version of all values.
 
 use std::collections::{BTreeMap, BTreeSet};
 

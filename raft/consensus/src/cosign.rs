@@ -1,18 +1,18 @@
-//! Cosigning: a checkpoint counts when a majority of the voters has computed its root, each for
-//! itself, and signed. Knows no socket and no file: the node lends both.
+//! Checkpoint cosigning. A checkpoint is valid once a majority of the voters have independently
+//! computed its root and signed it. This module does no I/O itself: the node provides it.
 //!
-//! The leader signs the newest sealed size with the log's key and asks all voters at once. A voter
-//! that has the same root there promises it and cosigns. With a majority the leader keeps the note
-//! and sends it to all members, who check it and keep it. Leaders may change in the middle, two may
-//! ask at once, and messages may come twice or late: what no node ever does is sign two roots of
-//! one size, or a size below one that it has promised, because the promise is durable first.
+//! The leader signs the newest sealed size with the audit log's key and asks all voters in
+//! parallel. A voter with the same root at that size persists a promise and cosigns. Given a
+//! majority, the leader stores the signed checkpoint and sends it to all members, which verify and
+//! store it. Leaders may change or overlap, and messages may be duplicated or delayed. Because the
+//! promise is durable first, no node ever signs two roots for one size, or a size below one it has
+//! promised.
 //!
-//! A node whose root is another stops, and only that one: a leader once no majority can have its
-//! root, a voter once a majority has signed the other. One node's word against another's stops
-//! neither.
+//! Only a node whose root diverges stops: a leader once no majority can have its root, a voter once
+//! a majority has signed another. A disagreement between just two nodes stops neither.
 //!
-//! Everything that signs or writes happens in the one future that [`cosigner`] returns, one thing
-//! after the other. So whoever drops a question that is being answered cuts no promise in two.
+//! All signing and writing happens sequentially in the future that [`cosigner`] returns, so
+//! cancelling a request cannot interrupt a promise halfway.
 
 mod round;
 mod seals;

@@ -1,4 +1,4 @@
-//! What callers branch on.
+//! The errors that callers of this crate handle.
 
 use crate::fatal::FatalFailure;
 

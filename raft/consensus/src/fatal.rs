@@ -1,5 +1,5 @@
-//! The end. After a failed write or sync nobody knows what the disk holds, so nothing is retried:
-//! the first failure is told to the program, which stops, and all later writes are refused.
+//! Fatal errors. After a failed write or sync the disk's content is unknown, so nothing is retried:
+//! the first failure is reported to the node, which stops, and all later writes are rejected.
 
 use std::io;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
-//! Syncs the log: one sync for all that waits, and each is told in order. So writes that come
-//! together share a sync, and no completion overtakes an earlier one.
+//! Syncs the Raft log. One sync covers all waiting writes, and completions are reported in order.
 //!
-//! A sync blocks. On a disk where it is shorter than handing it to another thread and being woken
-//! again, it is made in place; elsewhere a thread of its own makes it.
+//! A sync blocks. It runs inline if the disk syncs faster than a handoff to another thread and back
+//! would take, and on a dedicated thread otherwise.
 
 use std::future::Future;
 use std::io;

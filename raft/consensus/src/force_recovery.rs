@@ -1,9 +1,9 @@
-//! Goes on with one node of a cluster whose majority is lost for good.
+//! Forced recovery from a single node after a cluster has permanently lost its quorum.
 //!
-//! A member cannot do this by itself: from inside, lost nodes look like nodes that cannot be heard.
-//! So a person says so, and the node's log gets one entry that no leader has proposed: from here on
-//! this node is the only member. It counts at once, as Raft has it for the newest membership of a
-//! log, so the node elects itself and commits all that its log holds.
+//! A member cannot decide this itself, because lost nodes look the same as unreachable ones. So an
+//! operator requests it, and an entry that no leader proposed is appended to the node's Raft log,
+//! making this node the only member. Raft uses a log's newest membership immediately, so the node
+//! elects itself and commits everything in its log.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! A batch's way to the node that leads, which may be this one. It is tried again at whoever leads
-//! until it is settled: the state counts a batch once, however often it is proposed.
+//! Forwards a batch to the leader, which may be this node. It is retried at the current leader
+//! until its result is known. Retries are safe: the state machine applies a batch only once.
 
 use std::sync::Arc;
 use std::time::Duration;

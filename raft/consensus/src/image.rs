@@ -1,5 +1,5 @@
-//! A whole state as bytes: a mark, then rows in the order of their keys, as `codec` has its values.
-//! It may be larger than what one wants in memory, so it is written and read a piece at a time.
+//! The serialized form of a whole state: a mark, then rows in key order, encoded as in `codec`. It
+//! may be too large to hold in memory, so it is written and read in chunks.
 
 use std::collections::VecDeque;
 

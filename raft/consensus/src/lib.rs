@@ -1,9 +1,8 @@
-//! Orders commands: `commit(command)` comes back when the command's entry is on a quorum's disks
-//! and applied. Knows no policy, no MCP and no HTTP, and not what a command means.
+//! Raft consensus. `commit(command)` returns once the command's entry is on a quorum's disks and
+//! applied. Commands are opaque, and the crate is independent of policies, MCP and HTTP.
 //!
-//! The only user of openraft (and of the peer transport, when there are peers). The library's
-//! types end at this crate's walls: what goes to disk is encoded in `codec`, and callers see
-//! [`Cluster`] alone.
+//! This is the only user of openraft and of the peer transport. The types of openraft do not leave
+//! this crate: `codec` encodes what goes to disk, and callers see only [`Cluster`].
 
 pub mod backfill;
 mod batch;

@@ -1,4 +1,4 @@
-//! How far down the log must stay, beside what this node itself needs: for peers that go on by it.
+//! Tracks how much of the Raft log must be retained for peers that are catching up from it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

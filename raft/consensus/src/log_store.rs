@@ -1,8 +1,8 @@
-//! The Raft log in the engine, as openraft wants it.
+//! Implements openraft's log storage on the storage engine.
 //!
-//! `append` writes and returns; the flusher syncs and tells. Votes and entries go through the same
-//! write-ahead log in the order in which they were written, so none is durable before an earlier
-//! one. The log's end stays in memory, because openraft reads each entry back to apply it.
+//! `append` writes and returns; the flusher syncs and reports completion. Votes and entries share
+//! one write-ahead log in write order, so none is durable before an earlier one. The tail of the
+//! log is cached in memory, because openraft reads each entry back to apply it.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;

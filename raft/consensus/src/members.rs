@@ -1,4 +1,4 @@
-//! Who is in the cluster, who leads it, and what a member may ask of the one that does.
+//! Cluster membership and leadership, and the requests that a member can send to the leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

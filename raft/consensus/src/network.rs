@@ -1,5 +1,5 @@
-//! openraft's network over a [`crate::PeerTransport`]: appends pipelined on one ordered stream, a
-//! call for each other message.
+//! Implements openraft's network on a [`crate::PeerTransport`]. Appends are pipelined on one
+//! ordered stream; every other message is a separate call.
 
 use std::future::Future;
 use std::time::Duration;

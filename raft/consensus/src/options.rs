@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! A node's consensus options.
 
 use std::sync::Arc;
 use std::time::Duration;

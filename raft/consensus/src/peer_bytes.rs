@@ -1,5 +1,4 @@
-//! All forms of bytes that come in at the peer port, read and written again: for who looks for
-//! bytes that break a reader.
+//! Fuzzing entry points: decode and re-encode every message format that the peer port accepts.
 
 use bytes::Bytes;
 

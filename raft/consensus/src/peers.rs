@@ -1,5 +1,5 @@
-//! What this node knows of its peers, from the headers of their messages: when it heard of each,
-//! how far their clocks are apart, and which of two starts of one directory is the newer one.
+//! Peer state derived from message headers: when each peer was last heard from, its clock offset,
+//! and which of two starts of one data directory is newer.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

@@ -1,4 +1,4 @@
-//! What the state machine asks of the keeper.
+//! Requests from the state machine to the persister.
 
 use tollbook_state::Sealed;
 

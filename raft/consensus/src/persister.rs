@@ -1,5 +1,5 @@
-//! Keeps what apply leaves behind: syncs the book, flushes the state, offers seals for signing.
-//! Off the path of commits; on a thread of its own where that blocks.
+//! Persists the results of applied entries: syncs the audit log, flushes the state, and offers
+//! seals for signing. It runs off the commit path, on its own thread if storage blocks.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Old segments of a running node's book, which go once the cluster has pruned them.
+//! Deletes a running node's old audit log segments once the cluster has pruned them.
 
 use std::fmt;
 use std::io::{self, ErrorKind};

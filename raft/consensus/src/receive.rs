@@ -1,7 +1,7 @@
-//! Takes a snapshot that a peer sends: its pieces, the state that they make, the beginning of the
-//! open segment, and then the place of this node's own state.
+//! Receives a snapshot from a peer: collects its chunks, builds the state, takes the start of the
+//! open segment, and then replaces this node's state.
 //!
-//! What has come stays when the connection breaks, so that the sender goes on where it was.
+//! Received data survives a broken connection, so that the sender can resume the transfer.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What must hold before a node serves: log, state and book tell the same story, and it goes at
-//! least as far as what this node has signed.
+//! Startup consistency checks. Before a node serves, its Raft log, state and audit log must agree,
+//! and must include everything that the node has signed.
 
 use std::sync::Arc;
 use std::time::Duration;

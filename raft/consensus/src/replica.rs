@@ -1,5 +1,5 @@
-//! The log and the state as a program uses them: what it proposes, what was applied here, and the
-//! time that the log goes by.
+//! The application's handle to the replicated state machine: proposes commands, reads the locally
+//! applied state, and provides the Raft log's time.
 
 use std::time::Duration;
 

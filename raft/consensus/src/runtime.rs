@@ -1,7 +1,7 @@
-//! Openraft's runtime: tokio's, with a source of chance of our own, which a simulation can seed.
+//! The async runtime for openraft: tokio, with a random number generator that simulations can seed.
 //!
-//! Openraft draws election times from it and nothing else. Its `DeterministicRng` would do, but it
-//! panics in every task that was not spawned under it, and peers' messages come in on such tasks.
+//! Openraft uses it only for election timeouts. Its own `DeterministicRng` is unsuitable because it
+//! panics in tasks that were not spawned under it, and peer messages arrive on such tasks.
 
 use std::cell::Cell;
 use std::convert::Infallible;

@@ -1,5 +1,5 @@
-//! What peers' messages come to. A message that cannot be read, or whose sender must not be
-//! listened to, is answered with the reason and changes nothing.
+//! Handles messages from peers. A malformed message, or one from a sender that is not allowed, is
+//! rejected with the reason and changes nothing.
 
 use std::sync::Arc;
 

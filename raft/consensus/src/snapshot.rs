@@ -1,9 +1,9 @@
-//! The state as one piece, for a node whose log begins after what it needs.
+//! Raft snapshots, for a node that needs entries that are no longer in the log.
 //!
-//! The state is durable by itself, so a snapshot is nothing that must be kept: openraft asks for
-//! one before it lets the log be purged and means only its place. For a peer the state is read from
-//! a view of the engine as it is sent, and what comes from a peer is made a state beside the old
-//! one. Neither is done on the thread that consensus runs on: there are heartbeats to send.
+//! The state is durable by itself, so snapshots are not stored. When openraft asks for one before
+//! purging the log, only its position matters. For a peer, the state is streamed from a view of the
+//! engine, and a received state is staged next to the current one. Neither runs on the consensus
+//! thread, which must keep sending heartbeats.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The state as its readers have it, and how far it has come.
+//! Shared read access to the state and its last applied position.
 
 use std::sync::Arc;
 

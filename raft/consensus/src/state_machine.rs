@@ -1,5 +1,5 @@
-//! Applies entries: state, then book, then database, then those who wait. One path, live and at
-//! recovery.
+//! Applies Raft entries: updates the state, appends to the audit log, writes the database, then
+//! notifies waiters. Normal operation and recovery use the same path.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};

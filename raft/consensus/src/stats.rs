@@ -1,4 +1,4 @@
-//! What the node measures of itself.
+//! Consensus statistics, for metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

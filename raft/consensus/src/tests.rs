@@ -1,4 +1,4 @@
-//! openraft's own suite for stores, on the twin and on the real engine.
+//! Runs openraft's storage test suite on the simulated and the real engine.
 
 use std::io;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! How bytes reach a peer: the seam between consensus and QUIC, which a simulator takes the place
-//! of. A transport knows who a peer is; what the bytes mean, `wire` knows.
+//! The peer transport interface between consensus and QUIC, which the simulator replaces. A
+//! transport authenticates peers and carries opaque bytes; `wire` defines their meaning.
 
 use std::sync::Arc;
 use std::time::Duration;

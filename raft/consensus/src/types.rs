@@ -1,4 +1,4 @@
-//! The one place where openraft's parameters are spelled.
+//! The type parameters for openraft.
 
 use std::fmt;
 

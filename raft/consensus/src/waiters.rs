@@ -1,4 +1,4 @@
-//! Who waits for which batch. Results come from the apply stream and nowhere else.
+//! Tracks the callers that wait for each batch. Results come only from applied entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

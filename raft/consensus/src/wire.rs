@@ -1,9 +1,9 @@
-//! What nodes say to each other, as bytes: ours, never the library's types.
+//! The wire format of peer messages. It never serializes openraft's types directly.
 //!
-//! A message is `version ‖ header ‖ kind ‖ body ‖ CRC-32 of all before`; its length is the
-//! transport's. Integers are big endian, texts and lists carry their length. The header says whose
-//! message it is, so that a node of another cluster, or one whose disk was rolled back, is told
-//! apart before its message is looked at. `docs/peer-wire.md` is the page of it.
+//! A message is `version ‖ header ‖ kind ‖ body ‖ CRC-32 of all before`; the transport supplies its
+//! length. Integers are big endian; strings and lists are length-prefixed. The header identifies
+//! the sender, so a node of another cluster, or one whose disk was rolled back, is detected before
+//! the body is decoded. See `docs/internals/peer-protocol.md`.
 
 use bytes::{BufMut, Bytes};
 use openraft::raft::{

@@ -1,4 +1,4 @@
-//! Where blocking work runs: on threads of its own, or as tasks where nothing blocks.
+//! Runs storage work on dedicated threads, or as async tasks if the engine does not block.
 
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};

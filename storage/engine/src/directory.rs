@@ -1,4 +1,4 @@
-//! Segments as files of a directory.
+//! Stores audit log segments as files in a directory.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};

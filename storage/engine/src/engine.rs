@@ -1,10 +1,10 @@
-//! The trait. Each method says what it makes durable and what order it keeps.
+//! The storage engine trait. Each method documents its durability and ordering guarantees.
 //!
-//! Three stores with three rules. The *log* (and `meta`) goes through a write-ahead log and is
-//! durable, in order, after [`Engine::sync`]. The *state* is made from the log: it may be lost
-//! back to the last [`Engine::flush`], whole entries at a time, and is made again. The *segments*
-//! are made from the log too, and [`Engine::append_frame`] writes or compares. What this node's log
-//! does not make, because it began with a snapshot, comes from peers and is checked on the way in:
+//! There are three stores. The Raft *log* (and `meta`) goes through a write-ahead log and is
+//! durable, in order, after [`Engine::sync`]. The *state* is derived from the log: a crash may roll
+//! it back to the last [`Engine::flush`], in whole entries, and it is then rebuilt. The audit log
+//! *segments* are also derived from the log, and [`Engine::append_frame`] either writes or compares
+//! a frame. Segments that precede a snapshot come from peers and are verified by
 //! [`Engine::take_in`].
 
 use std::ops::Range;

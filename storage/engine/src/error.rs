@@ -1,5 +1,5 @@
-//! What can go wrong. Nothing here is worth a retry: after a failed write or sync nobody knows
-//! what the disk holds, so the caller stops the process and lets recovery find out.
+//! Storage errors. None should be retried: after a failed write or sync the disk's content is
+//! unknown, so the caller stops the process and leaves the rest to crash recovery.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! A segment on its way in from a peer: nothing of it is believed. Frame by frame it must be one
-//! chain, and end where a frame that this node trusts goes on.
+//! Verifies an untrusted segment received from a peer. Its frames must form one hash chain that
+//! ends where a locally trusted frame continues.
 
 use std::fmt;
 

@@ -1,8 +1,8 @@
-//! Keeps bytes. Knows no Raft, no command and no record: only which write must outlive which
-//! crash, and in which order.
+//! The storage engine. It stores opaque bytes with defined durability and ordering guarantees, and
+//! is independent of Raft, commands and audit records.
 //!
-//! One trait, [`Engine`], with two implementations: `Rocks`, on `RocksDB` and plain files, and
-//! [`Memory`], its twin, which loses what was not synced.
+//! The [`Engine`] trait has two implementations: `Rocks`, on `RocksDB` and plain files, and
+//! [`Memory`], a simulation that loses unsynced data in a crash.
 
 #[cfg(feature = "rocksdb")]
 mod directory;

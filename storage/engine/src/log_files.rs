@@ -1,12 +1,12 @@
-//! The Raft log in files of its own, written one write behind the other.
+//! Stores the Raft log in dedicated append-only files.
 //!
-//! A file's room is laid out before it is needed: so most syncs write what was appended and nothing
-//! about the file, which takes a third less. A file whose entries are purged is deleted, never used
-//! again, because entries hold day keys that may have been erased since.
+//! File space is preallocated, so most syncs write only the appended data and no metadata, which
+//! takes a third less time. A purged file is deleted rather than reused, because entries contain
+//! day keys that may have been erased since.
 //!
-//! A power cut leaves any part of what no sync has covered. Each write carries its number and that
-//! of the last synced one, so a start tells a torn end, which it wipes, from damage, which it
-//! refuses. `FORMAT.md` has the bytes.
+//! A power loss may leave any part of the unsynced data. Each write carries its sequence number and
+//! that of the last synced write. Startup can therefore tell a torn tail, which it erases, from
+//! corruption, which is an error. `FORMAT.md` describes the format.
 
 mod record;
 #[cfg(test)]

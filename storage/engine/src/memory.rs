@@ -1,7 +1,8 @@
-//! The twin: the same promises as the real engine and not one more. What was not synced is gone
-//! after [`Disk::crash`], a torn tail stays where one can, and any write can be the last.
+//! An in-memory engine for simulation, with exactly the guarantees of the real one. Unsynced data
+//! is lost in [`Disk::crash`], torn tails occur where they can on disk, and any write can be the
+//! last.
 //!
-//! Deterministic: no thread, no clock, no randomness but the seed.
+//! It is deterministic: no threads, no clock, and no randomness except the seed.
 
 mod files;
 

@@ -1,5 +1,5 @@
-//! The temporary files beside the book. They have a lock of their own, so that frames go to the
-//! book while a peer's segment is written.
+//! Temporary files next to the audit log segments. They have their own lock, so that frames can be
+//! appended while a peer's segment is being written.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
-//! `RocksDB` and plain files.
+//! The production engine, on `RocksDB` and plain files.
 //!
-//! The state is a family of the database that skips its write-ahead log. Only our flush happens:
-//! tables are sized so that `RocksDB` never flushes by itself, because a state that is durable
-//! before its frames are would leave a hole in the book for good. The log stands in files of its
-//! own, and below a version of the cluster in two more families, which go through the write-ahead
-//! log; a flush is atomic over all of them.
+//! The state is a column family that bypasses the write-ahead log. Only explicit flushes happen:
+//! memtables are sized so that `RocksDB` never flushes by itself, because a state that became
+//! durable before its frames would leave a permanent gap in the audit log. The Raft log is stored
+//! in dedicated files or, at older cluster versions, in two more column families that use the
+//! write-ahead log. A flush is atomic across all families.
 
 mod format_file;
 mod log_rows;

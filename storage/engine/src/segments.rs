@@ -1,11 +1,11 @@
-//! The book's files: `<first_index:020>.tbs`, one after another, only the newest still growing.
-//! There may be holes below it: a node that began with a snapshot has the open segment's beginning
-//! first, and gets the rest from its peers. Each hole ends at a segment whose first frame names the
-//! hash that what fills it must end with.
+//! The audit log's segment files, `<first_index:020>.tbs`. Only the newest one grows. There may be
+//! gaps before it: a node that started from a snapshot first gets the start of the open segment,
+//! and fetches the rest from peers. The first frame after a gap contains the hash that the missing
+//! data must end with.
 //!
-//! Frames come from the one that applies entries, live and at recovery alike, and each says where
-//! it belongs. A frame that the book holds must come again as it was; a frame at its end is
-//! written. The logic stands here once; [`Files`] is what differs between a directory and the twin.
+//! Frames come from the state machine, both in normal operation and during recovery, and each
+//! carries its position. A frame that already exists must be identical; a frame at the end is
+//! appended. [`Files`] abstracts over a real directory and the simulated disk.
 
 use std::collections::BTreeMap;
 

@@ -1,14 +1,14 @@
-//! `RocksDB`'s write-ahead log, as far as one must know it to mend what a power cut leaves.
+//! Repairs the write-ahead log of `RocksDB` after a power loss.
 //!
-//! A file's length and its pages reach the disk on different ways, so of what no sync has covered
-//! any page may be there, and any may be zeros. `RocksDB` opens a file that is too short and
-//! refuses one with such a hole, or goes on behind it, which is worse. So the newest file is looked
-//! at first, and cut where it is torn: if that is what a power cut leaves, and if nothing behind it
-//! says that a sync has covered it. For that each write carries a [`WriteMark`].
+//! A file's length and its pages reach the disk independently, so any unsynced page may be present
+//! or zeroed. `RocksDB` opens a truncated file, but with such a hole it either fails or, worse,
+//! skips past it. So the newest file is checked first and truncated where it is torn, provided that
+//! a power loss explains the damage and no later record shows that it had been synced. Each write
+//! carries a [`WriteMark`] for this purpose.
 //!
-//! The file is a row of 32 KiB blocks. A record is one piece, or several where it goes over the end
-//! of a block; a piece is `CRC-32C ‖ length u16 ‖ kind u8 ‖ body`, little endian, and never begins
-//! in the last 6 bytes of a block.
+//! The file is a sequence of 32 KiB blocks. A record is one fragment, or several if it crosses a
+//! block boundary. A fragment is `CRC-32C ‖ length u16 ‖ kind u8 ‖ body`, little endian, and never
+//! starts in the last 6 bytes of a block.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

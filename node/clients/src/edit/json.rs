@@ -1,4 +1,4 @@
-//! Entries in JSON.
+//! Edits server entries in JSON files.
 
 use std::collections::HashSet;
 

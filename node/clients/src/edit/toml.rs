@@ -1,5 +1,4 @@
-//! Entries in Codex's TOML. An entry is a table of its own, lines with dotted names, or stands in
-//! braces within a line.
+//! Edits server entries in Codex's TOML. An entry is a table, dotted keys, or an inline table.
 
 use super::{Moved, TextEdit, quoted};
 use crate::client::Client;

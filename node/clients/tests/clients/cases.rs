@@ -1,5 +1,5 @@
-//! Files as people save them, in `tests/cases`: beside each stand what an import says of it
-//! (`.said`), and the file afterwards (`.after`), if it is another.
+//! Golden tests on the files in `tests/cases`. Each has the expected import report (`.said`) and,
+//! if the file changes, the expected result (`.after`).
 
 use std::fs;
 use std::path::{Path, PathBuf};

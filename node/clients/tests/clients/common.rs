@@ -1,4 +1,4 @@
-//! What an import says of a file, as JSON that a person can read.
+//! Renders an import report as readable JSON.
 
 use serde_json::{Value, json};
 

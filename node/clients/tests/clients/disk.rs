@@ -1,4 +1,4 @@
-//! What an import does on a disk.
+//! Tests of replacing, backing up and restoring files.
 
 use std::fs::{self, File, Permissions};
 use std::io::Write as _;

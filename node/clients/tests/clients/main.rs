@@ -1,4 +1,4 @@
-//! Tests of the clients' files from outside: files as people have them, and what becomes of them.
+//! Integration tests of reading and rewriting client configuration files.
 
 #[cfg(test)]
 mod cases;

@@ -1,4 +1,4 @@
-//! What must hold of any file.
+//! Property tests that must hold for any file.
 
 use std::fs::{self, File};
 use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! A secret is found wherever in a file it stands, and the files wherever they are kept.
+//! Tests that secrets are found anywhere in a file, and files in all their usual locations.
 
 use std::path::{Path, PathBuf};
 

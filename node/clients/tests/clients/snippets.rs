@@ -1,4 +1,4 @@
-//! What people paste into a client's file.
+//! Tests of the generated configuration snippets.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! What an agent reads when its call is denied: the policy's own words, and in a second text what
-//! to do next. Programs compare the first text, so advice is not added to it.
+//! The texts that an agent receives when its call is denied: first the policy's message, then
+//! advice on what to do next. Clients compare the first text, so advice is never added to it.
 
 use jiff::Timestamp;
 use uuid::Uuid;

@@ -1,5 +1,5 @@
-//! Where in the book a call stands, told to its client on request (`[http] record_in_answers`): who
-//! keeps it can show later that the book has another history.
+//! Reports a call's position in the audit log to its client (`[http] record_in_answers`). A client
+//! that saves the position can later prove that the log was rewritten.
 
 use std::sync::Arc;
 

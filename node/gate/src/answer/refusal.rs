@@ -1,5 +1,5 @@
-//! Why we did not answer with the upstream's reply, and the only table of what a client is shown
-//! for it. The log may say more than this table.
+//! The reasons for rejecting a request, and the single table that maps each reason to the response
+//! that the client sees. The logs may record more detail than the client is shown.
 
 use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, StatusCode};

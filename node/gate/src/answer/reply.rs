@@ -1,4 +1,4 @@
-//! What goes back to the client: a status, a few headers, and a body that is whole or streamed.
+//! The HTTP response to a client: a status, a few headers, and a buffered or streamed body.
 
 use std::convert::Infallible;
 use std::future::poll_fn;

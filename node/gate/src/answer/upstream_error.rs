@@ -1,5 +1,5 @@
-//! What became of a request that a server was sent, where its answer cannot be passed on: in a
-//! sentence for the client and the log, and in a word for the book.
+//! Upstream failures after a request was sent, when the response cannot be forwarded. Each has a
+//! message for the client and the process log, and a `cause` for the audit log.
 
 use std::borrow::Cow;
 use std::fmt;

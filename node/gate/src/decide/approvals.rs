@@ -1,5 +1,5 @@
-//! What people must be shown of a call that a rule asks about. Admission makes the request, or uses
-//! its approval up, in the entry of the intent.
+//! Prepares what approvers are shown for a call that requires approval. Admission creates the
+//! approval request, or consumes the approval, in the same Raft entry as the intent.
 
 use std::fmt;
 use std::sync::Arc;

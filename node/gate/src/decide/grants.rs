@@ -1,4 +1,4 @@
-//! Who asks: a token becomes a grant, or nothing.
+//! Authentication: resolves a bearer token to a grant.
 
 use http::HeaderMap;
 use http::header::AUTHORIZATION;

@@ -1,4 +1,4 @@
-//! Policies in force, compiled, and the verdict on a call.
+//! Compiles and caches the active policies, and evaluates calls against them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! A policy's verdict in the words of the replicated state, which has the last word.
+//! Converts a policy decision into the form used by the replicated state, which makes the final
+//! decision.
 
 use smallvec::SmallVec;
 

@@ -1,4 +1,4 @@
-//! What a call is held to by its tool's accepted definition.
+//! Tool pinning: the checks that a tool's accepted definition imposes on a call.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a reply means, for the book and for the client.
+//! Classifies an upstream response: the outcome to record, and what to send to the client.
 
 use std::borrow::Cow;
 

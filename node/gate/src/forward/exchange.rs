@@ -1,4 +1,4 @@
-//! One request to the server, and how its reply begins.
+//! One exchange with an upstream server: sends the request and handles the start of the response.
 
 mod attempt;
 

@@ -1,5 +1,5 @@
-//! Another policy or an accepted tool changes what the server offers, and clients ask for that
-//! once. Those that listen are told to ask again.
+//! Notifies listening clients that the tool list changed. Clients fetch the list only once, but a
+//! policy change or a newly accepted tool changes which tools they are offered.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! What a server says by itself: a stream that is decided and recorded when it opens, and then
-//! lasts as long as its client, its server and its grant do.
+//! Streams of server-initiated messages. A stream is authorized and recorded when it opens, and
+//! stays open as long as its client, its server and its grant last.
 
 use std::sync::Arc;
 use std::time::Duration;

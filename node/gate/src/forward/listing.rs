@@ -1,4 +1,5 @@
-//! A `tools/list`: compared with the server's inventory, and filtered for one grant.
+//! Handles a `tools/list` response: compares it with the server's tool inventory, and filters it
+//! for one grant.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Inspected results: every message of a server passes here before a client has it.
+//! Response filtering: inspects each server message before the client receives it.
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;

@@ -1,4 +1,4 @@
-//! An exchange whose client may come back for the answer (`debts.rs`).
+//! Resumable exchanges, whose client may reconnect for the response (`sessions/resumable.rs`).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A request on its way to the server of a grant.
+//! Builds and sends the upstream request to a grant's server.
 
 use std::sync::Arc;
 use std::time::Duration;

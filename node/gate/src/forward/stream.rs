@@ -1,5 +1,5 @@
-//! A reply that comes as events: all pass as they come, byte for byte, but the server's requests
-//! that the policy does not let through, and the final event, which waits for the outcome.
+//! Relays an SSE response. Events pass through unchanged as they arrive, except for server requests
+//! that the policy denies, and the final event, which waits until the outcome is recorded.
 
 use bytes::Bytes;
 use http_body_util::BodyExt;

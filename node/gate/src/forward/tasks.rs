@@ -1,5 +1,5 @@
-//! What servers tell of tasks by themselves. Such a notification saves the client a `tasks/get`,
-//! and holds as much: so it is judged, recorded and withheld as the answer to one.
+//! Task status notifications from servers. Such a notification carries the same data as a response
+//! to `tasks/get`, so it is evaluated, recorded and blocked in the same way.
 
 use tollbook_mcp::inspect::{TaskNews, task_news};
 use tollbook_mcp::methods::TASKS_GET;

@@ -1,4 +1,4 @@
-//! A request's body: taken whole, or read only for whom the answer is.
+//! Reads a request body: either in full, or only to find the request ID for an error response.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! What the log says of clients that are refused before their request is read. Mostly it is not
-//! they who can act, but who set up what stands between: so each line names the setting, and the
-//! value to put there. One of a kind a minute, since anybody can bring them about.
+//! Process log warnings about clients that are rejected before their request is read. The fix is
+//! usually up to the operator of the proxy or gateway, so each warning names the setting and the
+//! value to use. Anyone can trigger them, so each kind is logged at most once a minute.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

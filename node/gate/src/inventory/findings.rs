@@ -1,4 +1,5 @@
-//! What a person should know of a definition before it is accepted.
+//! Scans tool definitions for problems that a reviewer should see before accepting them. The texts
+//! of findings are stored in the replicated state and in audit records.
 
 use std::collections::{HashMap, HashSet};
 

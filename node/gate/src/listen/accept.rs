@@ -1,4 +1,4 @@
-//! Takes the next connection of a listener, for every listener that the program has.
+//! Accepts the next TCP connection. Shared by all of Tollbook's listeners.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,6 +1,5 @@
-//! Clients that are web pages. Their browser asks first whether a page may send what it wants to
-//! send, and of an answer it shows the page only what is named here (Fetch standard, "CORS
-//! protocol").
+//! CORS for browser-based clients: responds to preflight requests, and lists the response headers
+//! that a page may read (Fetch standard, "CORS protocol").
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,

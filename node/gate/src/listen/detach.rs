@@ -1,6 +1,6 @@
-//! A call runs in the task of its connection, which costs neither a task nor a way back. What it
-//! did and what is recorded must not depend on its client: one that hangs up, or gets the beginning
-//! of an answer, leaves the rest of the call to a task of its own.
+//! Detaches a call from its connection when necessary. A call normally runs in its connection's
+//! task, which saves a spawn and a channel. Its execution and its audit records must not depend on
+//! the client, so it moves to its own task if the client disconnects or the response starts early.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;

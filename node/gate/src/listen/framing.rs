@@ -1,6 +1,6 @@
-//! Where the requests of a connection begin and end, followed beside hyper, which settles some
-//! questions without telling: of a length that is said in two ways it takes one. A proxy on the way
-//! may have taken the other, and then what is one request to the one is two to the other.
+//! Request smuggling defence: tracks HTTP request boundaries alongside hyper. If a request gives
+//! its length in two ways, hyper silently picks one. A proxy may have picked the other, and the two
+//! would then disagree on where the request ends.
 
 /// Bytes of a line that are looked at. Lines that frame a body are shorter.
 const LINE: usize = 256;

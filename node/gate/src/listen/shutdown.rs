@@ -1,8 +1,8 @@
-//! The last word on a client's connection that a stopping node closes.
+//! Sends a final 408 response on client connections that a stopping node closes.
 //!
-//! A client may send its next call at the very moment. Of a connection that merely ends it could
-//! not know whether that call ran, so it must not repeat it. 408 says that no whole request was
-//! received, and that it may (RFC 9110, 15.5.9).
+//! A client may be sending its next call at that moment. If the connection simply closed, the
+//! client could not tell whether the call ran, and could not retry it. A 408 states that no
+//! complete request was received, so a retry is safe (RFC 9110, 15.5.9).
 
 use std::io::{IoSlice, Result};
 use std::pin::Pin;

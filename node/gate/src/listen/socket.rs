@@ -1,5 +1,6 @@
-//! A client's socket, with what hyper does by itself put right: it refuses some requests without a
-//! word, and closes while a client still sends, which takes the answer away from it.
+//! A client socket wrapper that corrects two behaviours of hyper: it rejects some requests without
+//! an explanation, and it closes while the client is still sending, so the client loses the
+//! response.
 
 use std::io::{IoSlice, Result};
 use std::pin::Pin;

@@ -1,7 +1,7 @@
-//! The people's listener: MCP by a server's name, on the same way as any call, and beside it the
-//! routes by which people sign in, which somebody else answers.
+//! The SSO listener. It serves MCP by server name, through the same steps as any other call, and
+//! delegates the sign-in routes to a handler outside this crate.
 //!
-//! It has an origin of its own because many clients drop a static token where they find OAuth.
+//! It has its own origin because many clients ignore a static token once they discover OAuth.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -1,6 +1,6 @@
-//! A thread for connections, where a call is one task. On that of consensus it wakes no other: that
-//! saves a third of its cost, and gives three nodes on two cores a quarter more calls a second. Who
-//! may hold it up has a thread apart.
+//! Chooses the thread that serves a connection; each call is one task. A call on the consensus
+//! thread wakes no other thread, which saves a third of its cost and gives three nodes on two cores
+//! a quarter more calls per second. Connections that might stall consensus use a separate thread.
 
 use std::io;
 use std::thread;

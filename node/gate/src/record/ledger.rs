@@ -1,6 +1,7 @@
-//! The book, as the call's way sees it: reserve and record, record the outcome, count refusals.
+//! The request path's interface to the audit log: reserves quota and records the intent, records
+//! the outcome, and counts rejected requests.
 //!
-//! What is durable here: an [`Admitted`] exists only once its intent is on a quorum's disks, and
+//! Durability: an [`Admitted`] exists only once its intent is on a quorum's disks, and
 //! `record_outcome` returns `Ok` only once the outcome is.
 
 mod outcomes;

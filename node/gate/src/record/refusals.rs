@@ -1,7 +1,8 @@
-//! Refusals, counted: a looping agent or a stranger must not fill the disk with them.
+//! Aggregates rejected requests, so that a looping agent or an attacker cannot fill the disk.
 //!
-//! A grant has a budget of refusals; above it its calls are refused unevaluated and counted. What
-//! has no record of its own is counted per second and committed as one command.
+//! Each grant has a budget of rejections. Above it, the grant's calls are rejected without
+//! evaluation and only counted. Rejections without their own audit record are counted per second
+//! and committed as one command.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,5 +1,5 @@
-//! A draft's limits, counted again by the log's time. A call that cannot be said may have charged
-//! or not, so each counter has a least and a most.
+//! Recomputes a draft policy's rate limits and quotas from the audit log's timestamps. An
+//! inconclusive call may or may not have been charged, so each counter has a minimum and a maximum.
 
 use std::collections::{BTreeMap, HashMap};
 

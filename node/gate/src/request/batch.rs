@@ -1,6 +1,6 @@
-//! A JSON-RPC batch, which 2025-03-26 alone has. Its calls are admitted together, by one entry, or
-//! none of its messages is forwarded. Then each goes its own way, and the answer is a stream of
-//! what they come to, in the order in which they end.
+//! JSON-RPC batches, which exist only in MCP 2025-03-26. All calls of a batch are admitted by one
+//! Raft entry, or none of its messages is forwarded. They then run independently, and their
+//! responses are streamed in order of completion.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

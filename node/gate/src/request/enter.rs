@@ -1,4 +1,4 @@
-//! From where calls enter the steps of `request.rs`, and what their clients get if a step refuses.
+//! Entry points to the pipeline in `request.rs`, and the response when a step rejects a request.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The steps of a `tools/list`, in their order.
+//! The request pipeline for `tools/list`.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! Answers that somebody is owed: a server by a client for a request that the policy let through,
-//! and a client by a server for a call whose stream broke off. An answer passes for one of these
-//! and for nothing else.
+//! Tracks pending responses: from a client to a server request that the policy allowed, and from a
+//! server to a call whose stream was interrupted. A response is forwarded only if it matches one.
 
 use std::collections::BTreeMap;
 

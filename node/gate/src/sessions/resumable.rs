@@ -1,7 +1,7 @@
-//! Calls whose clients may come back for the answer. A server that numbers the events of a stream
-//! lets a client ask for the rest of it after its connection broke (`Last-Event-ID`). Nothing new
-//! is asked by that, so it needs no verdict of its own: what passes is the answer that the call was
-//! admitted for, once it is on record, and again as often as the client did not get it.
+//! Resumable calls. A server that numbers its SSE events lets a client request the rest of a stream
+//! after a disconnect (`Last-Event-ID`). That is not a new request, so it needs no policy decision.
+//! The client receives only the response to the admitted call, after the outcome is recorded, and
+//! may retry until it has received it.
 
 use std::mem;
 use std::sync::{Arc, OnceLock};

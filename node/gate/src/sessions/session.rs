@@ -1,10 +1,10 @@
-//! Sealed session ids.
+//! Encrypted session IDs.
 //!
-//! A client never sees the upstream's session id: it sees that id sealed together with the protocol
-//! version, the grant and the server under the cluster's session key. Any node can open it; a
-//! forged one, or one that another grant presents, is an unknown session (404).
+//! A client never sees the upstream session ID. It receives that ID, the protocol version, the
+//! grant and the server, encrypted with the cluster's session key. Any node can decrypt it. A
+//! forged ID, or one presented by another grant, is treated as an unknown session (404).
 //!
-//! Sealed form, base64url without padding: nonce (24 bytes) ‖ XChaCha20-Poly1305 of
+//! Format, base64url without padding: nonce (24 bytes) ‖ XChaCha20-Poly1305 of
 //! version 1 (u8) ‖ owner node (u32 LE, 0: none) ‖ grant (12) ‖ server (16) ‖
 //! protocol version (u8 length ‖ text) ‖ upstream session id.
 

@@ -1,4 +1,4 @@
-//! Why a server gave the gateway no list of its tools, in words for an operator.
+//! Explains to an operator why the gateway could not list a server's tools.
 
 use serde_json::Value;
 

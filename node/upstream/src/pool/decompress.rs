@@ -1,7 +1,7 @@
-//! Decompresses responses. The gateway asks for none, but some CDNs compress all the same.
+//! Decompresses responses. The gateway does not request compression, but some CDNs apply it anyway.
 //!
-//! Each step makes a few dozen kilobytes at most, so whoever reads the body applies its size limit
-//! to what is decompressed, before more is made.
+//! Each step produces at most a few dozen kilobytes, so the caller can apply its size limit to the
+//! decompressed data before more is produced.
 
 use std::io::{self, Write as _};
 

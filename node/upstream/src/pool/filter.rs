@@ -1,4 +1,4 @@
-//! A response body that is changed as it arrives.
+//! A response body that is transformed as it streams in.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

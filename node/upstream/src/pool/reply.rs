@@ -1,4 +1,4 @@
-//! A response's body, which gives its connection back when it was read to the end.
+//! A response body that returns its connection to the pool once it has been read to the end.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

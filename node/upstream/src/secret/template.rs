@@ -1,4 +1,5 @@
-//! A value as a definition has it: a reference, plain text, or text with references in braces.
+//! Value templates in a server definition: a reference, plain text, or text with references in
+//! braces.
 
 use http::header::HeaderValue;
 

@@ -1,5 +1,5 @@
-//! The value of a secret: one line, which may go anywhere, or several lines, such as a private key,
-//! which only a stdio server's environment can take.
+//! A secret's value. A single line can be used anywhere; a multi-line value, such as a private key,
+//! only in a stdio server's environment.
 
 use std::fmt;
 use std::sync::Arc;

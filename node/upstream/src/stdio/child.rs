@@ -1,7 +1,7 @@
-//! One process of a program, from its start to its end.
+//! The lifecycle of one stdio server process.
 //!
-//! What is certain: a line is written before the admit deadline or not at all, and whole or not at
-//! all, however often those who wait for it give up. After its first byte the message may have run.
+//! A line is written before the admit timeout or not at all, and completely or not at all, even if
+//! callers cancel. Once its first byte is written, the message may have run.
 
 use std::collections::VecDeque;
 use std::process::Stdio;

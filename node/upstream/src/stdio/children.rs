@@ -1,5 +1,5 @@
-//! All servers that this node keeps for sessions: who gets which, how many there are, and when they
-//! end.
+//! Manages this node's per-session servers: assigns them to sessions, limits their number, and
+//! stops them.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;

@@ -1,4 +1,4 @@
-//! Why stdio servers last failed to start or ended by themselves, for whoever tells an operator.
+//! Remembers why each stdio server last failed to start or exited, for reporting to operators.
 
 use std::collections::VecDeque;
 use std::time::Duration;

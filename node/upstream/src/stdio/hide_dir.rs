@@ -1,7 +1,6 @@
-//! The node's directory out of a program's sight: an empty folder lies over it, for `tollbook
-//! confine` and all that it starts. Landlock alone knows only what is allowed, and ties that to the
-//! files that are there at the start: a program would not see what is made beside the directory
-//! later.
+//! Hides the node's data directory from `tollbook confine` and its descendants by mounting an empty
+//! directory over it. Landlock alone only has allow rules, bound to the files that exist at
+//! startup, so a stdio server would not see files created next to the data directory later.
 
 use std::ffi::CStr;
 use std::fs::{self, File};

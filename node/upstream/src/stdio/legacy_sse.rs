@@ -1,6 +1,6 @@
-//! Servers behind HTTP as 2024-11-05 had them: one stream of events for all answers, and a path
-//! beside it, named by the first event, that takes the messages. Such a stream is what a program's
-//! stdout is, so all but its beginning is shared with programs.
+//! The HTTP+SSE transport of MCP 2024-11-05: one event stream carries all responses, and its first
+//! event names the endpoint that accepts messages. The stream is equivalent to a stdio server's
+//! stdout, so everything but its setup is shared with stdio servers.
 
 use std::sync::Arc;
 

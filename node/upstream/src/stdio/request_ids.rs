@@ -1,6 +1,6 @@
-//! Towards a server that is kept, each request has a number of the gate's own in the place of its
-//! id and of the token of its progress. So two clients that count alike may share it, and an
-//! answer that nobody waits for any more is never taken for another's.
+//! Replaces each request's ID and progress token with a number that the gateway assigns. Clients
+//! that use the same IDs can then share a server, and a late response to an abandoned request is
+//! never mistaken for another's.
 
 use bytes::Bytes;
 use serde::Deserialize;

@@ -1,5 +1,5 @@
-//! Whose a message is. A program writes one stream of lines for everybody who asked it something,
-//! and only answers name their question; the rest is placed here.
+//! Routes a stdio server's messages to clients. The server writes one stream for all callers, and
+//! only responses identify their request; this module decides where the other messages go.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
-//! `tollbook confine`: starts a program with less than the node may do, and looks after it.
+//! `tollbook confine`: runs a stdio server in a sandbox and supervises it.
 //!
-//! What it may not: see the node's directory, but for its own folder there; write
-//! anywhere else that was not allowed; signal or trace anything outside; gain rights by what it
-//! runs. It stays the parent of all that the program starts, however that detaches itself, and
-//! ends all of it: when the program ends, when the node says so or is gone, when it takes more
-//! memory or processes than it may, and before it fills the disk that the book is on.
+//! The server cannot see the node's data directory, except for its own subdirectory. It cannot
+//! write outside the allowed paths, signal or trace outside processes, or gain privileges through
+//! `exec`. The supervisor remains the parent of all descendants, even detached ones. It kills them
+//! all when the server exits, when the node asks or is gone, when they exceed the memory or process
+//! limit, and before they fill the disk that stores the audit log.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -68,7 +68,9 @@ pub enum ConfineError {
     Kernel(#[source] RulesetError),
     /// It would open the node's directory.
     #[error(
-        "`{}` contains the node's data directory or is inside it; choose another path", path.display())]
+        "`{}` contains the node's data directory or is inside it; choose another path",
+        path.display()
+    )]
     Folder {
         /// What was to be written to.
         path: PathBuf,

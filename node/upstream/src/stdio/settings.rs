@@ -1,4 +1,4 @@
-//! Whether this node runs programs, and how many.
+//! Settings for stdio servers: whether this node runs them, and how many.
 
 use std::time::Duration;
 

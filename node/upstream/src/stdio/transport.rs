@@ -1,5 +1,4 @@
-//! How messages reach a server that is kept for a session: as lines on its stdin, or as requests
-//! beside its stream of events.
+//! Sends messages to a per-session server: as lines on its stdin, or as HTTP requests for HTTP+SSE.
 
 use std::sync::Arc;
 use std::time::Duration;

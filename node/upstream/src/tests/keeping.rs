@@ -1,4 +1,4 @@
-//! Which connections are kept, for how long, and how many.
+//! Tests of connection reuse, idle timeouts and pool limits.
 
 use std::sync::Mutex;
 

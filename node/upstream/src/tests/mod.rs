@@ -1,5 +1,5 @@
-//! The pool against raw TCP servers that fail at chosen points. Each server counts what reached it,
-//! and that count is what the pool's answer is held to.
+//! Tests the pool against raw TCP servers that fail at chosen points. Each server counts the
+//! requests it received, and the pool's results are checked against that count.
 
 mod failing;
 mod keeping;

@@ -1,5 +1,5 @@
-//! Many requests against servers that fail at random points: the pool's answers against what the
-//! servers saw.
+//! Stress test: many requests to servers that fail at random points. The pool's results are checked
+//! against what the servers received.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

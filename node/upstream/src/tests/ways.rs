@@ -1,4 +1,4 @@
-//! Where connections go, and where not.
+//! Tests of which destinations the pool may connect to.
 
 use tokio::io::AsyncWriteExt as _;
 

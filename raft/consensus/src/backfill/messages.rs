@@ -1,5 +1,6 @@
-//! What is asked and answered about segments: `version ‖ kind ‖ body`, integers big endian. No
-//! check of their own: what they carry is checked by the chain, and the transport is sealed.
+//! Backfill requests and responses: `version ‖ kind ‖ body`, integers big endian. They need no
+//! checksum: the hash chain verifies their content, and the transport is encrypted and
+//! authenticated.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 

@@ -1,11 +1,11 @@
-//! Gets the segments that this node's log does not make: those below the snapshot that it began
-//! with, or went on from.
+//! Backfill: fetches from peers the audit log segments that this node cannot rebuild from its Raft
+//! log, because they precede a snapshot that it installed.
 //!
-//! Peers are asked and not believed. The engine takes a segment only if it is one chain that ends
-//! with the hash which a frame of this node's goes on from, and the newest of those is named by the
-//! state's head. So whatever peer a segment comes from, it is the one that the cluster committed.
-//! Work goes from the newest hole down, a segment at a time, and a restart goes on at the segment
-//! that it was at.
+//! Peers are not trusted. The engine accepts a segment only if it is one hash chain that ends with
+//! the hash from which a local frame continues, and the state's head identifies the newest such
+//! frame. So an accepted segment is the one that the cluster committed, whichever peer sent it.
+//! Gaps are filled from newest to oldest, one segment at a time, and a restart resumes at the
+//! current segment.
 
 pub(crate) mod messages;
 mod sources;

@@ -1,4 +1,4 @@
-//! The way to the members that have segments.
+//! Sends backfill requests to the members that have segments.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

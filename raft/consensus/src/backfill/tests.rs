@@ -1,5 +1,5 @@
-//! A node that begins with a snapshot, on the real state machine: it stops at every step, and
-//! each time it goes on behind the snapshot's head.
+//! Tests a node that starts from a snapshot, on the real state machine. It is stopped at every
+//! step, and must resume from the snapshot's head each time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

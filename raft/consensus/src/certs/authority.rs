@@ -1,4 +1,4 @@
-//! The key that says who is a node.
+//! The cluster CA, which issues node certificates.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a node shows its peers, and whom it believes.
+//! A node's TLS identity: the certificate that it presents to peers, and the CAs that it trusts.
 
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, UnixTime};

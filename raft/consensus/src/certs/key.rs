@@ -1,4 +1,4 @@
-//! A node's own key, and the proof that somebody holds one.
+//! A node's private key, and proof of possession of a key.
 
 use std::fmt;
 

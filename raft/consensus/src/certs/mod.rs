@@ -1,10 +1,10 @@
-//! The cluster's own certificates: who is a node of which cluster, proved by a key that never
-//! leaves the node. Knows no socket and no file: callers keep the texts.
+//! The cluster's PKI. A certificate identifies a node and its cluster, using a key that never
+//! leaves the node. This module does no I/O: callers store the PEM texts.
 //!
-//! One Ed25519 [`Authority`] signs one certificate a node, for the name
-//! `node-<id>.<cluster id in hex>.tollbook.internal`. A node trusts one authority, or two while
-//! the cluster goes from one to the next ([`PeerIdentity`]). A certificate says who a peer is and
-//! nothing about what it may do: membership is the log's.
+//! One Ed25519 [`Authority`] (the cluster CA) signs one certificate per node, for the name
+//! `node-<id>.<cluster id in hex>.tollbook.internal`. A node trusts one CA, or two during a
+//! rotation ([`PeerIdentity`]). A certificate authenticates a peer but does not authorize it: the
+//! Raft log defines membership.
 
 mod authority;
 mod identity;

@@ -1,4 +1,4 @@
-//! The name that a node's certificate carries.
+//! The DNS name in a node's certificate.
 
 use rustls_pki_types::CertificateDer;
 use webpki::EndEntityCert;

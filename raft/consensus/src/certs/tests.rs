@@ -1,4 +1,4 @@
-//! Certificates that hold, and each that must not.
+//! Tests of valid and invalid certificates.
 
 use std::time::Duration;
 

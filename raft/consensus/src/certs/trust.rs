@@ -1,4 +1,4 @@
-//! Authorities as others see them, and what their signatures are worth.
+//! Trusted CA certificates, and verification of the certificates that they sign.
 
 use std::fmt;
 use std::time::Duration;

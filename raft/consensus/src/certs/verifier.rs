@@ -1,4 +1,4 @@
-//! Servers that are known by the certificates they show, and by no root of this machine.
+//! Verifies TLS servers against the certificates that they present, without the system's root CAs.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! One checkpoint on its way to a majority: who has signed, who has another root.
+//! One cosigning round: tracks which voters have signed a checkpoint and which have another root.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The newest sealed sizes of this node's own book, with their roots.
+//! The most recent sealed sizes of this node's audit log, with their Merkle roots.
 
 use std::collections::VecDeque;
 

@@ -1,8 +1,8 @@
-//! The one place that promises, signs and keeps: an event at a time.
+//! The cosigner's event loop: the only place that makes promises, signs and stores checkpoints.
 //!
-//! What a crash leaves: before a promise nothing; after it a promise without a signature, and the
-//! same size and root may be signed then; after a signature a note that nobody keeps, and a later
-//! one covers it.
+//! A crash before a promise leaves nothing. A crash after it leaves a promise without a signature,
+//! and the same size and root may still be signed. A crash after signing loses the signed
+//! checkpoint, and a later one covers its records.
 
 use std::collections::VecDeque;
 use std::future::pending;

@@ -1,5 +1,5 @@
-//! Cosigners' messages: `version u8 ‖ kind u8 ‖ body`, the body to the message's end. `FORMAT.md`
-//! has the table; the transport proves who sends and that no bit has changed.
+//! Cosigning messages: `version u8 ‖ kind u8 ‖ body`, where the body fills the rest. See
+//! `FORMAT.md`. The transport authenticates the sender and guarantees integrity.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

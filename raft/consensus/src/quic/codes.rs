@@ -1,4 +1,4 @@
-//! Why a stream or a connection ends: a number on the wire, a sentence for people.
+//! QUIC close codes for streams and connections, and their error messages.
 
 use quinn::{ConnectionError, ReadError, VarInt, WriteError};
 

@@ -1,4 +1,4 @@
-//! Messages in a stream of bytes: four bytes of length, big-endian, then as many bytes.
+//! Message framing: a four-byte big-endian length, then the payload.
 
 use std::mem;
 

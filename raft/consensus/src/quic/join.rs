@@ -1,4 +1,4 @@
-//! A node that joins: it knows an address and an authority's fingerprint, and has shown nothing.
+//! The join protocol. A joining node has only an address and a CA fingerprint, and no certificate.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Times and sizes of the transport, each with its reason.
+//! The transport's timeouts and size limits, each with its rationale.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Connections to peers: one each, made when it is needed, kept, and made anew when it broke.
+//! Outgoing peer connections: one per peer, opened on demand, reused, and reopened after a failure.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Connections from peers, and what they ask.
+//! Accepts peer connections and serves their requests.
 
 use std::sync::Arc;
 

@@ -1,21 +1,23 @@
-//! Peers over QUIC: the [`PeerTransport`] of real clusters.
+//! The QUIC implementation of [`PeerTransport`], used by real clusters.
 //!
-//! Each node dials each peer that it has something for, and keeps the connection; so there are up
-//! to two between two nodes, one a direction. TLS 1.3 proves who is at either end (`certs`), and
-//! proves it anew for every connection: nothing is resumed, nothing goes ahead of the proof.
+//! Each node dials the peers that it has messages for and keeps the connections open, so two nodes
+//! share up to two, one in each direction. Mutual TLS 1.3 (`certs`) authenticates every connection
+//! with a full handshake: there is no session resumption and no early data.
 //!
-//! Streams of a connection, all but the first opened by the dialer:
+//! A connection has three kinds of streams. The dialer opens all but the first:
 //!
-//! * the listener's greeting, one byte on a stream of its own: the dialer's certificate is taken.
-//!   Before it, nothing is sent; what fails before it has not arrived.
-//! * a call: kind and urgency, one message, the end; back comes one message and the end.
-//! * a channel: kind and urgency, then messages; back comes one byte (it is taken), then messages.
+//! * The greeting: one byte from the listener, confirming that it accepted the dialer's
+//!   certificate. Nothing is sent before it, so a message that fails earlier was not delivered.
+//! * A call: kind and urgency, one message, end of stream. The response is one message, then end
+//!   of stream.
+//! * A channel: kind and urgency, then messages. The response is one byte (accepted), then
+//!   messages.
 //!
-//! A message is four bytes of length and as many bytes, on calls too: quinn ends a stream in
-//! order when whoever writes it is dropped, and half a message must not pass for one.
+//! Every message has a four-byte length prefix, even in calls: quinn finishes a stream cleanly when
+//! its writer is dropped, and a truncated message must not look complete.
 //!
-//! A joining node speaks another protocol on the same port, without a certificate (`join`). The
-//! bytes are in `docs/peer-wire.md`.
+//! A joining node uses another protocol on the same port, without a certificate (`join`). The wire
+//! format is in `docs/internals/peer-protocol.md`.
 
 mod codes;
 mod frames;

@@ -1,4 +1,4 @@
-//! What the tasks of one transport have in common.
+//! State shared by the tasks of one transport.
 
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;

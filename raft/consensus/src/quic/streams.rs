@@ -1,4 +1,4 @@
-//! What is said on one stream: a call or a channel, either end.
+//! The protocol on one QUIC stream: both ends of a call or a channel.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What is not seen from outside: when connections go.
+//! Tests of when connections are closed, which the public interface does not show.
 
 use std::time::Duration;
 

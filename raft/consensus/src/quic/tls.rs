@@ -1,5 +1,5 @@
-//! TLS 1.3 as the cluster uses it: both ends show a certificate, nothing is resumed, so every
-//! connection proves anew who is there, and nothing is sent ahead of the proof.
+//! Mutual TLS 1.3 between peers. Session resumption and early data are disabled, so every
+//! connection is authenticated before any data is sent.
 
 use std::fmt;
 use std::sync::Arc;

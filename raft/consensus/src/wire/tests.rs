@@ -1,5 +1,4 @@
-//! Each kind of message: reads back, byte for byte the same as before, and no change of a byte
-//! goes unseen.
+//! Tests that each message kind round-trips, keeps its encoding, and detects any changed byte.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

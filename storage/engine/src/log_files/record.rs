@@ -1,8 +1,8 @@
-//! One write to the log as bytes: `stamp ‖ check ‖ length ‖ number ‖ synced ‖ body`, big endian,
-//! from a multiple of 8 bytes on.
+//! The encoding of one Raft log write: `stamp ‖ check ‖ length ‖ number ‖ synced ‖ body`, big
+//! endian, aligned to 8 bytes.
 //!
-//! The stamp is the file's own, drawn by chance each time that the file is used: what an earlier
-//! use has left there never reads as a record. The check is a CRC-32 over all but itself.
+//! The stamp is chosen at random for each use of a file, so leftover data from an earlier use never
+//! parses as a record. The check is a CRC-32 of all other fields.
 
 use bytes::{Buf, BufMut};
 

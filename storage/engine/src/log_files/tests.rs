@@ -1,4 +1,4 @@
-//! What only the log's files do: fill up, go, and lose what no sync has covered.
+//! Tests of the Raft log files: rollover, deletion, and loss of unsynced data.
 
 use std::io::Write;
 

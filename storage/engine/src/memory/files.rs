@@ -1,4 +1,4 @@
-//! The simulated disk's files: those of the book, and what is beside it.
+//! The simulated disk's files: audit log segments and their auxiliary files.
 
 use std::collections::BTreeMap;
 

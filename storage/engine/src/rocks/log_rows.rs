@@ -1,4 +1,4 @@
-//! The log as rows of the database, where it stands until the cluster's version allows files.
+//! Stores the Raft log as database rows, until the cluster version allows dedicated files.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};

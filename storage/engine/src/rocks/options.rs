@@ -1,4 +1,4 @@
-//! How `RocksDB` is opened.
+//! The options for opening `RocksDB`.
 
 use rocksdb::{DBCompressionType, DBRecoveryMode, Env, Options, WriteOptions};
 

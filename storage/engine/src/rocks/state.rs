@@ -1,4 +1,4 @@
-//! Copies of the state: one that is read while the state goes on, and one that takes its place.
+//! State snapshots: a consistent view to read during writes, and a staged state to install.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What only real files do.
+//! Tests of behaviour that needs real files.
 
 use std::fs;
 use std::ops::RangeInclusive;

@@ -1,7 +1,7 @@
-//! A request up to the head of its response.
+//! Sends a request and waits for the response headers.
 //!
-//! This is the one place where bytes are sent twice: a server that answers 401 to a token has not
-//! run the call, and many issuers end a token in the moment in which it is renewed.
+//! This is the only place where a request is sent twice. A server that responds 401 to a token has
+//! not run the call, and many issuers invalidate a token as soon as it is refreshed.
 
 use http::header::WWW_AUTHENTICATE;
 use http::{Response, StatusCode};

@@ -1,4 +1,5 @@
-//! How a call ended, and what its server gave the grant: on a quorum before the client has it.
+//! Records a call's outcome, and what the server issued to the grant. Both are committed on a
+//! quorum before the client receives them.
 
 use tollbook_raft::Replica;
 use tollbook_state::command::{

@@ -1,4 +1,4 @@
-//! How a program's answer reaches its client.
+//! Tests of how a stdio server's response reaches its client.
 
 use http_body_util::BodyExt as _;
 
