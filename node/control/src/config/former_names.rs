@@ -39,7 +39,7 @@ impl Spelling {
 impl Setting {
     /// Its name in JSON output and between nodes: the name under which it was first released.
     pub fn stable_name(&self) -> String {
-        self.former().unwrap_or(self.current()).dotted()
+        self.former().unwrap_or_else(|| self.current()).dotted()
     }
 
     pub(super) fn current(&self) -> Spelling {
