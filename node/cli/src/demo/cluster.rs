@@ -105,7 +105,7 @@ async fn call(node: &Process, granted: &Value, show: Printer<'_>) -> Result<(), 
     let end = Instant::now() + STEP_DONE_WITHIN;
     loop {
         let seen = Agent::new(&granted)?.call(CALL.0, CALL.1).await?;
-        let again = seen.contains("quorum") || seen.contains("not on record");
+        let again = seen.contains("could not be recorded");
         if !again || Instant::now() > end {
             show(&format!("  {:<8} {seen}", node.name));
             return Ok(());
