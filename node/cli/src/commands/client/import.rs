@@ -275,8 +275,7 @@ fn one(
         .replace(&new)
         .map_err(|error| failed(Exit::Failed, error))?;
     note(&format!(
-        "changed {file}; the original is saved next to it, readable only by its owner, until you \
-         run `--forget`"
+        "changed {file}; a private copy of the original is saved next to it until `--forget`"
     ));
     let stays = import
         .entries()
