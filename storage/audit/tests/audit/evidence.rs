@@ -175,8 +175,8 @@ fn calls_stand_in_order_with_their_outcomes() {
     let signed = column(&csv, "signed");
     assert!(signed.starts_with(&["yes".to_owned()]));
     assert_eq!(signed.iter().filter(|signed| *signed == "no").count(), 3);
-    let counts = "records 1 to 9 without a gap: 4 intents, 3 outcomes, 1 list, 1 refusal; \
-        3 allowed, 1 denied; 2 ended, 1 open";
+    let counts = "records 1 to 9 without a gap: 4 intents, 3 outcomes, 1 list, \
+        1 rejected request; 3 allowed, 1 denied; 2 ended, 1 open";
     assert!(column(&csv, "detail").contains(&counts.to_owned()));
     // By id it is the same grant, and nobody's report is not an empty one.
     let by_id = written(&report(&folder, &of_grant("Gr4nt0000001")), Format::Csv);

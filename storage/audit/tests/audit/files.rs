@@ -475,7 +475,7 @@ fn the_program_makes_the_proofs_that_it_checks() {
         (&["prove", "log"][..], "--call"),
         (&["prove", "log", "--index", "1", "--call", "x"], "--call"),
         (&["prove", "--index", "1"], "directory"),
-        (&["consistency", "a", "b", "c"], "files"),
+        (&["consistency", "a", "b", "c"], "too many arguments"),
         (&["check-proof", "proof"], "--trust"),
         (&["check-proof", "proof", "--index", "1"], "--index"),
         (&["check-disclosure", "x", "--trust", "t"], "--value"),
