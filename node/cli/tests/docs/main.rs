@@ -106,6 +106,7 @@ fn the_tutorial_reaches_a_real_server_with_a_real_client() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the file is temporary")]
 fn a_wrong_example_fails_at_its_line() {
     let dir = TempDir::new().unwrap();
     let file = dir.path().join("page.md");

@@ -28,17 +28,17 @@ pub(crate) fn told(denial: &Denial) -> String {
                 Some(_) | None => String::new(),
             };
             return format!(
-                "[APPROVAL NEEDED] {message} Request {id} waits for a person until {until} UTC. \
+                "[APPROVAL NEEDED] {message} Request {id} waits for approval until {until} UTC. \
                  Then make exactly this call again.{other}"
             );
         }
         (Some("refused"), _) => match &denial.hint {
-            Some(DenialHint::Rejected(why)) => &format!(" A person has refused this call: {why}"),
-            Some(_) | None => " A person has refused this call.",
+            Some(DenialHint::Rejected(why)) => &format!(" An approver rejected this call: {why}"),
+            Some(_) | None => " An approver rejected this call.",
         },
-        (Some("too_large"), _) => " Nobody can approve arguments of over 16 KiB.",
-        (Some("batch"), _) => " Make the call outside a batch, so that a person can approve it.",
-        (Some("too_many"), _) => " Too many calls wait for a person already.",
+        (Some("too_large"), _) => " Arguments of over 16 KiB cannot be approved.",
+        (Some("batch"), _) => " Make the call outside a batch, so that it can be approved.",
+        (Some("too_many"), _) => " Too many calls are pending approval.",
         _ => "",
     };
     format!("[POLICY DENIED] {message}{more}")

@@ -131,6 +131,7 @@ fn reference() -> String {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the page can be generated again")]
 fn the_cli_reference_is_generated_from_the_help() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");
     let generated = reference();

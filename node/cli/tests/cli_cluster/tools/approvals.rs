@@ -43,7 +43,7 @@ fn only_another_approver_decides_and_the_call_passes_once() {
         ),
         0,
     );
-    assert_has(&call(), "A person has refused");
+    assert_has(&call(), "An approver rejected");
     assert_has(
         &agent.call("a", &json!({"to": "x".repeat(16 << 10)})),
         "over 16 KiB",
