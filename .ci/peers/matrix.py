@@ -73,7 +73,7 @@ def servers(work, web):
         "mcp-server-fetch": (
             [*python("mcp_server_fetch"), "--ignore-robots-txt", "--allow-private-ips"],
             call("fetch", url=web), "a page of words",
-            call("fetch", url="http://127.0.0.1:9/"), call("fetch", url="http://169.254.169.254/"),
+            call("fetch", url="http://127.0.0.1:9/"), call("fetch", url=f"{web}forbidden"),
         ),
         "mcp-shell-server": (
             [str(PEERS / "venv-old/bin/mcp-shell-server")],
@@ -120,7 +120,7 @@ def policy(works, denied):
     """One tool, and where the denied call is of the same tool, a rule that denies it."""
     tool = {}
     if denied["call"] == works["call"]:
-        rule = {"path": "args.url", "op": "contains", "value": "169.254."}
+        rule = {"path": "args.url", "op": "contains", "value": "forbidden"}
         if "command" in denied["arguments"]:
             rule = {"path": "args.command[1]", "op": "regex", "value": "^/"}
         tool = {"deny_if": [{"conditions": [rule], "on_deny": "Not there."}]}
