@@ -591,7 +591,9 @@ fn the_chain_alone_finds_what_is_not_chained_and_says_what_it_did_not_look_at() 
     let report = chain(&book);
     assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
     assert!(
-        report.to_string().contains("--chain checks only the hash chain"),
+        report
+            .to_string()
+            .contains("--chain checks only the hash chain"),
         "{report}"
     );
     assert_eq!(report.records, book.head.size());
