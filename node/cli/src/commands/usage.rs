@@ -48,3 +48,25 @@ fn correct_tip(error: &mut clap::Error) {
         ContextValue::StyledStrs(vec![tip.into()]),
     );
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::commands::Cli;
+
+    #[test]
+    fn a_misleading_tip_is_replaced() {
+        for (line, tip) in [
+            ("tollbook login", LOGIN_TIP),
+            ("tollbook sso login", LOGIN_TIP),
+            ("tollbook role add ann --role auditor", AUDITOR_TIP),
+        ] {
+            let mut error = Cli::try_parse_from(line.split(' ')).unwrap_err();
+            correct_tip(&mut error);
+            let text = error.render().to_string();
+            assert!(text.contains(tip) && !text.contains("similar"), "{text}");
+        }
+    }
+}

@@ -225,6 +225,7 @@ impl DemoProgram {
                 return Err(DemoError::Verdict(verdict));
             }
         }
+        show("\n`exceptions` means valid, with warnings: the newest records are not yet signed.");
         Ok(())
     }
 
