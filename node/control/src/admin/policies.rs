@@ -21,8 +21,9 @@ use super::problem::{self, AdminRefusal};
 use super::{Plane, changes, drafts, respond};
 use crate::times;
 
-/// The cluster version from which every node can load a policy that names `secrets_v2`.
-const SECRETS_V2: u16 = 13;
+/// The cluster version from which every node can load a policy that names `secrets_v2` or
+/// `approvers`.
+const NEWER_POLICY_WORDS: u16 = 13;
 
 pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let policies = plane
@@ -92,8 +93,8 @@ async fn put(
     if policy.controls_tools() {
         check_version(&plane, TOOL_CONTROL)?;
     }
-    if policy.names_secrets_v2() {
-        check_version(&plane, SECRETS_V2)?;
+    if policy.names_secrets_v2() || policy.names_approvers() {
+        check_version(&plane, NEWER_POLICY_WORDS)?;
     }
     if policy.asks() {
         begin_vault(&plane, &change.actor).await?;
