@@ -7,7 +7,7 @@ use http::Method;
 use serde_json::json;
 
 use tollbook_control::admin::api::{DiagnosisLevel, Reloaded, SettingsInUse};
-use tollbook_control::config::ConfigLayers;
+use tollbook_control::config::{ConfigLayers, current_name};
 use tollbook_control::dir::Dir;
 use tollbook_control::doctor::{check_bootstrap, check_config};
 
@@ -123,7 +123,7 @@ fn show(asked: ConfigShowArgs, output: Output) -> Result<Exit, Failure> {
         let pending = one.pending.as_ref();
         let pending = pending.map_or_else(String::new, |next| format!("; not applied yet: {next}"));
         vec![
-            one.key.clone(),
+            current_name(&one.key),
             shown(&out::or_dash(one.value.as_deref()), 60),
             if one.reloadable { "reload" } else { "restart" }.to_owned(),
             shown(&format!("{}{pending}", one.source), 300),
@@ -139,7 +139,11 @@ fn reload(node: NodeArgs, output: Output) -> Result<Exit, Failure> {
     match output {
         Output::Json | Output::Jsonl => out::json(&reloaded)?,
         Output::Table if reloaded.changed.is_empty() => out::line("reloaded; no setting changed")?,
-        Output::Table => out::line(&format!("reloaded: {}", reloaded.changed.join(", ")))?,
+        Output::Table => {
+            let names = reloaded.changed.iter().map(|name| current_name(name));
+            let names: Vec<String> = names.collect();
+            out::line(&format!("reloaded: {}", names.join(", ")))?;
+        }
     }
     Ok(Exit::Done)
 }

@@ -61,7 +61,8 @@ impl<'w> FormatFields<'w> for EscapedFields {
 }
 
 fn filter(level: &str) -> EnvFilter {
-    EnvFilter::try_new(by_crate(level)).unwrap_or_else(|_| EnvFilter::new("info"))
+    EnvFilter::try_new(by_crate(&with_current_modules(level)))
+        .unwrap_or_else(|_| EnvFilter::new("info"))
 }
 
 /// `tollbook_node` is the name by which settings may know what stands in four crates.
@@ -79,9 +80,55 @@ fn by_crate(filter: &str) -> String {
     filter.split(',').map(each).collect::<Vec<_>>().join(",")
 }
 
+/// Modules that log and were renamed: crate, former path, current path. Submodules come first.
+const RENAMED_MODULES: [(&str, &str, &str); 19] = [
+    ("control", "book", "audit_log"),
+    ("control", "cluster::authority", "cluster::ca_rotation"),
+    ("control", "node::begin", "node::startup"),
+    ("control", "node::people", "node::sso"),
+    (
+        "control",
+        "oauth::broker::lend",
+        "oauth::broker::access_tokens",
+    ),
+    ("control", "people::answers", "sso::callback"),
+    ("control", "people", "sso"),
+    ("control", "rehearsal::kept", "replay::arguments"),
+    ("control", "rehearsal", "replay"),
+    ("control", "spare_time", "background"),
+    ("control", "vault::program", "vault::plugin"),
+    ("gate", "door::notice", "ingress::warnings"),
+    ("gate", "door", "ingress"),
+    ("gate", "elsewhere", "session_routing"),
+    ("gate", "survey", "tool_poll"),
+    ("raft", "backfill::ways", "backfill::sources"),
+    ("raft", "keeper", "persister"),
+    ("upstream", "program::way", "stdio::transport"),
+    ("upstream", "program", "stdio"),
+];
+
+/// Keeps a filter working that names a module by its former path.
+fn with_current_modules(filter: &str) -> String {
+    let rename = |filter: String, (name, former, current): &(&str, &str, &str)| {
+        let path = |module: &str| format!("tollbook_{name}::{module}");
+        filter.replace(&path(former), &path(current))
+    };
+    RENAMED_MODULES.iter().fold(filter.to_owned(), rename)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filter_may_name_a_module_by_its_former_path() {
+        assert_eq!(
+            with_current_modules(
+                "warn,tollbook_upstream::program::child=debug,tollbook_gate::door"
+            ),
+            "warn,tollbook_upstream::stdio::child=debug,tollbook_gate::ingress"
+        );
+    }
 
     #[test]
     fn a_filter_for_the_whole_node_holds_for_each_of_its_crates() {

@@ -16,7 +16,10 @@ pub enum DirError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// A file is not what we wrote.
-    #[error("`{path}` is damaged: {what}; restore it from a backup")]
+    #[error(
+        "`{path}` is damaged or is the wrong file: {what}; check the path, or restore it from a \
+         backup"
+    )]
     Damaged {
         /// Which.
         path: PathBuf,
