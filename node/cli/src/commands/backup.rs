@@ -218,15 +218,15 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
     };
     let mut rows = vec![
         ("backup", shown.backup.clone()),
-        ("book", book),
+        ("audit log", book),
         ("state", state.to_owned()),
         ("log", shown.origin.clone()),
         ("taken", shown.taken.clone()),
         ("records", shown.records.to_string()),
-        ("unsealed", shown.unsealed.to_string()),
+        ("unsigned", shown.unsealed.to_string()),
         ("servers", shown.servers.to_string()),
         ("policies", shown.policies.to_string()),
-        ("live grants", shown.grants.to_string()),
+        ("active grants", shown.grants.to_string()),
     ];
     rows.extend(
         shown
@@ -286,7 +286,7 @@ fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {
         ("counters", made.counters.to_string()),
         ("credentials", made.credentials.to_string()),
         ("admin token", made.admin_token_file.clone()),
-        ("trust policy", made.trust_policy.clone()),
+        ("trust file", made.trust_policy.clone()),
     ];
     out::object(output, &made, &rows)?;
     advise(&made, grants, &time(backup.state.now()));

@@ -69,7 +69,7 @@ pub(super) fn run(init: Init, output: Output) -> Result<Exit, Failure> {
         ("log", made.origin.clone()),
         ("log key", made.log_key.clone()),
         ("admin token", made.admin_token_file.clone()),
-        ("trust policy", made.trust_policy.clone()),
+        ("trust file", made.trust_policy.clone()),
     ];
     out::object(output, &made, &rows)?;
     note(&format!(

@@ -104,7 +104,7 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
         ("name", made.name.clone()),
         ("log", made.origin.clone()),
         ("admin token", made.admin_token_file.clone()),
-        ("trust policy", made.trust_policy.clone()),
+        ("trust file", made.trust_policy.clone()),
     ];
     out::object(output, &made, &rows)?;
     note(&format!(

@@ -51,7 +51,7 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
     let (engine, lock) = storage(&dir).map_err(of_node)?;
     let survivor = Survivor::of(&engine, config.node.id).map_err(of_start)?;
     let origin = &config.cluster.origin;
-    note(&format!("cluster   {origin}"));
+    note(&format!("log ID    {origin}"));
     // A young node has not written its state down yet: all that it knows is in the log.
     note(&match survivor.records {
         0 => "resumes   from its Raft log".to_owned(),
@@ -63,15 +63,15 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
     for (node, name) in &survivor.others {
         note(&format!("removed   node {node} ({name})"));
     }
-    note("to continue with this node alone, type the cluster's name as shown above:");
+    note("to continue with this node alone, type the log ID shown above:");
     let mut typed = String::new();
     let read = io::stdin().read_line(&mut typed);
     read.map_err(|error| failure("TB-RECOVER", Exit::Failed, error))?;
     if typed.trim() != origin {
         return Err(Failure::Argument {
-            name: "the cluster's name",
+            name: "the confirmation",
             found: typed.trim().to_owned(),
-            wanted: "the name shown above, as confirmation; nothing was changed",
+            wanted: "the log ID shown above; nothing was changed",
         });
     }
     survivor.go_on(&engine).map_err(of_start)?;

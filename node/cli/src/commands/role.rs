@@ -58,7 +58,7 @@ pub(super) enum Admins {
 
 const HEADS: [&str; 3] = ["user", "role", "expires"];
 /// Keys of the `key  value` lines, which scripts may read.
-const KEYS: [&str; 3] = ["person", "role", "expires"];
+const KEYS: [&str; 3] = ["user", "role", "expires"];
 
 pub(super) fn run(command: Admins, output: Output) -> Result<Exit, Failure> {
     match command {

@@ -73,7 +73,7 @@ fn show(status: &SealStatus, output: Output) -> Result<(), Failure> {
     let keys = Some(keys.join(", ")).filter(|keys| !keys.is_empty());
     let yes = |yes: bool| if yes { "yes" } else { "no" }.to_owned();
     let rows = [
-        ("opens here", yes(status.opens)),
+        ("can decrypt", yes(status.opens)),
         ("credentials", status.credentials.to_string()),
         ("data keys", out::or_dash(keys.as_deref())),
         ("recovery key shown", yes(status.recovery_shown)),

@@ -46,7 +46,10 @@ pub const STATE: &str = "state";
 #[derive(Debug, Error)]
 pub enum BackupError {
     /// The book itself.
-    #[error("the audit log in `{dir}` does not verify; see `tollbook audit verify {dir}`")]
+    #[error(
+        "cannot verify the audit log in `{dir}`: {}; see `tollbook audit verify {dir}`",
+        report.finding.as_ref().map_or_else(|| "it is not valid".to_owned(), ToString::to_string)
+    )]
     Book {
         /// The backup.
         dir: String,

@@ -90,6 +90,14 @@ pub enum ConfineError {
     /// Too many processes.
     #[error("the stdio server started more than {PROCESSES_MAX} processes")]
     Processes,
+    /// The command does not exist or is not executable.
+    #[error("cannot start `{}`; check the path and its permissions", command.display())]
+    Command {
+        /// The server's command.
+        command: PathBuf,
+        /// The operating system's reason.
+        source: std::io::Error,
+    },
     /// The system refuses.
     #[error("cannot run the stdio server")]
     System(#[from] std::io::Error),
@@ -130,7 +138,11 @@ pub fn confine(confine: &Confine) -> Result<(), ConfineError> {
         }
         restrict(confine, hidden).map_err(ConfineError::Kernel)?;
     }
-    let child = Command::new(program).args(arguments).spawn()?;
+    let child = Command::new(program).args(arguments).spawn();
+    let child = child.map_err(|source| ConfineError::Command {
+        command: program.into(),
+        source,
+    })?;
     let child = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let child = child
         .ok_or(std::io::ErrorKind::NotFound)

@@ -73,7 +73,7 @@ pub enum JoinError {
     },
     /// Nobody was sent anything: nobody answers, who answers is not of the cluster with this
     /// fingerprint, or takes no joins.
-    #[error("no cluster node responds at `{address}`: {reason}")]
+    #[error("cannot join through the node at `{address}`: {reason}")]
     Unreachable {
         /// Where.
         address: String,

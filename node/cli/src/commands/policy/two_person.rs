@@ -47,7 +47,7 @@ pub(in crate::commands) fn run(
         output,
         &now,
         &[
-            ("second person", now.setting.name().to_owned()),
+            ("two-person", now.setting.name().to_owned()),
             ("approvers", now.approvers.to_string()),
         ],
     )?;
