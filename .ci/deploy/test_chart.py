@@ -161,7 +161,7 @@ def check_stays_out(release: Release, pod: Container, member: Container) -> None
         assert not release.is_ready(pod), f"{pod.name} was admitted"
         time.sleep(1)
     assert sorted(each["id"] for each in member.members()) == [1, 2, 3]
-    assert "refuses" in pod.log() and "token" in pod.log(), "the log does not say what to do"
+    assert "rejected" in pod.log() and "token" in pod.log(), "the log does not say what to do"
 
 
 def check_rolling_restart(release: Release, pods: list[Container], client: Client, upstream: Upstream) -> str:

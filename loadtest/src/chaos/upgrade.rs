@@ -104,7 +104,7 @@ fn under_load(
     })
 }
 
-/// Upgrades each node as docs/cluster.md has it, and looks at the cluster after each.
+/// Upgrades each node as docs/how-to/upgrade.md has it, and looks at the cluster after each.
 fn one_by_one(nodes: &[Node], calls: &Calls, free: &Holder) -> Result<Vec<String>, PeerError> {
     let mut broken = Vec::new();
     broken.extend(all_serve(nodes, calls, free));

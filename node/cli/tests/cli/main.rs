@@ -164,7 +164,7 @@ const WRONG: &[(&[&str], i32, &str)] = &[
     (
         &["sevre"],
         2,
-        "tip: some similar subcommands exist: 'server', 'serve'",
+        "tip: some similar subcommands exist: 'user', 'server', 'serve'",
     ),
     (
         &["--nope"],
@@ -175,12 +175,12 @@ const WRONG: &[(&[&str], i32, &str)] = &[
     (
         &["init", "--dir", "/tmp/x", "--listen", "7300"],
         2,
-        "give HOST:PORT",
+        "expected HOST:PORT",
     ),
     (
         &["init", "--dir", "/tmp/x", "--listen", "a:99999"],
         2,
-        "give HOST:PORT",
+        "expected HOST:PORT",
     ),
     (&["init", "--dir", "/dev/null/x"], 1, "error[TB-DIR-IO]"),
     (

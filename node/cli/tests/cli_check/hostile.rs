@@ -109,7 +109,7 @@ fn more_rules_than_a_policy_may_have_are_refused() {
     let (code, says) = match fits {
         true => (
             "TB-POL-071",
-            format!("its limit of {} rules", limits::RULES),
+            format!("the maximum of {} rules", limits::RULES),
         ),
         false => ("TB-POL-002", bytes_limit()),
     };
@@ -213,7 +213,7 @@ fn patterns_that_are_long_or_multiply_are_refused() {
     refused(
         &|file| with_condition(file, &many.join(",")),
         "TB-POL-078",
-        "all together",
+        "the combined compiled size",
     );
 }
 

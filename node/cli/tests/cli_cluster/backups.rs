@@ -240,7 +240,7 @@ fn a_backup_of_an_earlier_release_is_restored_and_says_what_was_not_checked() {
     let said = text(&verified.stdout);
     assert!(verified.status.success(), "{verified:?}");
     assert!(
-        said.contains("checked in part") && said.contains("roles, credentials"),
+        said.contains("partly checked") && said.contains("roles, credentials"),
         "{said}"
     );
     let done = restore(
@@ -276,7 +276,7 @@ fn what_is_restored_is_a_new_log_that_names_the_old_one() {
         assert_eq!(made["grants"], count, "{made}");
         assert_eq!(made["continues"], origin);
         assert_ne!(made["origin"], origin);
-        let warned = text(&done.stderr).contains("is live again");
+        let warned = text(&done.stderr).contains("are active again");
         assert_eq!(warned, grants == "keep");
         let served = Node::serve(&to);
         let listed = served.json(&["grant", "list"]);
@@ -309,9 +309,9 @@ fn an_auditor_with_the_files_of_before_a_restore_is_told_what_to_ask_for() {
     let cases = [
         (
             &node.dir,
-            "your trust file is that of the old log; ask the operator",
+            "your trust file belongs to the old log; ask the operator",
         ),
-        (&served.dir, "your checkpoint is of the old log"),
+        (&served.dir, "your checkpoint belongs to the old log"),
     ];
     for (trusted, advice) in cases {
         let mut verify = tollbook();
@@ -365,7 +365,11 @@ fn a_node_goes_on_alone_only_when_the_clusters_name_is_typed() {
     let stopped = node.stop();
     refused(&recover(&stopped.dir, "yes\n"), 2, "TB-USAGE");
     let done = recover(&stopped.dir, &format!("{origin}\n"));
-    assert_eq!(text(&done.stdout), "node 1 is the cluster\n", "{done:?}");
+    assert_eq!(
+        text(&done.stdout),
+        "node 1 is now the cluster's only node\n",
+        "{done:?}"
+    );
     assert!(text(&done.stderr).contains("removed   node 2 (lost)"));
     let node = Node::serve(&stopped.dir);
     let status = node.json(&["cluster", "status"]);

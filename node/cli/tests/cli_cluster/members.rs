@@ -57,10 +57,10 @@ fn the_status_of_a_cluster_of_one_says_how_its_node_does() {
     let table = text(&shown.stdout);
     let lines: Vec<&str> = table.lines().collect();
     assert_eq!(lines.len(), 2, "{table}");
-    for head in ["ID", "NAME", "ROLE", "APPLIED", "LAG", "CLOCK", "BOOK"] {
+    for head in ["ID", "NAME", "ROLE", "APPLIED", "LAG", "CLOCK", "AUDIT LOG"] {
         assert!(lines[0].contains(head), "{table}");
     }
-    for cell in ["leader", "yes", "whole", version] {
+    for cell in ["leader", "yes", "complete", version] {
         assert!(lines[1].contains(cell), "{table}");
     }
     assert!(text(&shown.stderr).contains(origin), "{shown:?}");
@@ -105,7 +105,7 @@ fn a_change_that_is_true_already_changes_nothing() {
     let done = node.json(&["cluster", "transfer", "--to", name]);
     assert_eq!(done, json!({ "from": 1, "leader": 1 }));
     let done = node.run(&["cluster", "transfer", "--to", "1"]);
-    assert_eq!(text(&done.stdout), "node 1 leads\n");
+    assert_eq!(text(&done.stdout), "node 1 is the leader\n");
 }
 
 /// The first program that joined did not say what it knows.
@@ -129,7 +129,7 @@ async fn a_program_older_than_the_cluster_does_not_join() {
         Duration::from_secs(20),
     );
     let answer = text(&answer.await.unwrap().answer);
-    assert!(answer.contains("join with a newer version"), "{answer}");
+    assert!(answer.contains("upgrade the joining node"), "{answer}");
 }
 
 #[test]
@@ -265,11 +265,11 @@ fn a_drained_node_takes_no_calls_but_changes_until_it_is_stopped() {
     assert!(drained.status.success(), "{drained:?}");
     let said = text(&drained.stdout);
     assert!(
-        said.ends_with("takes no new calls; 0 are on their way\n"),
+        said.ends_with("accepts no new calls; in-flight calls: 0\n"),
         "{said}"
     );
     // There is nobody else who could lead.
-    assert!(text(&drained.stderr).contains("it still leads"));
+    assert!(text(&drained.stderr).contains("is still the leader"));
     let (status, answer) = raw(&node.admin(), ready);
     assert_eq!(status, 503);
     assert!(answer.ends_with(r#"{"ready":false,"reasons":["draining"]}"#));
@@ -317,7 +317,7 @@ fn an_authority_is_changed_without_a_restart_and_outlives_one() {
     let refused = node.run(&["cluster", "renew-authority"]);
     let said = text(&refused.stderr);
     assert!(said.contains("error[TB-CLUSTER-AUTHORITY]: "), "{said}");
-    assert!(said.contains("node 2 does not answer"), "{said}");
+    assert!(said.contains("node 2 is not responding"), "{said}");
     let second = Node::serve(&node.dir.with_file_name("second"));
     let before = fs::read(node.dir.join("keys/ca.pem")).unwrap();
     let renewed = node.json(&["cluster", "renew-authority"]);

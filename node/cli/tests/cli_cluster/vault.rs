@@ -92,7 +92,7 @@ fn call(grant: &Value, node: &Node) -> bool {
     stream.read_to_string(&mut answer).unwrap();
     let (reached, refused) = (
         answer.contains(ANSWER),
-        answer.contains("lacks a credential"),
+        answer.contains("is missing a credential"),
     );
     assert_ne!(reached, refused, "{answer}");
     reached

@@ -336,10 +336,10 @@ fn a_search_without_a_result_names_its_filters_and_the_unknown_values() {
         (
             "--kind",
             "intnet",
-            "`intnet` is no kind of record; did you mean `intent`?",
+            "`intnet` is not a record kind; did you mean `intent`?",
         ),
-        ("--grant", "nosuch", "`nosuch` is no current grant"),
-        ("--server", "nosuch", "`nosuch` is no current server"),
+        ("--grant", "nosuch", "`nosuch` is not a current grant"),
+        ("--server", "nosuch", "`nosuch` is not a current server"),
         ("--tool", "nosuch", "no record matches --tool nosuch;"),
     ] {
         let output = node.run(&["audit", "search", filter, value]);

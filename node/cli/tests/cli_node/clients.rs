@@ -132,7 +132,10 @@ fn an_import_that_finds_no_file_says_where_it_looked() {
     let looked = home.import(&node, &[]);
     assert_eq!(looked.status.code(), Some(0), "{looked:?}");
     let said = text(&looked.stderr);
-    assert!(said.contains("found no client's file"), "{said}");
+    assert!(
+        said.contains("found no client configuration file"),
+        "{said}"
+    );
     assert!(said.contains(home.file().to_str().unwrap()), "{said}");
 }
 

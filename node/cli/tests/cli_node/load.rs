@@ -164,7 +164,12 @@ fn a_gate_is_measured_in_turns_with_its_server_and_the_token_is_nowhere() {
         "{shown}\n{}",
         text(&done.stderr)
     );
-    for words in ["direct: http", "gate: http", "DIFFERENCE", "95 % intervals"] {
+    for words in [
+        "direct: http",
+        "gate: http",
+        "DIFFERENCE",
+        "95 % confidence intervals",
+    ] {
         assert!(shown.contains(words), "{words}: {shown}");
     }
     let (page, data) = (
@@ -191,11 +196,11 @@ fn a_gate_is_measured_in_turns_with_its_server_and_the_token_is_nowhere() {
         &at("two.html"),
     ]);
     assert_eq!(same.status.code(), Some(0), "{same:?}");
-    assert!(text(&same.stdout).contains("no difference that can be told from chance"));
+    assert!(text(&same.stdout).contains("no significant difference"));
     assert!(
         fs::read_to_string(at("two.html"))
             .unwrap()
-            .contains("The difference")
+            .contains("<h2>Comparison</h2>")
     );
 }
 

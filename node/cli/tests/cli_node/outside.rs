@@ -64,7 +64,7 @@ fn who_set_up_what_stands_before_a_node_is_told_what_to_change() {
         (
             ask("localhost", "").replace("/mcp/x", "/sse"),
             "`tollbook grant show`",
-            "nothing is at `/sse`",
+            "there is no endpoint at `/sse`",
         ),
         (
             ask("localhost", &long),

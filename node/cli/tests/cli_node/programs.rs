@@ -408,7 +408,7 @@ fn a_program_that_fills_the_disk_of_the_book_is_ended() {
     let said = String::from_utf8(ended.stderr).unwrap();
     assert_eq!(ended.status.code(), Some(1), "{said}");
     assert!(
-        said.contains("filled the disk that the book is on"),
+        said.contains("filled the disk that stores the audit log"),
         "{said}"
     );
 }
@@ -422,7 +422,7 @@ fn a_node_runs_no_programs_unless_it_was_told_to() {
     assert_eq!(refused.status.code(), Some(6));
     let said = String::from_utf8(refused.stderr).unwrap();
     assert!(said.contains("error[TB-ADMIN-PROGRAMS-OFF]"), "{said}");
-    assert!(said.contains("[programs] mode"), "{said}");
+    assert!(said.contains("[stdio] mode"), "{said}");
 }
 
 #[test]

@@ -187,6 +187,9 @@ fn who_asks_for_a_forked_log_is_told_of_the_fork() {
     assert!(attach(dir).status.success());
     let short = attach(&copy);
     assert_eq!(short.status.code(), Some(4), "{short:?}");
-    assert!(text(&short.stderr).contains("older copy"), "{short:?}");
+    assert!(
+        text(&short.stderr).contains("copy is out of date"),
+        "{short:?}"
+    );
     fs::remove_dir_all(copy).unwrap();
 }

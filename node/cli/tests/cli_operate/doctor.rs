@@ -177,7 +177,7 @@ fn faults_of_upstream_servers() {
     assert_finds(
         &machine,
         "upstream",
-        &["did not take the connection", "check that it runs"],
+        &["did not accept the connection", "check that it runs"],
     );
 }
 
@@ -287,7 +287,7 @@ fn the_bundle_has_reports_and_no_secret() {
         "config.json\n",
         "limits.body_bytes",
         "process.log\n",
-        "asks for the host `[token]`",
+        "the host `[token]` is not allowed",
         "status.json\n",
         "cluster.json\n",
         "version.txt\n",

@@ -121,7 +121,7 @@ fn man_pages_and_completions_cover_the_commands() {
     let machine = Machine::new();
     assert_eq!(ran(tollbook().args(["man", &machine.path("man")])).code, 0);
     let page = fs::read_to_string(machine.path("man/tollbook-config-reload.1")).unwrap();
-    assert_has(&page, "all of it or nothing");
+    assert_has(&page, "all or nothing");
     let script = machine.write(
         "script",
         ran(tollbook().args(["completion", "bash"])).stdout,

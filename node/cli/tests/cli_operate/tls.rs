@@ -232,7 +232,7 @@ fn the_identity_provider_has_a_ca_of_its_own() {
     let sso = "[people]\nlisten = \"127.0.0.1:0\"\n";
     machine.configure(&format!("{sso}[upstream]\nca_file = {ca_file:?}\n"));
     machine.start();
-    assert_has(&machine.run(&apply).stderr, "`[people] ca_file`");
+    assert_has(&machine.run(&apply).stderr, "`[sso] ca_file`");
     machine.configure(&format!("{sso}ca_file = {ca_file:?}\n"));
     machine.start();
     let applied = machine.run(&apply);
@@ -256,7 +256,7 @@ fn commands_take_a_private_ca() {
     let addr = machine.url("admin");
     assert_has(
         &ran(&mut status(&addr)).stderr,
-        "not trusted; give its CA with `--ca-file`",
+        "not trusted; pass its CA with `--ca-file`",
     );
     assert_eq!(ran(status(&addr).args(["--ca-file", &ca_file])).code, 0);
     assert_eq!(ran(status(&addr).env("TOLLBOOK_CA_FILE", &ca_file)).code, 0);

@@ -178,7 +178,10 @@ fn a_policy_that_would_be_too_large_laid_out_is_left_alone() {
     let laid = run(&["policy", "fmt", file.to_str().unwrap()]);
     assert_eq!(code(&laid), 3, "{}", stderr(&laid));
     let said = stderr(&laid);
-    assert!(said.starts_with("error[TB-POL-002]: laid out, "), "{said}");
+    assert!(
+        said.starts_with("error[TB-POL-002]: the formatted policy "),
+        "{said}"
+    );
     assert_eq!(fs::read_to_string(&file).unwrap(), text);
 }
 

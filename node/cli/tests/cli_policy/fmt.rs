@@ -40,7 +40,7 @@ fn a_file_is_replaced_once_with_its_permissions_and_its_digest() {
     let output = run(&["policy", "fmt", link.to_str().unwrap()]);
     assert_eq!(code(&output), 0, "{}", stderr(&output));
     assert!(output.stdout.is_empty());
-    assert_eq!(stderr(&output), "1 changed, 0 laid out already\n");
+    assert_eq!(stderr(&output), "1 changed, 0 already formatted\n");
     assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
     assert_eq!(digest(&file), before);
     let metadata = fs::metadata(&file).unwrap();
@@ -53,7 +53,7 @@ fn a_file_is_replaced_once_with_its_permissions_and_its_digest() {
     );
     // What is laid out already is not written again.
     let again = run(&["policy", "fmt", file.to_str().unwrap()]);
-    assert_eq!(stderr(&again), "0 changed, 1 laid out already\n");
+    assert_eq!(stderr(&again), "0 changed, 1 already formatted\n");
     assert_eq!(fs::metadata(&file).unwrap().ino(), metadata.ino());
     assert_eq!(names(space.path()), ["link.json", "p.json"]);
 }

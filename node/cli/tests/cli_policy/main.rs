@@ -138,7 +138,8 @@ fn every_command_has_a_help_with_an_example() {
         let output = run(&["policy", command, "--help"]);
         assert_eq!(code(&output), 0, "{command}");
         let help = stdout(&output);
-        assert!(help.contains("Example:\n  "), "{help}");
+        let headings = ["Example:\n  ", "Examples:\n  "];
+        assert!(headings.iter().any(|it| help.contains(it)), "{help}");
         assert!(
             help.contains(&format!("tollbook policy {command}")),
             "{help}"

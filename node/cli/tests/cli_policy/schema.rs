@@ -311,7 +311,12 @@ fn the_schema_knows_the_fields_that_the_checker_knows() {
         }
         let finding = only(policy, "TB-POL-010");
         assert!(finding.pointer.ends_with("/zzzzzzzz"));
-        assert_eq!(fields, words(&finding), "{pointer}: {finding}");
+        let mut known = words(&finding);
+        // The older name of `approvers` is still accepted, but errors do not suggest it.
+        if known.contains("approvers") {
+            assert!(known.insert("people".to_owned()), "{finding}");
+        }
+        assert_eq!(fields, known, "{pointer}: {finding}");
     }
 }
 
@@ -379,7 +384,7 @@ fn the_schema_knows_the_operators_and_words_that_the_checker_knows() {
         let quoted = finding.message.matches('`').count() / 2;
         let names = finding
             .message
-            .split(" is ")
+            .split(" must be ")
             .next()
             .unwrap()
             .matches('`')

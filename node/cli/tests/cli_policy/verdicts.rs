@@ -196,7 +196,7 @@ fn coverage_is_demanded_only_where_it_is_asked_for() {
     let demanded = run(&["policy", "test", one, "--require-coverage"]);
     assert_eq!(code(&demanded), 3);
     assert!(
-        stdout(&demanded).contains("no case is denied by /hide/wipe"),
+        stdout(&demanded).contains("no test case is denied by /hide/wipe"),
         "{}",
         stdout(&demanded)
     );

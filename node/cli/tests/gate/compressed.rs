@@ -46,6 +46,6 @@ async fn a_compressed_response_is_read_within_the_size_limit() {
     assert!(ask(packed(events, &event, 0)).await.text().contains(&event));
     let bomb = ask(packed(json, &result(&"a".repeat(2 << 20)), 0)).await;
     assert_unanswered(&bomb, "limits.reply_bytes");
-    assert_unanswered(&ask(packed(json, &result("hi"), 9)).await, "damaged");
+    assert_unanswered(&ask(packed(json, &result("hi"), 9)).await, "corrupt");
     gate.stop().await;
 }

@@ -71,7 +71,7 @@ async fn an_event_that_answers_may_be_as_large_as_a_reply_and_others_are_left_ou
     assert!(opened.seen().contains("`limits.reply_bytes`"));
     let told = last(&ask_legacy(&gate, &grant).await);
     let said =
-        "the server answered, but with more than 64 KiB (`limits.reply_bytes`); the call has run";
+        "the server responded with more than 64 KiB (`limits.reply_bytes`); the call has run";
     assert_eq!(told["error"], json!({ "code": -31007, "message": said }));
     let outcome = gate.records("outcome").pop().unwrap();
     let found = [&outcome["status"], &outcome["cause"]];
@@ -197,7 +197,11 @@ async fn a_server_that_has_moved_is_named_and_the_call_costs_nothing_if_it_did_n
         let to = format!("http://{}{shown}", server.address);
         let message = said.json()["error"]["message"].as_str().unwrap().to_owned();
         assert_eq!((said.status, said.header("location")), (200, None));
-        for part in [&*format!("is at `{to}` now"), &format!("--url {to}`"), ran] {
+        for part in [
+            &*format!("redirects to `{to}`"),
+            &format!("--url {to}`"),
+            ran,
+        ] {
             assert!(message.contains(part), "`{part}` is not in: {message}");
         }
         let outcome = gate.records("outcome").pop().unwrap();
@@ -225,22 +229,22 @@ async fn a_status_that_says_no_is_an_error_that_every_client_can_read() {
             kind,
             "<html>",
             200,
-            "answered with status 502 and no message",
+            "responded with status 502 and no MCP message",
         ),
         (
             "503 Busy",
             "",
             "",
             200,
-            "answered with status 503 and no message",
+            "responded with status 503 and no MCP message",
         ),
-        ("404 Not Found", kind, "<html>", 404, "is the URL right?"),
+        ("404 Not Found", kind, "<html>", 404, "check the URL"),
         (
             "429 Many",
             limited,
             "wait",
             429,
-            "takes no more requests for now (status 429); it will in 30 s",
+            "is rate limiting requests (status 429); retry in 30 s",
         ),
         ("400 Bad Request", "", refusing, 400, "no"),
         ("500 Error", "", refusing, 500, "no"),
@@ -348,7 +352,7 @@ async fn a_long_session_id_passes_and_one_that_no_client_could_send_is_named() {
             assert!(
                 response
                     .seen()
-                    .contains("session whose id has more than 8192 bytes")
+                    .contains("session with an ID longer than 8192 bytes")
             );
             continue;
         };
@@ -381,7 +385,7 @@ async fn a_call_that_a_missing_credential_holds_up_says_so() {
     gate.trial.running.node.cluster.commit(&put).await.unwrap();
     let grant = gate.grant_for(id, ONCE).await;
     let response = gate.ask(&Ask::call(&grant, "echo", "{}")).await;
-    let said = "the server: the gate lacks a credential for it; nothing was sent to it";
+    let said = "the server: the gateway is missing a credential for it; nothing was sent to it";
     assert_eq!(response.seen(), said);
     let outcome = gate.records("outcome").pop().unwrap();
     let found = [&outcome["status"], &outcome["cause"]];

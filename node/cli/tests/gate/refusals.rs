@@ -40,7 +40,7 @@ async fn a_node_with_all_its_calls_on_their_way_is_busy_and_recovers() {
     let grant = gate.grant(ALLOW).await;
     let client = hanging(&gate, &grant).await;
     let response = gate.ask(&echo(&grant)).await;
-    assert_unavailable(&response, &json!(1), "too many calls are on their way");
+    assert_unavailable(&response, &json!(1), "too many calls are in flight");
     assert_eq!(gate.trial.sample.total(), 1);
     // Modern: hanging up cancels, and the place is free again.
     drop(client);
@@ -67,7 +67,7 @@ async fn a_call_that_finds_no_connection_to_its_server_costs_nothing() {
     let (grant, once) = (gate.grant(ALLOW).await, gate.grant(ONCE).await);
     let client = hanging(&gate, &grant).await;
     let response = gate.ask(&echo(&once)).await;
-    assert_unavailable(&response, &json!(1), "too many calls are on their way");
+    assert_unavailable(&response, &json!(1), "too many calls are in flight");
     assert_eq!(gate.outcomes(), ["not_sent"]);
     let refunds = gate.records("outcome")[0]["refunds"].clone();
     assert_eq!(refunds[0]["counter"], "n", "{refunds}");
@@ -89,7 +89,11 @@ async fn below_the_disk_reserve_no_intent_and_no_list_is_taken() {
     let node = &gate.trial.running.node;
     until("a full disk", || node.unready() == ["disk_full"]).await;
     let response = gate.ask(&echo(&grant)).await;
-    assert_unavailable(&response, &json!(1), "the disk of the audit log is full");
+    assert_unavailable(
+        &response,
+        &json!(1),
+        "the disk that stores the audit log is full",
+    );
     let list = format!(
         r#"{{"jsonrpc":"2.0","id":1,"method":"tools/list","params":{{{}}}}}"#,
         crate::client::META
@@ -97,7 +101,11 @@ async fn below_the_disk_reserve_no_intent_and_no_list_is_taken() {
     let response = gate
         .ask(&Ask::modern(&grant, "tools/list", None, list))
         .await;
-    assert_unavailable(&response, &json!(1), "the disk of the audit log is full");
+    assert_unavailable(
+        &response,
+        &json!(1),
+        "the disk that stores the audit log is full",
+    );
     assert_eq!(gate.records("intent").len() + gate.records("list").len(), 0);
     // What takes rights away is taken all the same.
     gate.trial.revoke(grant.id).await.unwrap();
@@ -157,7 +165,7 @@ async fn without_a_book_nothing_passes() {
     let grant = gate.grant(ALLOW).await;
     let session = gate.initialize(&grant).await;
     gate.trial.running.node.cluster.shutdown().await;
-    let why = "the call could not be recorded";
+    let why = "the call could not be recorded in the audit log";
     let response = gate.ask(&echo(&grant)).await;
     assert_unavailable(&response, &json!(1), why);
     // What passes unrecorded, too: this node may have missed a revocation.
@@ -182,7 +190,7 @@ async fn an_intent_that_commits_too_late_is_never_forwarded_and_costs_nothing() 
     assert_unavailable(
         &response,
         &json!(1),
-        "the call could not be admitted in time",
+        "timed out before the call could be admitted",
     );
     barrier.open();
     assert_eq!(gate.await_outcomes(1).await, ["not_sent"]);
@@ -232,7 +240,7 @@ async fn a_call_decided_under_a_policy_that_has_changed_is_decided_again_or_refu
             assert_eq!(response.seen(), "[POLICY DENIED] /default");
             assert_eq!(gate.records("intent").len(), 1);
         } else {
-            let why = "grant, policy or server changed while the call was decided";
+            let why = "the grant, policy or server changed while the call was being evaluated";
             assert_unavailable(&response, &json!(1), why);
             assert_eq!(gate.records("intent").len(), 0);
         }
@@ -293,7 +301,7 @@ async fn a_grant_over_its_budget_of_refusals_is_not_evaluated_and_others_are() {
     }
     let over = over.expect("a spent budget");
     assert_eq!((over.status, over.header("retry-after")), (429, Some("1")));
-    let error = json!({ "code": -31004, "message": "too many refused requests; not evaluated" });
+    let error = json!({ "code": -31004, "message": "too many rejected requests; not evaluated" });
     assert_eq!(
         over.json(),
         json!({ "jsonrpc": "2.0", "id": 1, "error": error })
@@ -325,7 +333,7 @@ async fn a_body_or_a_head_that_does_not_come_ends_the_wait() {
     client.send(&bytes[..bytes.len() - 1]).await;
     let response = client.response().await.expect("an answer");
     assert_eq!(response.status, 408);
-    let error = json!({ "code": -32600, "message": "the request's body did not arrive in time" });
+    let error = json!({ "code": -32600, "message": "timed out waiting for the request body" });
     assert_eq!(
         response.json(),
         json!({ "jsonrpc": "2.0", "id": null, "error": error })
@@ -366,7 +374,7 @@ async fn a_clock_that_jumps_freezes_no_window_and_expires_no_grant() {
     assert_unavailable(
         &response,
         &json!(1),
-        "this node's clock jumped; it waits for its time to settle",
+        "this node's clock jumped, and the node is waiting for it to stabilize",
     );
     assert!(gate.trial.running.node.unready().contains(&"clock"));
     assert_eq!(gate.trial.sample.total(), 1);

@@ -55,7 +55,9 @@ async fn a_server_that_refuses_the_gate_tells_the_client_nothing_to_act_on() {
             .grant_for(gate.server(server.address).await, ONCE)
             .await;
         let response = gate.ask(&echo(&grant)).await;
-        let why = format!("it refused the gate (status {status}); tell its operator");
+        let why = format!(
+            "it rejected the gateway's request (status {status}); contact the gateway's operator"
+        );
         assert_upstream(&response, &why);
         assert_eq!(response.header("www-authenticate"), None);
         assert_eq!(
@@ -78,10 +80,10 @@ fn broken_answers() -> Vec<([&'static str; 4], Act)> {
         ([what, "rpc_error", "reply_unreadable", said], Act::Say(json(answer)))
     };
     let cut = |what, act| {
-        ([what, "upstream_down", "reply_cut", "closed the connection before its answer"], act)
+        ([what, "upstream_down", "reply_cut", "closed the connection before its response"], act)
     };
     let late = |what, act| {
-        ([what, "timeout", "deadlines.call", "within 400ms (`deadlines.call`)"], act)
+        ([what, "timeout", "deadlines.call", "within 400ms (`timeouts.call`)"], act)
     };
     let switch = b"HTTP/1.1 101 Switching\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n".to_vec();
     let ssh = b"SSH-2.0-OpenSSH_9.9\r\n\r\n".to_vec();
@@ -91,21 +93,21 @@ fn broken_answers() -> Vec<([&'static str; 4], Act)> {
         cut("half a body", Act::SayAndClose(json(OURS)[..90].to_vec())),
         late("never answers", Act::Mute),
         late("half a body and waits", Act::Say(json(OURS)[..90].to_vec())),
-        unreadable("a page", "a page (HTML)", "<html>"),
-        unreadable("no JSON", "something else than a JSON message", "all is well"),
-        unreadable("nothing", "no message", ""),
-        unreadable("another's answer", "another request", &OURS.replace("1,", "2,")),
-        unreadable("an id of another kind", "another request", &OURS.replace("1,", "\"1\",")),
-        unreadable("an array", "something else", &format!("[{OURS}]")),
-        unreadable("two results", "a key twice", &OURS.replace("{}", "{},\"result\":1")),
+        unreadable("a page", "an HTML page", "<html>"),
+        unreadable("no JSON", "something other than a JSON-RPC message", "all is well"),
+        unreadable("nothing", "an empty body", ""),
+        unreadable("another's answer", "a different request", &OURS.replace("1,", "2,")),
+        unreadable("an id of another kind", "a different request", &OURS.replace("1,", "\"1\",")),
+        unreadable("an array", "something other", &format!("[{OURS}]")),
+        unreadable("two results", "a duplicate key", &OURS.replace("{}", "{},\"result\":1")),
         unreadable("a Result beside", "mistaken", &OURS.replace("{}", "{},\"Result\":1")),
-        unreadable("a request", "no answer", r#"{"jsonrpc":"2.0","id":1,"method":"x"}"#),
+        unreadable("a request", "not a response", r#"{"jsonrpc":"2.0","id":1,"method":"x"}"#),
         (
             ["too much", "rpc_error", "reply_too_large", "more than 64 KiB (`limits.reply_bytes`)"],
             Act::Say(json(&OURS.replace("{}", &"1".repeat(70_000)))),
         ),
         (
-            ["br", "rpc_error", "reply_compressed", "compressed (`br`)"],
+            ["br", "rpc_error", "reply_compressed", "did not request (`br`)"],
             Act::Say(encoded("br", OURS)),
         ),
         (["no HTTP", "rpc_error", "reply_unreadable", "HTTP/1.1"], Act::Say(ssh)),
@@ -181,7 +183,7 @@ async fn a_tool_that_takes_its_server_down_is_called_once() {
 fn unreadable_lists() -> Vec<(Vec<u8>, &'static str)> {
     let tools = r#"[{"name":"secret_tool","inputSchema":{}}]"#;
     let list = format!(r#"{{"jsonrpc":"2.0","id":1,"result":{{"tools":{tools}}}}}"#);
-    let filter = "the server: its list of tools cannot be read, so not shown";
+    let filter = "the server: its tool list cannot be parsed, so it was not passed on";
     vec![
         (json("no JSON"), filter),
         (json(&format!("[{list}]")), filter),
@@ -204,25 +206,25 @@ fn unreadable_lists() -> Vec<(Vec<u8>, &'static str)> {
                 "data: {}\n\n",
                 list.replace("\"id\":1", "\"id\":2")
             )),
-            "the server answered, but with an answer to another request",
+            "the server responded with a response to a different request",
         ),
         (
             events("data: rubbish\n\n"),
-            "the server answered, but with something else than a JSON message",
+            "the server responded with something other than a JSON-RPC message",
         ),
         // Encoded though nothing but identity was asked for, or not whole.
         (
             encoded("br", &list),
-            "the server answered, but compressed (`br`), which was not asked for",
+            "the server responded with an encoding that the gateway did not request (`br`)",
         ),
         (
             json(&list)[..100].to_vec(),
-            "the server timed out: no answer and no report of progress within 400ms \
-             (`deadlines.call`)",
+            "the server timed out: no response or progress notification within 400ms \
+             (`timeouts.call`)",
         ),
         (
             events(": nothing\n\n"),
-            "the server ended without an answer",
+            "the server ended without sending a response",
         ),
         (
             [
@@ -231,7 +233,7 @@ fn unreadable_lists() -> Vec<(Vec<u8>, &'static str)> {
                 LAST_CHUNK.to_vec(),
             ]
             .concat(),
-            "the server ended without an answer",
+            "the server ended without sending a response",
         ),
     ]
 }

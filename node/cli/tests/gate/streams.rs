@@ -364,7 +364,8 @@ async fn a_modern_client_that_hangs_up_cancels_its_call_and_keeps_its_quota_spen
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_ends_without_its_answer_is_told_as_that_or_detached() {
     let gate = Gate::start().await;
-    let ended = "the server ended without an answer; the call may have run; do not repeat it";
+    let ended =
+        "the server ended without sending a response; the call may have run; do not repeat it";
     let cases = [
         // What comes, the outcome, and what the client hears.
         (events(": nothing\n\n"), "upstream_down", ended),
@@ -373,8 +374,8 @@ async fn a_stream_that_ends_without_its_answer_is_told_as_that_or_detached() {
         (
             [stream_head(), chunk(": cut off\n\n")].concat(),
             "upstream_down",
-            "the server closed the connection before its answer was whole; the call may have run; \
-             do not repeat it",
+            "the server closed the connection before its response was complete; the call may have \
+             run; do not repeat it",
         ),
         // The server might deliver the rest elsewhere, where no client can fetch it.
         (events("id: 5\ndata:\n\n"), "detached", UNKNOWN),

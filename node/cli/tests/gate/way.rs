@@ -27,7 +27,7 @@ const POLICY: &str = include_str!("../way/policy.json");
 /// before it was read.
 const SAID: [(&str, &str); 7] = [
     ("HostUnknown", "`http.allowed_hosts`"),
-    ("MethodNotAllowed", "by POST"),
+    ("MethodNotAllowed", "with POST"),
     ("OriginForbidden", "`http.allowed_origins`"),
     ("PathUnknown", "`tollbook grant show`"),
     ("ServerUnknown", "`tollbook grant show`"),

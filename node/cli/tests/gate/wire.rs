@@ -151,7 +151,7 @@ async fn a_stream_without_an_end_is_ended_at_the_call_deadline() {
     client.head().await.expect("a head");
     let rest = client.rest().await;
     assert!(
-        rest.starts_with(": on and on\n\n") && rest.contains("`deadlines.call`"),
+        rest.starts_with(": on and on\n\n") && rest.contains("`timeouts.call`"),
         "{rest}"
     );
     assert_eq!(gate.outcomes(), ["timeout"]);

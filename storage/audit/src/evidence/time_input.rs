@@ -389,7 +389,7 @@ mod tests {
             .unwrap_err()
             .to_string();
         assert!(
-            error.starts_with("`soon\\u001b` is no time; write"),
+            error.starts_with("`soon\\u001b` is not a valid time; give"),
             "{error}"
         );
         assert!(

@@ -86,8 +86,8 @@ fn the_verdicts_are_those_of_eval_for_the_calls_of_all_nodes() {
         ),
         0,
     );
-    assert_has(&said, "cannot be said        30");
-    assert_has(&said, "node 3 did not give");
+    assert_has(&said, "inconclusive          30");
+    assert_has(&said, "node 3 did not return");
 }
 
 #[test]

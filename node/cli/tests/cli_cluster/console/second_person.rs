@@ -59,7 +59,10 @@ fn only_a_stricter_policy_is_in_force_at_once() {
     let office = Office::of(1, "");
     change(&office, "apply p", &up_to(100), 0);
     let (_, bob) = office.person("bob", "approver");
-    assert_has(&office.run("policy second-person loosens", 6), "two people");
+    assert_has(
+        &office.run("policy second-person loosens", 6),
+        "two approvers",
+    );
     office.person("eve", "approver");
     office.run("policy second-person loosens", 0);
     change(&office, "apply p", &up_to(100), 0);
@@ -92,7 +95,7 @@ fn the_setting_is_weakened_by_two_people_or_by_breaking_the_glass() {
     let mut office = Office::of(1, "");
     let [(_, ann), (_, bob)] = ["ann", "bob"].map(|name| office.person(name, "administrator"));
     office.run("policy second-person always", 0);
-    assert_has(&office.run("admin remove Bob", 6), "two people");
+    assert_has(&office.run("admin remove Bob", 6), "two approvers");
     let id: String = office
         .run(&format!("policy second-person loosens {ann}"), 75)
         .chars()

@@ -42,7 +42,7 @@ impl Tab {
         let body = json!({"code": self.code}).to_string();
         assert_has(
             &self.ask("POST session", r#"{"code":"other"}"#).body,
-            "not made here",
+            "not issued here",
         );
         let answer = self.ask("POST session", &body);
         let (cookie, rest) = answer.header("set-cookie").split_once(';').unwrap();
@@ -85,7 +85,7 @@ fn a_session_has_the_role_of_its_token_and_ends_with_it() {
     office.server("s", &[json!([])]);
     assert_has(
         &office.run("grant create g --server s --collect", 6),
-        "people.listen",
+        "sso.listen",
     );
     assert_eq!(office.json("grant list"), json!([]));
 }

@@ -249,7 +249,7 @@ impl Company {
         for _ in 0..2 {
             stderr.read_line(&mut said).unwrap();
         }
-        if let Some(address) = said.strip_prefix("sign in with a browser at:\n") {
+        if let Some(address) = said.strip_prefix("open this URL in a browser to sign in:\n") {
             let back = self.browser("admin").go(address.trim(), "/callback");
             let to = back.header("location");
             if flags.contains(&"--headless") {

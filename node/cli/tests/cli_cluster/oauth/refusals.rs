@@ -81,7 +81,7 @@ fn consent_counts_once_and_in_its_own_browser_only() {
     let page = &pages[1];
     assert!(
         page.body.contains("<bdi>&lt;b&gt;x&quot;</bdi>")
-            && page.body.contains("a program on this computer")
+            && page.body.contains("an application on this computer")
     );
     assert!(
         page.header("content-security-policy")
@@ -154,7 +154,7 @@ fn wrong_rules_leave_those_in_force_and_right_ones_are_read_as_saved() {
     assert_eq!(company.admin(&["sign-in", "apply", &file])["revision"], 1);
     refused(
         &Node::start().run(&["sign-in", "apply", &file]),
-        "`people.listen`",
+        "`sso.listen`",
     );
     for (group, exit, line) in [("staff", 0, "/grants/0"), ("Staff", 3, "-")] {
         let tried = tollbook()
@@ -182,7 +182,7 @@ fn a_wrong_issuer_connects_nothing() {
     refused(&company.connect("s", &[]), "must be `https`");
     refused(
         &company.connect("s", &[LOOPBACK, "--parameter=state=x"]),
-        "set by the gate",
+        "set by the gateway",
     );
     // By its number and by its name.
     for host in ["https://127.0.0.1", "https://localhost"] {

@@ -139,7 +139,7 @@ fn tokens_follow_no_server_that_moves_and_are_deleted_whatever_the_issuer_says()
         "--url",
         &format!("{}2", issuer.server),
     ]);
-    assert!(company.call_by(&grant).body.contains("has moved"));
+    assert!(company.call_by(&grant).body.contains("URL has changed"));
     assert_eq!(
         company.admin(&["server", "disconnect-oauth", "s"]),
         json!({ "deleted": 1, "not_revoked": {} })
@@ -150,7 +150,7 @@ fn tokens_follow_no_server_that_moves_and_are_deleted_whatever_the_issuer_says()
     down.books().front = Some(Arc::new(|_, _| String::new()));
     let ended = company.nodes[0].run_with(&["server", "disconnect-oauth", "down"], "");
     assert!(
-        ended.status.success() && text(&ended.stderr).contains("deleted here, but not revoked"),
+        ended.status.success() && text(&ended.stderr).contains("deleted but could not be revoked"),
         "{ended:?}"
     );
     assert_eq!(company.call_by(&grant).status(), 502);

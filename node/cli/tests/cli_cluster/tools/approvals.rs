@@ -26,8 +26,8 @@ fn only_another_approver_decides_and_the_call_passes_once() {
         r#"{"to":"x<U+202E>y"}"#,
     );
     let give = |who: &str, code| office.run(&format!("approval give {id} {who}"), code);
-    assert_has(&give("", 5), "only a person");
-    assert_has(&give(&ann, 5), "their own");
+    assert_has(&give("", 5), "only a user with the role");
+    assert_has(&give(&ann, 5), "your own");
     assert_has(&give(&eve, 5), "needs the role `approver`");
     give(&bob, 0);
     assert_has(&give(&bob, 5), "already");
@@ -35,7 +35,7 @@ fn only_another_approver_decides_and_the_call_passes_once() {
     assert!(office.json(&format!("approval show {id}"))["arguments"].is_null());
     assert_has(&call(), "ran");
     assert_eq!(office.last("intent")["request"], id);
-    assert_has(&give(&bob, 6), "no such request");
+    assert_has(&give(&bob, 6), "no such approval request");
     office.run(
         &format!(
             "approval refuse {} --reason Twice. {bob}",
@@ -133,7 +133,7 @@ fn a_restore_keeps_tools_sums_and_roles_but_no_approval() {
         dir.to_str().unwrap(),
     ];
     office.nodes[0] = Watched::start(dir.clone(), &restore, "");
-    assert_has(&office.run(&give, 6), "no such request");
+    assert_has(&office.run(&give, 6), "no such approval request");
     assert_ne!(
         request_in(&agent.at(&office.nodes[0]).call("a", &json!({}))),
         id
@@ -203,7 +203,7 @@ fn every_denial_says_what_to_do_and_names_its_call() {
         &format!("{refuse} --reason Internal. --message Open-a-ticket."),
         0,
     );
-    assert_has(&ask("another"), "refused this call: Open-a-ticket.");
+    assert_has(&ask("another"), "rejected this call: Open-a-ticket.");
     assert!(!ask("another").contains("Internal"));
 }
 

@@ -176,7 +176,7 @@ fn huge_lists_leave_in_force_what_was_accepted() {
     assert_has(&agent.list(), r#""tools":[]"#);
     assert_has(
         &office.run("server tools s", 0),
-        "1024 tools, which is its limit",
+        "the limit of 1024 pinned tools",
     );
     let records = office.records("manifest").len();
     agent.list();
@@ -287,18 +287,18 @@ fn a_server_that_gives_no_list_is_reported_with_the_cause() {
         (
             "dies",
             format!("--stdio --env KEY:stored:key -- sh {script}"),
-            "its process ended; stderr: the key *** is wrong",
+            "its process exited; stderr: the key *** is wrong",
         ),
         ("typo", "--stdio -- /not/there".into(), "No such file"),
         ("locked", http(401, ""), "with status 401"),
-        ("lost", http(404, ""), "is the URL right?"),
+        ("lost", http(404, ""), "check the URL"),
         ("ill", http(200, error), "-32000: no database"),
     ] {
         assert_has(&office.run(&format!("server add {name} {flags}"), 0), cause);
         assert_has(&office.run(&format!("server tools {name}"), 0), cause);
     }
     let server = office.server("s", &[json!([tool("a", ""), tool("a", "twice")])]);
-    assert_has(&office.run("server show s", 0), "no client gets");
+    assert_has(&office.run("server show s", 0), "hidden from clients");
     server.lock().pages[0] = json!([tool("a", "")]);
     office.agent("s", &json!({})).list();
     assert!(!office.run("server show s", 0).contains("warning"));

@@ -19,7 +19,7 @@ fn the_table_has_every_route() {
     let files = fs::read_dir(&source)
         .unwrap()
         .map(|file| file.unwrap().path())
-        .filter(|file| !file.ends_with("own_access.rs"));
+        .filter(|file| !file.ends_with("my_access.rs"));
     let code: String = files
         .chain([source.with_extension("rs")])
         .flat_map(fs::read_to_string)

@@ -30,8 +30,8 @@ fn a_wrong_expectation_fails_and_a_wrong_step_has_its_place() {
     for (right, wrong, code, said) in [
         ("see [redacted]", "see", 3, "given "),
         ("not_allowed", "done", 3, "got       not_allowed"),
-        (r#""wait""#, r#""sleep""#, 2, "a step has one of"),
-        (r#""by": "r""#, r#""by": "x""#, 2, "names no grant"),
+        (r#""wait""#, r#""sleep""#, 2, "a step needs one of"),
+        (r#""by": "r""#, r#""by": "x""#, 2, "no grant with this name"),
         (r#""approve": 1"#, r#""approve": 99"#, 2, "an earlier call"),
         (r#""closed""#, r#""shut""#, 2, "TB-POL-080"),
     ] {
