@@ -13,6 +13,8 @@ use tempfile::TempDir;
 
 use crate::node::{text, tollbook};
 
+const INTERVALS: &str = "95 % confidence intervals";
+
 /// A gate before the sample server, as `tollbook dev` shows it.
 struct Dev {
     child: Child,
@@ -164,12 +166,7 @@ fn a_gate_is_measured_in_turns_with_its_server_and_the_token_is_nowhere() {
         "{shown}\n{}",
         text(&done.stderr)
     );
-    for words in [
-        "direct: http",
-        "gate: http",
-        "DIFFERENCE",
-        "95 % confidence intervals",
-    ] {
+    for words in ["direct: http", "gate: http", "DIFFERENCE", INTERVALS] {
         assert!(shown.contains(words), "{words}: {shown}");
     }
     let (page, data) = (
