@@ -7,13 +7,14 @@ use crate::tree::{self, File};
 
 /// Our crates that ship, and whom each may use. A crate exists because of something that it must
 /// not know, so a new edge is a change of the design.
-const EDGES: [(&str, &[&str]); 11] = [
+const EDGES: [(&str, &[&str]); 12] = [
     (
         "tollbook",
         &[
             "tollbook-audit",
             "tollbook-clients",
             "tollbook-control",
+            "tollbook-evidence",
             "tollbook-gate",
             "tollbook-mcp",
             "tollbook-policy",
@@ -28,6 +29,7 @@ const EDGES: [(&str, &[&str]); 11] = [
         &[
             "tollbook-audit",
             "tollbook-clients",
+            "tollbook-evidence",
             "tollbook-gate",
             "tollbook-policy",
             "tollbook-raft",
@@ -53,6 +55,10 @@ const EDGES: [(&str, &[&str]); 11] = [
     ),
     ("tollbook-audit", &[]),
     ("tollbook-clients", &["tollbook-policy"]),
+    (
+        "tollbook-evidence",
+        &["tollbook-audit", "tollbook-mcp", "tollbook-policy"],
+    ),
     ("tollbook-mcp", &["tollbook-policy"]),
     ("tollbook-policy", &[]),
     (
