@@ -376,6 +376,7 @@ fn denied(entry: &FrameOrigin, gs: u64) -> Vec<u8> {
     let call = format!("019a5d2c-0000-7000-8000-{gs:012x}");
     let intent = IntentRecord {
         request: None,
+        payload: None,
         gs,
         grant: GRANT,
         label: "ci-bot",

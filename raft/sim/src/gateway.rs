@@ -476,5 +476,8 @@ const fn name_of(command: &Command) -> &'static str {
         Command::OAuth(_) => "oauth",
         Command::IntentSignedIn(..) => "intent_signed_in",
         Command::OutcomeSent { .. } => "outcome_sent",
+        Command::IntentWith(..) => "intent_with",
+        Command::OutcomeWith(..) => "outcome_with",
+        Command::CapturePut { .. } => "capture_put",
     }
 }

@@ -13,8 +13,8 @@ use alloc::vec::Vec;
 use crate::State;
 use crate::audit_log::{BatchProposer, Entry, PolicyName};
 use crate::command::{
-    Cause, Clear, Controls, Decision, Element, GrantId, Intent, IntentFrom, List, Micros,
-    PolicyDigest, Refused, Scope, ServerId, SignedIn, Window,
+    Cause, Clear, Decision, Element, GrantId, Intent, IntentFrom, IntentParts, List, Micros,
+    PolicyDigest, Refused, Scope, ServerId, Window,
 };
 use crate::effects::{
     AdmittedCall, Bound, CommandResult, Denial, DenialHint, DeniedBy, ElementResult, Rejection,
@@ -22,6 +22,7 @@ use crate::effects::{
 };
 use crate::genesis::too_large;
 use crate::limits;
+use crate::payloads::check_payload;
 use crate::planted::{self, Bug};
 use crate::quota::{Held, LimitFailure, Spent, Tally};
 use crate::rows::tools::ApprovalRequest;
@@ -77,10 +78,14 @@ impl State {
         &mut self,
         entry: &mut Entry,
         by: BatchProposer,
-        asked: &IntentFrom,
-        under: Option<SignedIn>,
-        controls: &[Controls],
+        parts: &IntentParts,
     ) -> CommandResult {
+        let IntentParts {
+            asked,
+            under,
+            controls,
+            ..
+        } = parts;
         let IntentFrom { intent, clear, .. } = asked;
         let revisions = Revisions {
             grant: intent.grant,
@@ -99,7 +104,8 @@ impl State {
             return CommandResult::Stale;
         };
         let checked = self.check(intent).and_then(|()| check_clear(intent, clear));
-        if let Err(rejection) = checked.and_then(|()| check_from(asked.from.as_deref())) {
+        let checked = checked.and_then(|()| check_from(asked.from.as_deref()));
+        if let Err(rejection) = checked.and_then(|()| check_payloads(parts)) {
             return CommandResult::Rejected(rejection);
         }
         let round = self.round(asked);
@@ -113,7 +119,7 @@ impl State {
             .iter()
             .any(|judged| matches!(judged, JudgedElement::Deny(_)))
         {
-            return self.record_denials(entry, (asked, under), judged);
+            return self.record_denials(entry, parts, judged);
         }
         let bound = self.bound_reached(&intent.grant, judged.len(), &tally);
         if let Some(bound) = bound.or_else(|| self.sums_bound(parties.grant, controls)) {
@@ -124,7 +130,7 @@ impl State {
         for own in controls {
             self.add_seen(entry, &intent.grant, &own.labels, 1);
         }
-        self.record_admission(entry, by, (asked, under), judged)
+        self.record_admission(entry, by, parts, judged)
     }
 
     pub(crate) fn list(&mut self, entry: &mut Entry, list: &List) -> CommandResult {
@@ -265,10 +271,10 @@ impl State {
         &mut self,
         entry: &mut Entry,
         by: BatchProposer,
-        (asked, under): (&IntentFrom, Option<SignedIn>),
+        parts: &IntentParts,
         judged: Vec<JudgedElement>,
     ) -> CommandResult {
-        let intent = &asked.intent;
+        let intent = &parts.asked.intent;
         let mut calls = Vec::with_capacity(judged.len());
         for (element, judged) in intent.elements.iter().zip(judged) {
             let (Held { kept, new }, request) = match judged {
@@ -276,7 +282,7 @@ impl State {
                 JudgedElement::Deny(_) => (Held::default(), None),
             };
             let verdict = (Verdict::Allow, request.as_deref());
-            let index = self.intent_record(entry, (asked, under), element, verdict, &new);
+            let index = self.intent_record(entry, parts, element, verdict, &new);
             if let Some(id) = request.filter(|_| !planted::is(Bug::KeepApproval)) {
                 self.request_use(entry, id, element.call);
             }
@@ -298,7 +304,7 @@ impl State {
                 frame: [0; 32],
             });
         }
-        self.round_over(entry, asked);
+        self.round_over(entry, &parts.asked);
         CommandResult::Admitted(calls)
     }
 
@@ -307,11 +313,11 @@ impl State {
     fn record_denials(
         &mut self,
         entry: &mut Entry,
-        (asked, under): (&IntentFrom, Option<SignedIn>),
+        parts: &IntentParts,
         judged: Vec<JudgedElement>,
     ) -> CommandResult {
         let mut results = Vec::with_capacity(judged.len());
-        for (element, judged) in asked.intent.elements.iter().zip(judged) {
+        for (element, judged) in parts.asked.intent.elements.iter().zip(judged) {
             let call = element.call;
             let ruling = match judged {
                 JudgedElement::Allow(..) => {
@@ -327,7 +333,7 @@ impl State {
                 message: ruling.message.as_deref(),
             };
             let verdict = (verdict, ruling.request.as_ref().map(|request| &*request.id));
-            let index = self.intent_record(entry, (asked, under), element, verdict, &[]);
+            let index = self.intent_record(entry, parts, element, verdict, &[]);
             let Ruling {
                 by,
                 rule,
@@ -364,12 +370,14 @@ impl State {
     fn intent_record(
         &mut self,
         entry: &mut Entry,
-        (asked, under): (&IntentFrom, Option<SignedIn>),
+        parts: &IntentParts,
         element: &Element,
         (verdict, request): (Verdict<'_>, Option<&str>),
         held: &[Hold],
     ) -> u64 {
-        let intent = &asked.intent;
+        let (asked, intent) = (&parts.asked, &parts.asked.intent);
+        let payload = parts.payloads.iter().find(|(of, _)| *of == element.call);
+        let payload = payload.map(|(_, captured)| self.place_payload(entry, captured));
         let resumes = self.round(asked).map(|round| text::call(&round.call));
         let gs = self.next_gs(entry, &intent.grant);
         let grant = self.grants.get(&intent.grant).expect("admission found it");
@@ -377,30 +385,18 @@ impl State {
             .servers
             .get(&intent.server)
             .expect("admission found it");
-        let policy = grant
-            .policy
-            .as_deref()
-            .and_then(|name| self.policies.get(name));
+        let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
         let policy = policy.map(PolicyName::of);
         let (keys, unnamed) = argument_keys(element);
-        let commitments: Vec<(&str, String)> = element
-            .commitments
-            .iter()
-            .map(|(path, c)| (path.as_str(), hex(c)))
-            .collect();
-        let commitments: Vec<(&str, &str)> = commitments
-            .iter()
-            .map(|(path, c)| (*path, c.as_str()))
-            .collect();
-        let clear = asked
-            .clear
-            .iter()
-            .filter(|clear| clear.call == element.call);
+        let commitments = element.commitments.iter();
+        let commitments: Vec<_> = commitments.map(|(path, c)| (&**path, hex(c))).collect();
+        let commitments: Vec<_> = commitments.iter().map(|(path, c)| (*path, &**c)).collect();
+        let clear = asked.clear.iter().filter(|of| of.call == element.call);
         let clear: Vec<(&str, &str)> = clear.map(|clear| (&*clear.path, &*clear.value)).collect();
         let session = text::hex_option(intent.session.as_ref());
         let tool_definition = text::hex_option(element.tool_definition.as_ref());
         let rpc_id = text::hex_option(element.rpc_id.as_ref());
-        let sign_in = under.map(|under| text::sign_in(&under.id));
+        let sign_in = parts.under.map(|under| text::sign_in(&under.id));
         let record = Record::Intent(IntentRecord {
             gs,
             grant: &text::grant(&intent.grant),
@@ -428,6 +424,7 @@ impl State {
             resumes: resumes.as_deref(),
             sign_in: sign_in.as_deref(),
             request,
+            payload,
         });
         self.write(entry, Some(&element.call), &record)
     }
@@ -491,6 +488,12 @@ fn check_clear(intent: &Intent, clear: &[Clear]) -> Result<(), Rejection> {
         too_large("clear value", value.len(), limits::CLEAR_BYTES)?;
     }
     Ok(())
+}
+
+fn check_payloads(parts: &IntentParts) -> Result<(), Rejection> {
+    let (payloads, calls) = (&parts.payloads, parts.asked.intent.elements.len());
+    too_large("payloads", payloads.len(), calls)?;
+    payloads.iter().try_for_each(|(_, of)| check_payload(of))
 }
 
 fn check_from(from: Option<&str>) -> Result<(), Rejection> {
@@ -603,6 +606,10 @@ fn cause_ruling(
                 ..place(&row.rule, Some(&row.pointer))
             })
         }
+        (Cause::NotCaptured(why), Some(_)) => Ok(Ruling {
+            reason: Some(why.name()),
+            ..place("/audit/required", None)
+        }),
         (Cause::Hidden, Some(_)) => {
             let tool = element.tool.as_deref().unwrap_or_default();
             Ok(place(&format!("/hide/{tool}"), Some("/hide")))

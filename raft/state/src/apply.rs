@@ -5,10 +5,12 @@ use alloc::vec::Vec;
 use crate::State;
 use crate::audit_log::{BatchProposer, Entry, EntryMeta};
 use crate::codec;
-use crate::command::{APPROVAL_TERMS, Batch, Command, LASTING, Micros};
+use crate::command::{
+    APPROVAL_TERMS, Batch, Command, IntentField, IntentParts, LASTING, Micros, OutcomeField,
+    OutcomeParts,
+};
 use crate::effects::{CommandResult, Effects, Receipts, Rejection, Write};
 use crate::limits;
-use crate::outcome::Said;
 use crate::planted::{self, Bug};
 use crate::rows::{AppliedEntry, Membership, Row};
 use tollbook_audit::Record;
@@ -160,30 +162,36 @@ impl State {
                 grant,
                 expected,
             } => self.grant_revoke(entry, &actor, grant, expected),
-            Command::Intent(intent) => self.intent(entry, by, &intent.into(), None, &[]),
+            Command::IntentWith(asked, fields) => {
+                self.intent(entry, by, &IntentParts::new(asked, fields))
+            }
+            Command::Intent(intent) => self.intent(entry, by, &IntentParts::new(intent.into(), [])),
             Command::IntentClear { intent, clear } => {
-                self.intent(entry, by, &(intent, clear).into(), None, &[])
+                self.intent(entry, by, &IntentParts::new((intent, clear).into(), []))
             }
-            Command::IntentFrom(intent) => self.intent(entry, by, &intent, None, &[]),
-            Command::IntentSignedIn(intent, under) => {
-                self.intent(entry, by, &intent, Some(under), &[])
+            Command::IntentFrom(asked) => self.intent(entry, by, &IntentParts::new(asked, [])),
+            Command::IntentSignedIn(asked, under) => {
+                let fields = [IntentField::SignedIn(under)];
+                self.intent(entry, by, &IntentParts::new(asked, fields))
             }
-            Command::IntentControlled(intent, under, controls) => {
-                self.intent(entry, by, &intent, under, &controls)
+            Command::IntentControlled(asked, under, controls) => {
+                let under = under.map(IntentField::SignedIn);
+                let fields = under.into_iter().chain([IntentField::Controls(controls)]);
+                self.intent(entry, by, &IntentParts::new(asked, fields))
             }
             Command::Tools(command) => self.tool_command(entry, *command),
             Command::OAuth(command) => self.oauth_command(entry, *command),
-            Command::Outcome(outcome) => self.outcome_said(entry, &outcome, Said::default(), None),
+            Command::OutcomeWith(outcome, fields) => {
+                self.end_call(entry, &outcome, &OutcomeParts::new(fields))
+            }
+            Command::Outcome(outcome) => self.end_call(entry, &outcome, &OutcomeParts::default()),
             Command::OutcomeCause { outcome, cause } => {
-                let cause = Some(&*cause);
-                let said = Said {
-                    cause,
-                    ..Said::default()
-                };
-                self.outcome_said(entry, &outcome, said, None)
+                let parts = OutcomeParts::new([OutcomeField::Cause(cause)]);
+                self.end_call(entry, &outcome, &parts)
             }
             Command::OutcomeAsks { outcome, asks } => {
-                self.outcome_said(entry, &outcome, Said::default(), Some(asks))
+                let parts = OutcomeParts::new([OutcomeField::Asks(asks)]);
+                self.end_call(entry, &outcome, &parts)
             }
             Command::List(list) => self.list(entry, &list),
             Command::Refused(refused) => self.refused(entry, &refused),
@@ -234,12 +242,13 @@ impl State {
                 asks,
                 credentials,
             } => {
-                let said = Said {
-                    cause: cause.as_deref(),
-                    credentials: &credentials,
-                    inspected: None,
+                let parts = OutcomeParts {
+                    cause,
+                    asks,
+                    credentials,
+                    ..OutcomeParts::default()
                 };
-                self.outcome_said(entry, &outcome, said, asks)
+                self.end_call(entry, &outcome, &parts)
             }
             Command::OutcomeInspected {
                 outcome,
@@ -248,13 +257,16 @@ impl State {
                 credentials,
                 inspected,
             } => {
-                let said = Said {
-                    cause: cause.as_deref(),
-                    credentials: &credentials,
-                    inspected: Some(&inspected),
+                let parts = OutcomeParts {
+                    cause,
+                    asks,
+                    credentials,
+                    inspected: Some(inspected),
+                    payload: None,
                 };
-                self.outcome_said(entry, &outcome, said, asks)
+                self.end_call(entry, &outcome, &parts)
             }
+            Command::CapturePut { actor, setting } => self.capture_put(entry, &actor, setting),
             Command::Vault(command) => self.vault_command(entry, command),
         }
     }
@@ -291,6 +303,7 @@ impl State {
             t: entry.t,
             writes,
             frames,
+            payloads: entry.payloads,
             receipts: entry.receipts,
             rejected: entry.rejected,
             sealed: entry.sealed,

@@ -6,7 +6,9 @@ use alloc::vec::Vec;
 
 use crate::State;
 use crate::command::{BatchId, CallId, LASTING, Micros, PolicyDigest};
-use crate::effects::{Changed, CommandResult, ElementResult, Receipts, Rejection, Sealed};
+use crate::effects::{
+    Changed, CommandResult, ElementResult, PayloadWrite, Receipts, Rejection, Sealed,
+};
 use crate::rows::{Policy, Row};
 use crate::text;
 use tollbook_audit::{self as audit, Common, Frame, Head, Record, record};
@@ -34,6 +36,7 @@ pub(crate) struct Entry {
     /// Records that have no frame yet.
     pending: Vec<Vec<u8>>,
     frames: Vec<Frame>,
+    pub(crate) payloads: Vec<PayloadWrite>,
     pub(crate) receipts: Option<Receipts>,
     pub(crate) rejected: Option<Rejection>,
     pub(crate) sealed: Option<Sealed>,
@@ -64,6 +67,7 @@ impl Entry {
             dirty: BTreeSet::new(),
             pending: Vec::new(),
             frames: Vec::new(),
+            payloads: Vec::new(),
             receipts: None,
             rejected: None,
             sealed: None,

@@ -4,8 +4,10 @@
 //! the format: append variants, never reorder; a changed variant is a new one.
 
 mod calls;
+mod capture;
 mod console;
 mod evidence;
+mod fields;
 mod grants;
 mod ids;
 mod members;
@@ -28,8 +30,11 @@ pub use tollbook_audit::Micros;
 pub use calls::{
     Cause, Charge, Clear, Decision, Element, Intent, IntentFrom, List, Outcome, Refused, Status,
 };
+pub use capture::{CaptureLevel, CaptureSetting, Captured, Ciphertext, NotCaptured};
 pub use console::{ChangeKind, ConsoleCommand, ProposedChange, SecondPerson, Ticket, TicketHolder};
 pub use evidence::Pruned;
+pub use fields::{IntentField, OutcomeField};
+pub(crate) use fields::{IntentParts, OutcomeParts};
 pub use grants::{GrantPut, GrantRotate};
 pub use ids::{CallId, DayKey, GrantId, Handle, JoinTokenId, PolicyDigest, ServerId, TokenHash};
 pub use members::{Genesis, Join, JoinTokenPut};
@@ -71,7 +76,7 @@ pub struct Batch {
 
 /// The highest version of commands that this program knows: what it says in its `NodeStart`. A
 /// state whose `version` is above it was changed in ways that this program cannot follow.
-pub const SPEAKS: u16 = 13;
+pub const SPEAKS: u16 = 14;
 
 /// The cluster's version from which on the state keeps a digest of all that it writes, and the book
 /// has it before each seal.
@@ -127,6 +132,9 @@ pub const SIGNED_BACKUPS: u16 = 13;
 /// From this version on, the SSO rules and the connectors can have options that earlier releases
 /// do not read.
 pub const OAUTH_OPTIONS: u16 = 13;
+
+/// From this version on, intents and outcomes have optional fields, and payloads can be captured.
+pub const PAYLOADS: u16 = 14;
 
 /// Everything that can change the state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -357,6 +365,19 @@ pub enum Command {
     },
     /// See [`ConsoleCommand`].
     Console(Box<ConsoleCommand>),
+    /// Asks for admission of decided calls. It replaces all earlier variants for intents: new data
+    /// is a new [`IntentField`].
+    IntentWith(IntentFrom, Vec<IntentField>),
+    /// Ends an admitted call. It replaces all earlier variants for outcomes: new data is a new
+    /// [`OutcomeField`].
+    OutcomeWith(Outcome, Vec<OutcomeField>),
+    /// Sets which payloads are captured by default, and for how long. Safe to repeat.
+    CapturePut {
+        /// Who: the public id of the admin token.
+        actor: String,
+        /// The new setting.
+        setting: CaptureSetting,
+    },
 }
 
 impl From<ConsoleCommand> for Command {
@@ -423,6 +444,15 @@ impl Command {
             Self::OAuth(_) | Self::IntentSignedIn(..) => OAUTH,
             Self::Console(_) => CONSOLE,
             Self::IntentControlled(..) | Self::OutcomeInspected { .. } => TOOL_CONTROL,
+            Self::IntentWith(_, fields) => {
+                let versions = fields.iter().map(IntentField::version);
+                versions.fold(PAYLOADS, u16::max)
+            }
+            Self::OutcomeWith(_, fields) => {
+                let versions = fields.iter().map(OutcomeField::version);
+                versions.fold(PAYLOADS, u16::max)
+            }
+            Self::CapturePut { .. } => PAYLOADS,
         }
     }
 }

@@ -25,6 +25,8 @@ pub struct Effects {
     pub writes: Vec<Write>,
     /// Frames for the audit log, in order.
     pub frames: Vec<Frame>,
+    /// The ciphertexts that the frames' records refer to: one write for each file, in order.
+    pub payloads: Vec<PayloadWrite>,
     /// For the proposer. None for entries that carry no batch, that were applied before, or whose
     /// place cannot be read.
     pub receipts: Option<Receipts>,
@@ -35,6 +37,17 @@ pub struct Effects {
     pub sealed: Option<Sealed>,
     /// Objects that changed.
     pub changed: Changed,
+}
+
+/// Bytes to write to a payload file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PayloadWrite {
+    /// The file: the index of the first record whose payload is in it.
+    pub file: u64,
+    /// The offset, which is the file's length so far.
+    pub at: u64,
+    /// One or more ciphertexts.
+    pub bytes: Vec<u8>,
 }
 
 /// What a batch came to.

@@ -32,6 +32,7 @@ mod members;
 mod nodes;
 mod oauth;
 mod outcome;
+mod payloads;
 pub mod planted;
 mod policies;
 mod quota;
@@ -54,10 +55,12 @@ pub use audit_log::EntryMeta;
 pub use command::{Account, Counter, CounterKey, Micros, Pruned};
 pub use effects::{
     AdmittedCall, Bound, Changed, CommandResult, Denial, DenialHint, DeniedBy, Effects,
-    ElementResult, JoinRefusal, NotDecided, Receipts, Rejection, Sealed, Unauthorised, Write,
+    ElementResult, JoinRefusal, NotDecided, PayloadWrite, Receipts, Rejection, Sealed,
+    Unauthorised, Write,
 };
 pub use load::{LoadError, RowKind, digest_of_objects};
 pub use oauth::GATE_ACTOR;
+pub use payloads::{PayloadFile, payload_secret};
 pub use rows::console::{BrokenGlass, ChangeRequest};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
 pub use rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};
@@ -70,7 +73,7 @@ pub use tools::inventory::ToolState;
 pub use users::{NameCollision, USER_KEYS, UserKey};
 pub use vault::{SHARED, sealed_by};
 
-use command::{CallId, DayKey, GrantId, Handle, JoinTokenId, ServerId};
+use command::{CallId, CaptureSetting, DayKey, GrantId, Handle, JoinTokenId, ServerId};
 use rows::{AppliedSequences, CensusProgress, ClusterRow, InputRound, StateMeta, Sweep};
 use vault::CredentialTables;
 
@@ -129,6 +132,9 @@ pub struct State {
     oauth: oauth::OAuthTables,
     tools: tools::ToolTables,
     console: console::ConsoleTables,
+    /// None until the setting is first changed.
+    capture: Option<CaptureSetting>,
+    payload_file: Option<PayloadFile>,
     /// Digest of all that was written, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }

@@ -51,6 +51,8 @@ pub const DAY_KEYS: usize = 1_048_576;
 pub const CLEAR: usize = tollbook_audit::limits::CLEAR_MAX;
 /// Bytes of such a value.
 pub const CLEAR_BYTES: usize = tollbook_audit::limits::CLEAR_BYTES_MAX;
+/// The highest size limit for captured payloads, in bytes of plaintext.
+pub const PAYLOAD_BYTES: usize = 16 << 20;
 /// Bytes of what was asked of the log.
 pub const QUERY_BYTES: usize = 1024;
 /// Grants that one `Census` tells of.

@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use crate::State;
 use crate::codec::{self, CodecError};
-use crate::command::{Counter, SIGNED_BACKUPS};
+use crate::command::{Counter, GrantId, SIGNED_BACKUPS};
 use crate::effects::Write;
 use crate::rows::{
     self, AppliedSequences, ClusterRow, Credential, DayKeyRow, Grant, GsRow, HandleRow, InputRound,
@@ -166,14 +166,10 @@ impl State {
     /// The stored value of a row, none where there is no such row.
     pub(crate) fn value(&self, row: &Row) -> Option<Vec<u8>> {
         match row {
+            Row::Capture => encoded(self.capture.as_ref()),
             Row::Census => encoded(self.census.as_ref()),
             Row::Cluster => encoded(self.stored_cluster()),
-            Row::Counted(id) => self.counted.get(id).map(|gs| {
-                codec::encode(&GsRow {
-                    grant: *id,
-                    gs: *gs,
-                })
-            }),
+            Row::Counted(id) => self.counted.get(id).map(|gs| gs_row(*id, *gs)),
             Row::Counter(key) => self.counters.get(key).map(|used| {
                 codec::encode(&Counter {
                     key: key.clone(),
@@ -189,12 +185,7 @@ impl State {
                 })
             }),
             Row::Grant(id) => encoded(self.grants.get(id)),
-            Row::Gs(id) => self.gs.get(id).map(|gs| {
-                codec::encode(&GsRow {
-                    grant: *id,
-                    gs: *gs,
-                })
-            }),
+            Row::Gs(id) => self.gs.get(id).map(|gs| gs_row(*id, *gs)),
             Row::Handle(grant, handle) => {
                 let order = self.handles.get(&(*grant, *handle));
                 order.map(|order| {
@@ -222,6 +213,7 @@ impl State {
             Row::OAuth(row) => self.oauth.value(row),
             Row::Open(call) => encoded(self.open.get(call)),
             Row::Origin => encoded(self.origin.as_ref()),
+            Row::PayloadFile => encoded(self.payload_file.as_ref()),
             Row::Policy(name) => encoded(self.policies.get(name)),
             Row::Pruned => encoded(self.pruned.as_ref()),
             Row::Round(grant, asks) => encoded(self.rounds.get(&(*grant, *asks))),
@@ -293,6 +285,8 @@ impl State {
             .chain(self.oauth.rows().map(Row::OAuth))
             .chain(self.tools.rows().map(Row::Tools))
             .chain(self.console.rows().map(Row::Console))
+            .chain(self.capture.map(|_| Row::Capture))
+            .chain(self.payload_file.map(|_| Row::PayloadFile))
             .chain(written)
     }
 
@@ -449,6 +443,14 @@ impl State {
                 self.vault = Some(row.decode()?);
                 Row::Vault
             }
+            Some(rows::CAPTURE) => {
+                self.capture = Some(row.decode()?);
+                Row::Capture
+            }
+            Some(rows::PAYLOAD_FILE) => {
+                self.payload_file = Some(row.decode()?);
+                Row::PayloadFile
+            }
             Some(_) | None => {
                 let key = row.key.to_vec();
                 let loaded = self.oauth.load(row.key, row.value).and_then(|of| match of {
@@ -497,6 +499,10 @@ impl Stored<'_> {
             source,
         })
     }
+}
+
+fn gs_row(grant: GrantId, gs: u64) -> Vec<u8> {
+    codec::encode(&GsRow { grant, gs })
 }
 
 fn encoded<T: Serialize>(value: Option<&T>) -> Option<Vec<u8>> {

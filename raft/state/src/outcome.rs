@@ -10,10 +10,11 @@ use crate::State;
 use crate::admit::reservations;
 use crate::audit_log::{BatchProposer, Entry};
 use crate::command::{
-    CallId, GrantId, Handle, Inspected, Micros, Outcome, PROGRAMS, Removal, Status,
+    CallId, Captured, GrantId, Inspected, Micros, Outcome, OutcomeParts, PROGRAMS, Removal, Status,
 };
 use crate::effects::CommandResult;
 use crate::limits;
+use crate::payloads::check_payload;
 use crate::planted::{self, Bug};
 use crate::rows::{Hold, OpenCall, Row, SettledCall};
 use crate::text;
@@ -43,21 +44,16 @@ struct OutcomeToRecord<'a> {
     result_commitment: Option<[u8; 32]>,
     inspected: Option<&'a Inspected>,
     credentials: &'a [(String, u64)],
-}
-
-/// What is said of an outcome beside itself.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Said<'a> {
-    /// What made it so.
-    pub(crate) cause: Option<&'a str>,
-    /// Name and version of each credential that was sent.
-    pub(crate) credentials: &'a [(String, u64)],
-    /// What the policy made of the result.
-    pub(crate) inspected: Option<&'a Inspected>,
+    payload: Option<&'a Captured>,
 }
 
 impl State {
-    fn outcome(&mut self, entry: &mut Entry, outcome: &Outcome, said: Said<'_>) -> CommandResult {
+    fn outcome(
+        &mut self,
+        entry: &mut Entry,
+        outcome: &Outcome,
+        said: &OutcomeParts,
+    ) -> CommandResult {
         let Some(open) = self.open_remove(entry, &outcome.call) else {
             return self.late_outcome(entry, outcome, said);
         };
@@ -65,7 +61,8 @@ impl State {
         let is_turned_away = outcome.status == Status::RpcError && outcome.never_reached;
         self.request_settle(entry, &open, !is_refunded(outcome) && !is_turned_away);
         let refunds = if is_refunded(outcome) {
-            self.refund_seen(entry, &open, said.inspected.map_or(&[], |of| &of.labels));
+            let inspected = said.inspected.as_ref();
+            self.refund_seen(entry, &open, inspected.map_or(&[], |of| &of.labels));
             self.refund(entry, open.held)
         } else {
             Vec::new()
@@ -85,25 +82,21 @@ impl State {
         if awaited || planted::is(Bug::TwoOutcomes) {
             self.remember_settled(entry, open.call, open.grant);
         }
-        let ending = OutcomeToRecord {
-            cause: said.cause,
-            credentials: said.credentials,
-            inspected: said.inspected,
-            ..ending(outcome, open.grant, &refunds)
-        };
-        self.ending(entry, &ending)
+        self.ending(entry, &ending(outcome, said, open.grant, &refunds))
     }
 
     /// Ends a call. What one that goes on holds is kept for its next round, unless it was given
     /// back.
-    pub(crate) fn outcome_said(
+    pub(crate) fn end_call(
         &mut self,
         entry: &mut Entry,
         outcome: &Outcome,
-        said: Said<'_>,
-        asks: Option<Handle>,
+        said: &OutcomeParts,
     ) -> CommandResult {
-        let Some(asks) = asks else {
+        if let Some(Err(rejection)) = said.payload.as_ref().map(check_payload) {
+            return CommandResult::Rejected(rejection);
+        }
+        let Some(asks) = said.asks else {
             return self.outcome(entry, outcome, said);
         };
         let open = self.open.get(&outcome.call).cloned();
@@ -120,7 +113,7 @@ impl State {
         &mut self,
         entry: &mut Entry,
         outcome: &Outcome,
-        said: Said<'_>,
+        said: &OutcomeParts,
     ) -> CommandResult {
         if matches!(outcome.status, Status::Unknown | Status::Detached) {
             return CommandResult::NotOpen;
@@ -130,10 +123,7 @@ impl State {
         };
         let late = OutcomeToRecord {
             late: true,
-            cause: said.cause,
-            credentials: said.credentials,
-            inspected: said.inspected,
-            ..ending(outcome, settled.grant, &[])
+            ..ending(outcome, said, settled.grant, &[])
         };
         self.ending(entry, &late)
     }
@@ -196,6 +186,7 @@ impl State {
                 result_commitment: None,
                 credentials: &[],
                 inspected: None,
+                payload: None,
             };
             self.ending(entry, &ending);
         }
@@ -218,6 +209,7 @@ impl State {
         let credentials = ending.credentials.iter();
         let credentials: Vec<_> = credentials.map(|(name, at)| (&**name, *at)).collect();
         let result_commitment = text::hex_option(ending.result_commitment.as_ref());
+        let payload = ending.payload.map(|of| self.place_payload(entry, of));
         let record = Record::Outcome(audit::record::OutcomeRecord {
             gs,
             grant: &text::grant(&ending.grant),
@@ -238,6 +230,7 @@ impl State {
                 delivered_commitment: delivered.as_deref(),
                 seen: &seen,
             },
+            payload,
         });
         let first = self.write(entry, Some(&ending.call), &record);
         CommandResult::Recorded { first, count: 1 }
@@ -291,19 +284,25 @@ impl State {
     }
 }
 
-fn ending<'a>(outcome: &Outcome, grant: GrantId, refunds: &'a [Hold]) -> OutcomeToRecord<'a> {
+fn ending<'a>(
+    outcome: &Outcome,
+    said: &'a OutcomeParts,
+    grant: GrantId,
+    refunds: &'a [Hold],
+) -> OutcomeToRecord<'a> {
     OutcomeToRecord {
         call: outcome.call,
         grant,
         status: outcome.status,
-        cause: None,
+        cause: said.cause.as_deref(),
         bytes: outcome.bytes,
         duration_us: outcome.duration_us,
         refunds,
         late: false,
         result_commitment: outcome.result_commitment,
-        credentials: &[],
-        inspected: None,
+        credentials: &said.credentials,
+        inspected: said.inspected.as_ref(),
+        payload: said.payload.as_ref(),
     }
 }
 

@@ -26,6 +26,8 @@
 //! | `v` | which day keys are being removed | |
 //! | `x` | [`Credential`] | its id |
 //! | `y` | [`VaultRow`] | |
+//! | `z` | [`PayloadFile`](crate::PayloadFile) that is being filled | |
+//! | `Z` | capture setting | |
 //! | `w` | digest of all that was written, from [`DIGESTS`] on | |
 //! | `A` | request for approval | its id |
 //! | `B` | a user's label counters | postcard of the account |
@@ -194,6 +196,18 @@ impl Credential {
     #[must_use]
     pub fn is_oauth(&self) -> bool {
         oauth::is_oauth(&self.name)
+    }
+
+    /// The generation of the payload secret that it holds, if it holds one.
+    #[must_use]
+    pub fn payload_generation(&self) -> Option<u32> {
+        crate::payloads::generation_of(&self.name).filter(|_| self.owner.is_none())
+    }
+
+    /// Whether the gateway made it for itself. Lists of credentials leave it out.
+    #[must_use]
+    pub fn is_internal(&self) -> bool {
+        self.is_oauth() || self.payload_generation().is_some()
     }
 }
 
@@ -501,6 +515,7 @@ pub(crate) struct AppliedSequences {
 /// Names one row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Row {
+    Capture,
     Census,
     Cluster,
     Counted(GrantId),
@@ -516,6 +531,7 @@ pub(crate) enum Row {
     OAuth(OAuthRow),
     Open(CallId),
     Origin,
+    PayloadFile,
     Policy(String),
     Pruned,
     Round(GrantId, Handle),
@@ -554,11 +570,14 @@ pub(crate) const SWEEP: u8 = b'v';
 pub(crate) const WRITTEN: u8 = b'w';
 pub(crate) const CREDENTIAL: u8 = b'x';
 pub(crate) const VAULT: u8 = b'y';
+pub(crate) const PAYLOAD_FILE: u8 = b'z';
+pub(crate) const CAPTURE: u8 = b'Z';
 
 impl Row {
     /// Its key in the state family.
     pub(crate) fn key(&self) -> Vec<u8> {
         match self {
+            Self::Capture => joined(CAPTURE, &[]),
             Self::Census => joined(CENSUS, &[]),
             Self::Cluster => joined(CLUSTER, &[]),
             Self::Counted(id) => joined(COUNTED, &id.0),
@@ -585,6 +604,7 @@ impl Row {
             Self::OAuth(row) => row.key(),
             Self::Open(call) => joined(OPEN, &call.0),
             Self::Origin => joined(ORIGIN, &[]),
+            Self::PayloadFile => joined(PAYLOAD_FILE, &[]),
             Self::Policy(name) => joined(POLICY, name.as_bytes()),
             Self::Pruned => joined(PRUNED, &[]),
             Self::Round(grant, asks) => {

@@ -36,6 +36,8 @@ pub(crate) struct CredentialTables {
     set: Usage,
     /// Of those that were obtained by OAuth.
     oauth: Usage,
+    /// The newest generation of the payload secret. None is ever removed.
+    payload_generation: Option<u32>,
 }
 
 /// How many credentials there are, and the bytes of their sealed values.
@@ -66,8 +68,13 @@ impl CredentialTables {
         self.rows.values()
     }
 
+    pub(crate) const fn payload_generation(&self) -> Option<u32> {
+        self.payload_generation
+    }
+
     pub(crate) fn insert(&mut self, credential: Credential) {
         self.remove(&credential.id);
+        self.payload_generation = self.payload_generation.max(credential.payload_generation());
         let usage = self.usage(&credential);
         usage.count = usage.count.saturating_add(1);
         usage.bytes = usage.bytes.saturating_add(credential.sealed.len());
@@ -153,7 +160,9 @@ impl State {
             Some(old) => old.id == put.credential,
             None => !self.credentials.rows.contains_key(&put.credential),
         };
-        if put.expected != revision || !is_same {
+        // Replacing a payload secret would make its payloads unreadable.
+        let is_fixed = old.is_some_and(|old| old.payload_generation().is_some());
+        if put.expected != revision || !is_same || is_fixed {
             return CommandResult::Conflict { revision };
         }
         let more = put
@@ -217,7 +226,8 @@ impl State {
         name: &str,
         owner: Option<&str>,
     ) -> CommandResult {
-        let Some(old) = self.credential(owner, name) else {
+        let old = self.credential(owner, name);
+        let Some(old) = old.filter(|old| old.payload_generation().is_none()) else {
             return CommandResult::NotFound;
         };
         let first = self.next_index(entry);

@@ -7,6 +7,8 @@ const OPENING_CONTEXT: &str = "tollbook 2026 commitment opening v1";
 
 /// Path of all arguments together; one of them is `args.<key>`.
 pub const ARGUMENTS: &str = "args";
+/// Path of the `params` of a method other than `tools/call`.
+pub const PARAMS: &str = "params";
 /// Path of the reply.
 pub const REPLY: &str = "reply";
 /// Path of what the client got, where a policy changed or withheld the reply.

@@ -15,8 +15,8 @@ use crate::limits::{
 use crate::record::{
     Access, AdminRecord, Approval, CensusRecord, ClockRecord, Common, ConfigRecord, DenyAuth,
     EraseRecord, GenesisRecord, IntentRecord, KeyRecord, ListRecord, Manifest, Member, NodeRecord,
-    OutcomeRecord, PolicyRef, PruneRecord, Record, RecordVersion, RefusedRecord, Reservation,
-    SealRecord, StateRecord, Verdict,
+    OutcomeRecord, PolicyRef, PruneRecord, Record, RecordVersion, RecordedPayload, RefusedRecord,
+    Reservation, SealRecord, StateRecord, Verdict,
 };
 
 /// Ends a string that was cut.
@@ -310,6 +310,25 @@ fn intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
     w.optional("resumes", record.resumes, ID_BYTES_MAX);
     w.optional("sign_in", record.sign_in, ID_BYTES_MAX);
     w.optional("request", record.request, WINDOW_BYTES_MAX);
+    payload(w, record.payload);
+}
+
+fn payload(w: &mut RecordWriter<'_>, payload: Option<RecordedPayload<'_>>) {
+    match payload {
+        Some(RecordedPayload::Stored(stored)) => {
+            w.key("payload");
+            w.out.extend_from_slice(b"{\"file\":");
+            w.value_integer(stored.file);
+            w.integer("at", stored.at);
+            w.integer("bytes", u64::from(stored.bytes));
+            let mut digits = [0; 32];
+            let hash = base16ct::lower::encode_str(&stored.hash, &mut digits);
+            w.text("hash", hash.unwrap_or_default(), ID_BYTES_MAX);
+            w.out.push(b'}');
+        }
+        Some(RecordedPayload::Missing(why)) => w.text("payload_missing", why, WINDOW_BYTES_MAX),
+        None => {}
+    }
 }
 
 fn key(w: &mut RecordWriter<'_>, record: &KeyRecord<'_>) {
@@ -382,6 +401,7 @@ fn outcome(w: &mut RecordWriter<'_>, record: &OutcomeRecord<'_>) {
         ID_BYTES_MAX,
     );
     w.array("seen", of.seen, FINDS_MAX, counted::<ID_BYTES_MAX>);
+    payload(w, record.payload);
 }
 
 fn prune(w: &mut RecordWriter<'_>, record: PruneRecord<'_>) {

@@ -5,6 +5,8 @@ use alloc::string::String;
 
 /// Folder of the segments.
 pub const SEGMENTS: &str = "seg";
+/// Folder of the encrypted payloads.
+pub const PAYLOADS: &str = "payloads";
 /// Folder of the signed checkpoints, one file a size.
 pub const CHECKPOINTS: &str = "checkpoints";
 /// Folder of the tree's hashes, which are made from the segments.
@@ -17,6 +19,7 @@ pub const CHECKPOINT: &str = "checkpoint";
 pub const TRUST: &str = "trust.policy";
 
 const SEGMENT_SUFFIX: &str = ".tbs";
+const PAYLOAD_SUFFIX: &str = ".tbp";
 const NOTE_SUFFIX: &str = ".note";
 
 /// Name of the segment whose first record has this index.
@@ -30,6 +33,19 @@ pub fn segment_name(first_index: u64) -> String {
 pub fn parse_segment_name(name: &str) -> Option<u64> {
     let first_index = name.strip_suffix(SEGMENT_SUFFIX)?.parse().ok()?;
     (segment_name(first_index) == name).then_some(first_index)
+}
+
+/// Name of the payload file whose first payload belongs to the record with this index.
+#[must_use]
+pub fn payload_name(file: u64) -> String {
+    format!("{file:020}{PAYLOAD_SUFFIX}")
+}
+
+/// The number of a payload file by its name; `None` for any other name.
+#[must_use]
+pub fn parse_payload_name(name: &str) -> Option<u64> {
+    let file = name.strip_suffix(PAYLOAD_SUFFIX)?.parse().ok()?;
+    (payload_name(file) == name).then_some(file)
 }
 
 /// Name of the signed checkpoint of this size.

@@ -14,6 +14,15 @@ pub const SEGMENT_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// A segment is closed before a frame that is this much younger than the segment's first.
 pub const SEGMENT_SPAN_US_MAX: u64 = 3_600_000_000;
 
+/// Longest ciphertext of a payload: 16 MiB of plaintext, and room for its header and tag.
+pub const PAYLOAD_BYTES_MAX: usize = (16 << 20) + 64;
+
+/// A payload file that a payload would take over this size is closed before that payload.
+pub const PAYLOAD_FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
+/// A payload file is closed before a payload that is this much younger than its first.
+pub const PAYLOAD_FILE_SPAN_US_MAX: u64 = 3_600_000_000;
+
 /// Largest integer that is written as a JSON number; a larger one is a string of digits.
 pub const INTEGER_MAX: u64 = (1 << 53) - 1;
 

@@ -6,6 +6,7 @@
 mod cursor;
 mod kind;
 mod newer;
+mod payload;
 
 use alloc::borrow::Cow;
 use alloc::string::String;
@@ -15,7 +16,7 @@ use crate::limits::{
     ARGUMENTS_MAX, CENSUS_MAX, CLEAR_MAX, CREDENTIALS_MAX, FINDS_MAX, MEMBERS_MAX,
     RECORD_BYTES_MAX, RESERVATIONS_MAX,
 };
-use crate::record::Micros;
+use crate::record::{Micros, PayloadRef};
 
 use self::cursor::{RecordCursor, unescape};
 use self::newer::Newer;
@@ -93,6 +94,10 @@ pub struct RecordView<'a> {
     pub reply_commitment: Option<RecordText<'a>>,
     /// `delivered_commitment` of an outcome.
     pub delivered_commitment: Option<RecordText<'a>>,
+    /// `payload` of an intent or an outcome.
+    pub payload: Option<PayloadRef>,
+    /// `payload_missing` of an intent or an outcome.
+    pub payload_missing: Option<RecordText<'a>>,
     /// `commitments` of an intent or `grants` of a census, as they stand there.
     pairs: &'a str,
     /// What an intent or a list was decided under.
@@ -323,6 +328,8 @@ impl<'a> RecordView<'a> {
             late: false,
             reply_commitment: None,
             delivered_commitment: None,
+            payload: None,
+            payload_missing: None,
             pairs: "",
             under: None,
             change: None,
@@ -524,6 +531,7 @@ fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
         c.optional("resumes")?;
         c.optional("sign_in")?;
         c.optional("request")?;
+        payload::read(c, view)?;
     }
     Ok(())
 }
@@ -623,6 +631,7 @@ fn outcome<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<()
         c.array("finds", FINDS_MAX, |c| counted(c).map(|_| ()))?;
         view.delivered_commitment = c.optional("delivered_commitment")?;
         c.array("seen", FINDS_MAX, |c| counted(c).map(|_| ()))?;
+        payload::read(c, view)?;
     }
     Ok(())
 }

@@ -151,6 +151,50 @@ pub struct IntentRecord<'a> {
     pub sign_in: Option<&'a str>,
     /// The request for approval that denies it, or that it passes by.
     pub request: Option<&'a str>,
+    /// The captured arguments; absent if capture was off.
+    pub payload: Option<RecordedPayload<'a>>,
+}
+
+/// What a record says about a payload that was to be captured. From version 2 on.
+#[derive(Clone, Copy, Debug)]
+pub enum RecordedPayload<'a> {
+    /// `payload`: where its ciphertext is.
+    Stored(PayloadRef),
+    /// `payload_missing`: why it was not stored.
+    Missing(&'a str),
+}
+
+/// Locates a payload's ciphertext, and lets a reader without a key check it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PayloadRef {
+    /// Names the file: the index of the first record whose payload is in it.
+    pub file: u64,
+    /// The offset in that file.
+    pub at: u64,
+    /// The length.
+    pub bytes: u32,
+    /// The first 16 bytes of its BLAKE3 hash.
+    pub hash: [u8; 16],
+}
+
+impl PayloadRef {
+    /// The reference to a ciphertext at this offset of this file.
+    #[must_use]
+    pub fn new(file: u64, at: u64, ciphertext: &[u8]) -> Self {
+        let hash = blake3::hash(ciphertext);
+        Self {
+            file,
+            at,
+            bytes: u32::try_from(ciphertext.len()).unwrap_or(u32::MAX),
+            hash: hash.as_bytes().first_chunk().copied().unwrap_or_default(),
+        }
+    }
+
+    /// Whether these are the bytes that it refers to.
+    #[must_use]
+    pub fn matches(&self, ciphertext: &[u8]) -> bool {
+        *self == Self::new(self.file, self.at, ciphertext)
+    }
 }
 
 /// Which revision of which policy decided.
@@ -223,6 +267,8 @@ pub struct OutcomeRecord<'a> {
     pub credentials: &'a [(&'a str, u64)],
     /// What the policy made of the reply.
     pub inspection: ReplyInspection<'a>,
+    /// The captured reply; absent if capture was off.
+    pub payload: Option<RecordedPayload<'a>>,
 }
 
 /// What a policy's `results` and `labels` made of a reply. From version 2 on.

@@ -16,7 +16,7 @@ use crate::error::{EngineError, TakeError};
 use crate::incoming::{Incoming, Missing};
 
 /// Newest format of a directory that this program opens.
-pub const FORMAT: u32 = 13;
+pub const FORMAT: u32 = 14;
 
 /// From this format on the log stands in files of its own.
 #[cfg(feature = "rocksdb")]

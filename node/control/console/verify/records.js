@@ -18,6 +18,7 @@ intent     gs:int grant label owner? client session? server server_name method t
            reservations:counter*24? reservations_more:more? argument_keys:*64?
            argument_keys_more:more? commitments:text+text*64? commitments_more:more? clear:text+text*8?
            clear_more:more? traceparent? rpc_id? from?2 resumes?2 sign_in?2 request?2
+           payload:payload?2 payload_missing?2
 key        epoch:u32 actor former log_key
 list       gs:int grant server offered:u32 shown:u32 offered_hash shown_hash policy:policy?
 manifest   server server_name tools:u32 before? after tool?2 state?2 findings:*16?2
@@ -25,12 +26,13 @@ node       event:event
 outcome    gs:int grant status cause? bytes:int duration_us:int refunds:counter*24?
            refunds_more:more? late:true? result_commitment? credentials:text+int*16?2
            credentials_more:more?2 inspected?2 finds:text+int*16?2 delivered_commitment?2
-           seen:text+int*16?2
+           seen:text+int*16?2 payload:payload?2 payload_missing?2
 prune      actor before:int objects
 refused    gs:int grant reason count:int
 seal       chain index:int frame:int term:int log_index:int config_epoch:u32 previous? beacon?
 state      digest
 {counter}  counter window scope window_start:int amount:int
+{payload}  file:int at:int bytes:u32 hash
 {policy}   name revision:int digest
 event=lead       term:int
 event=recovered  boot epoch:u32

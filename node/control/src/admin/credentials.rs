@@ -148,14 +148,14 @@ pub(super) async fn begin_vault(plane: &Plane, admin: &Actor) -> Result<(), Admi
 
 /// Those that somebody has set: tokens of issuers have commands of their own.
 pub(super) fn all(state: &ClusterState) -> impl Iterator<Item = &Credential> {
-    state.credentials().filter(|one| !one.is_oauth())
+    state.credentials().filter(|one| !one.is_internal())
 }
 
 fn find(plane: &Plane, name: &str, of: &OwnerFilter) -> Result<api::Credential, AdminRefusal> {
     let found = plane.replica.read(|state| {
         state
             .credential(of.owner.as_deref(), name)
-            .filter(|one| !one.is_oauth())
+            .filter(|one| !one.is_internal())
             .map(shown)
     });
     found.ok_or_else(|| unknown(name.to_owned()))

@@ -209,6 +209,7 @@ impl RestoreSource<'_> {
             RowKind::Sums => ("a label's counter", sums(state)),
             RowKind::Role if self.grants == Grants::Keep => ("a role", roles(state)),
             RowKind::ChangeControl => ("the two-person setting", vec![second_person(state)]),
+            RowKind::Capture => ("the capture setting", vec![capture(state)]),
             RowKind::Credential => ("a credential", self.credentials.to_vec()),
             // With `--grants drop` no token of the lost cluster works.
             RowKind::Role
@@ -394,4 +395,11 @@ fn second_person(state: &State) -> Command {
         reason: None,
     };
     force.into()
+}
+
+fn capture(state: &State) -> Command {
+    Command::CapturePut {
+        actor: ACTOR.to_owned(),
+        setting: state.capture(),
+    }
 }

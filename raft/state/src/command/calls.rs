@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CallId, GrantId, Handle, PolicyDigest, ServerId};
+use super::{CallId, GrantId, Handle, NotCaptured, PolicyDigest, ServerId};
 
 /// A decided call, or several that stand or fall together.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -143,6 +143,9 @@ pub enum Cause {
     },
     /// The row of a `schema`, for a tool that has no usable one. Reason `no_schema`.
     NoSchema(u32),
+    /// The policy requires the arguments to be captured, and they cannot be. Rule
+    /// `/audit/required`. Only in `Command::IntentWith`.
+    NotCaptured(NotCaptured),
 }
 
 /// How an admitted call ended.

@@ -41,6 +41,8 @@ pub enum RowKind {
     Role,
     /// The two-person setting.
     ChangeControl,
+    /// The capture setting.
+    Capture,
     /// A stored credential, or the keys that encrypt them.
     Credential,
     /// A call that is open or was just settled, with its rounds, handles and tasks.
@@ -72,6 +74,7 @@ const fn kind(row: &Row) -> RowKind {
         | Row::Counted(_)
         | Row::Gs(_)
         | Row::Manifest(_)
+        | Row::PayloadFile
         | Row::Pruned
         | Row::Sweep => RowKind::LogProgress,
         Row::Server(_) => RowKind::Server,
@@ -89,6 +92,7 @@ const fn kind(row: &Row) -> RowKind {
         Row::Tools(ToolRow::Sums(_)) => RowKind::Sums,
         Row::Tools(ToolRow::Staff(_)) => RowKind::Role,
         Row::Console(ConsoleRow::Control) => RowKind::ChangeControl,
+        Row::Capture => RowKind::Capture,
         Row::Credential(_) | Row::Vault => RowKind::Credential,
         Row::Handle(..)
         | Row::Open(_)

@@ -469,6 +469,9 @@ fn every_command_is_read_as_it_was_written() {
             | Command::OutcomeInspected { .. }
             | Command::IntentSignedIn(..)
             | Command::OutcomeSent { .. }
+            | Command::IntentWith(..)
+            | Command::OutcomeWith(..)
+            | Command::CapturePut { .. }
             | Command::KeyChange { .. } => {}
         }
         let place = BatchId {

@@ -74,14 +74,15 @@ const MEMBERS: [&str; 20] = [
     "gs grant label owner client session server server_name method tool tool_definition \
      verdict policy grant_revision server_revision reservations reservations_more \
      argument_keys argument_keys_more commitments commitments_more clear clear_more \
-     traceparent rpc_id from resumes sign_in request",
+     traceparent rpc_id from resumes sign_in request payload payload_missing",
     "epoch actor former log_key",
     "gs grant server offered shown offered_hash shown_hash policy",
     "server server_name tools before after tool state findings",
     "gs grant",
     "event",
     "gs grant status cause bytes duration_us refunds refunds_more late result_commitment \
-     credentials credentials_more inspected finds delivered_commitment seen",
+     credentials credentials_more inspected finds delivered_commitment seen payload \
+     payload_missing",
     "actor before objects",
     "gs grant reason count",
     "chain index frame term log_index config_epoch previous beacon",

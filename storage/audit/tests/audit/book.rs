@@ -167,6 +167,7 @@ impl Book {
         self.gs += 1;
         let outcome = OutcomeRecord {
             inspection: Default::default(),
+            payload: None,
             gs: self.gs,
             grant: "Gr4nt0000001",
             status,
@@ -449,6 +450,7 @@ fn encode_as(
 pub(crate) fn intent(gs: u64, verdict: Decision<'_>) -> IntentRecord<'_> {
     IntentRecord {
         request: None,
+        payload: None,
         gs,
         grant: "Gr4nt0000001",
         label: "ci-bot",

@@ -36,6 +36,7 @@ pub(crate) fn committed() -> (Book, String) {
     let reply = to(REPLY, r#"{"ok":true}"#);
     let ended = OutcomeRecord {
         inspection: Default::default(),
+        payload: None,
         gs: 2,
         grant: "Gr4nt0000001",
         status: "ok",

@@ -47,7 +47,7 @@ proptest! {
             window_start: Micros(bytes), amount: gs,
         };
         let refunds = vec![refund; count];
-        let record = Record::Outcome(OutcomeRecord { inspection: Default::default(),
+        let record = Record::Outcome(OutcomeRecord { inspection: Default::default(), payload: None,
             gs, grant: &grant, status: &status, cause: cause.as_deref(), bytes,
             duration_us: gs, refunds: &refunds, late, result_commitment: None, credentials: &[],
         });

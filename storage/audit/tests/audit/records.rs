@@ -46,6 +46,7 @@ pub(crate) const RESERVATION: Reservation<'_> = Reservation {
 pub(crate) fn full_intent() -> IntentRecord<'static> {
     IntentRecord {
         request: None,
+        payload: None,
         gs: 7,
         grant: "Gr4nt0000001",
         label: "ci-bot",
@@ -80,6 +81,7 @@ pub(crate) fn full_intent() -> IntentRecord<'static> {
 }
 
 pub(crate) const OUTCOME: OutcomeRecord<'_> = OutcomeRecord {
+    payload: None,
     inspection: tollbook_audit::record::ReplyInspection {
         inspected: None,
         finds: &[],
@@ -646,6 +648,7 @@ fn longest_lists(long: &str) -> [String; 4] {
     let some = Some(long);
     let intent = Record::Intent(IntentRecord {
         request: None,
+        payload: None,
         gs: u64::MAX,
         grant: long,
         label: long,
@@ -683,6 +686,7 @@ fn longest_lists(long: &str) -> [String; 4] {
     });
     let outcome = Record::Outcome(OutcomeRecord {
         inspection: Default::default(),
+        payload: None,
         gs: u64::MAX,
         grant: long,
         status: long,

@@ -96,7 +96,7 @@ pub(super) fn seal(all: &[OpenedCredential], seal_key: &Token) -> Result<Vec<Com
 pub(super) fn names(state: &State) -> Vec<String> {
     let names = state
         .credentials()
-        .filter(|one| !one.is_oauth())
+        .filter(|one| !one.is_internal())
         .map(|one| match &one.owner {
             Some(owner) => format!("{owner}/{}", one.name),
             None => one.name.clone(),

@@ -1,0 +1,128 @@
+//! Captured payloads, and the setting that says which ones are captured.
+
+use alloc::vec::Vec;
+use core::fmt;
+
+use serde::de::Visitor;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Which payloads are captured. Each level includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CaptureLevel {
+    /// Nothing.
+    None,
+    /// The arguments of calls.
+    Arguments,
+    /// Arguments and results.
+    All,
+}
+
+impl CaptureLevel {
+    /// Its name in commands, policies and records.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Arguments => "arguments",
+            Self::All => "all",
+        }
+    }
+
+    /// The level with this name.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        let all = [Self::None, Self::Arguments, Self::All];
+        all.into_iter().find(|level| level.name() == name)
+    }
+}
+
+/// The cluster's capture setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CaptureSetting {
+    /// Applies where a policy does not say otherwise.
+    pub level: CaptureLevel,
+    /// A larger payload is not stored. At most `limits::PAYLOAD_BYTES`.
+    pub limit_bytes: u32,
+    /// How long payloads are retained.
+    pub retention_us: u64,
+}
+
+impl CaptureSetting {
+    /// What a cluster has until the setting is first changed.
+    pub const OFF: Self = Self {
+        level: CaptureLevel::None,
+        limit_bytes: 256 << 10,
+        retention_us: 90 * 86_400_000_000,
+    };
+
+    /// What a new cluster is given.
+    pub const NEW_CLUSTER: Self = Self {
+        level: CaptureLevel::Arguments,
+        ..Self::OFF
+    };
+}
+
+/// A payload that was to be captured.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Captured {
+    /// It is stored with the record.
+    Stored(Ciphertext),
+    /// The record says why it is not.
+    Missing(NotCaptured),
+}
+
+/// Why a payload is not stored. Append variants, never reorder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NotCaptured {
+    /// It is over the size limit.
+    TooLarge,
+    /// The grant has no key for the day: it was erased, or there is no room for it.
+    NoKey,
+}
+
+impl NotCaptured {
+    /// Its name in records.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::TooLarge => "too_large",
+            Self::NoKey => "no_key",
+        }
+    }
+}
+
+/// An encrypted payload, opaque to the state. It is encoded in one piece, not byte by byte.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Ciphertext(pub Vec<u8>);
+
+impl fmt::Debug for Ciphertext {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Ciphertext({} bytes)", self.0.len())
+    }
+}
+
+impl Serialize for Ciphertext {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Ciphertext {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_bytes(CiphertextVisitor)
+    }
+}
+
+struct CiphertextVisitor;
+
+impl Visitor<'_> for CiphertextVisitor {
+    type Value = Ciphertext;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("bytes")
+    }
+
+    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Ciphertext, E> {
+        Ok(Ciphertext(bytes.to_vec()))
+    }
+}

@@ -1,0 +1,180 @@
+//! The optional fields of intents and outcomes, and their mapping to and from the command variants
+//! of earlier cluster versions.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    CallId, Captured, Command, Controls, EVIDENCE, Handle, Inspected, IntentFrom, LASTING, OAUTH,
+    Outcome, PAYLOADS, SignedIn, TOOL_CONTROL, VAULT,
+};
+
+/// An optional field of [`Command::IntentWith`]. Append variants, never reorder.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum IntentField {
+    /// The sign-in whose token the calls came with.
+    SignedIn(SignedIn),
+    /// The controls of each element.
+    Controls(Vec<Controls>),
+    /// The arguments of one call. At most one for each.
+    Payload(CallId, Captured),
+}
+
+/// An optional field of [`Command::OutcomeWith`]. Append variants, never reorder.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum OutcomeField {
+    /// What caused the outcome, in a word.
+    Cause(String),
+    /// The server asked for input, and the client names this to continue the call.
+    Asks(Handle),
+    /// The name and version of each credential that was sent.
+    Credentials(Vec<(String, u64)>),
+    /// What the policy made of the result.
+    Inspected(Inspected),
+    /// The result.
+    Payload(Captured),
+}
+
+impl IntentField {
+    /// The first cluster version that knows this field.
+    #[must_use]
+    pub const fn version(&self) -> u16 {
+        match self {
+            Self::SignedIn(_) => OAUTH,
+            Self::Controls(_) => TOOL_CONTROL,
+            Self::Payload(..) => PAYLOADS,
+        }
+    }
+}
+
+impl OutcomeField {
+    /// The first cluster version that knows this field.
+    #[must_use]
+    pub const fn version(&self) -> u16 {
+        match self {
+            Self::Cause(_) | Self::Asks(_) => LASTING,
+            Self::Credentials(_) => VAULT,
+            Self::Inspected(_) => TOOL_CONTROL,
+            Self::Payload(_) => PAYLOADS,
+        }
+    }
+}
+
+/// An intent as it is applied, whichever variant carried it.
+#[derive(Debug)]
+pub(crate) struct IntentParts {
+    pub(crate) asked: IntentFrom,
+    pub(crate) under: Option<SignedIn>,
+    pub(crate) controls: Vec<Controls>,
+    pub(crate) payloads: Vec<(CallId, Captured)>,
+}
+
+impl IntentParts {
+    pub(crate) fn new(asked: IntentFrom, fields: impl IntoIterator<Item = IntentField>) -> Self {
+        let mut parts = Self {
+            asked,
+            under: None,
+            controls: Vec::new(),
+            payloads: Vec::new(),
+        };
+        for field in fields {
+            match field {
+                IntentField::SignedIn(under) => parts.under = Some(under),
+                IntentField::Controls(controls) => parts.controls = controls,
+                IntentField::Payload(call, captured) => parts.payloads.push((call, captured)),
+            }
+        }
+        parts
+    }
+}
+
+/// An outcome's fields as they are applied, whichever variant carried them.
+#[derive(Debug, Default)]
+pub(crate) struct OutcomeParts {
+    pub(crate) cause: Option<String>,
+    pub(crate) asks: Option<Handle>,
+    pub(crate) credentials: Vec<(String, u64)>,
+    pub(crate) inspected: Option<Inspected>,
+    pub(crate) payload: Option<Captured>,
+}
+
+impl OutcomeParts {
+    pub(crate) fn new(fields: impl IntoIterator<Item = OutcomeField>) -> Self {
+        let mut parts = Self::default();
+        for field in fields {
+            match field {
+                OutcomeField::Cause(cause) => parts.cause = Some(cause),
+                OutcomeField::Asks(asks) => parts.asks = Some(asks),
+                OutcomeField::Credentials(credentials) => parts.credentials = credentials,
+                OutcomeField::Inspected(inspected) => parts.inspected = Some(inspected),
+                OutcomeField::Payload(captured) => parts.payload = Some(captured),
+            }
+        }
+        parts
+    }
+}
+
+impl Command {
+    /// The command for an intent in a cluster of this version. A field that the cluster does not
+    /// know is never dropped: the cluster rejects the command.
+    #[must_use]
+    pub fn intent(version: u16, asked: IntentFrom, fields: Vec<IntentField>) -> Self {
+        if version >= PAYLOADS || fields.iter().any(|field| field.version() >= PAYLOADS) {
+            return Self::IntentWith(asked, fields);
+        }
+        let IntentParts {
+            asked,
+            under,
+            controls,
+            ..
+        } = IntentParts::new(asked, fields);
+        match under {
+            _ if !controls.is_empty() => Self::IntentControlled(asked, under, controls),
+            Some(under) => Self::IntentSignedIn(asked, under),
+            None if version >= LASTING => Self::IntentFrom(asked),
+            None if version >= EVIDENCE && !asked.clear.is_empty() => Self::IntentClear {
+                intent: asked.intent,
+                clear: asked.clear,
+            },
+            None => Self::Intent(asked.intent),
+        }
+    }
+
+    /// The command for an outcome in a cluster of this version. A cause and a request for input are
+    /// dropped where the cluster cannot record them.
+    #[must_use]
+    pub fn outcome(version: u16, outcome: Outcome, fields: Vec<OutcomeField>) -> Self {
+        if version >= PAYLOADS || fields.iter().any(|field| field.version() >= PAYLOADS) {
+            return Self::OutcomeWith(outcome, fields);
+        }
+        let OutcomeParts {
+            cause,
+            asks,
+            credentials,
+            inspected,
+            ..
+        } = OutcomeParts::new(fields);
+        match (inspected, asks, cause) {
+            (Some(inspected), asks, cause) => Self::OutcomeInspected {
+                outcome,
+                cause,
+                asks,
+                credentials,
+                inspected,
+            },
+            (None, asks, cause) if !credentials.is_empty() => Self::OutcomeSent {
+                outcome,
+                cause,
+                asks,
+                credentials,
+            },
+            (None, Some(asks), _) if version >= LASTING => Self::OutcomeAsks { outcome, asks },
+            (None, None, Some(cause)) if version >= LASTING => {
+                Self::OutcomeCause { outcome, cause }
+            }
+            (None, ..) => Self::Outcome(outcome),
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The capture setting, and the placement of encrypted payloads in their files.
+
+use alloc::format;
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+
+use crate::State;
+use crate::audit_log::Entry;
+use crate::command::{CaptureSetting, Captured, Micros};
+use crate::effects::{CommandResult, PayloadWrite, Rejection};
+use crate::genesis::too_large;
+use crate::limits;
+use crate::rows::Row;
+use tollbook_audit::limits::{PAYLOAD_BYTES_MAX, PAYLOAD_FILE_BYTES_MAX, PAYLOAD_FILE_SPAN_US_MAX};
+use tollbook_audit::record::{PayloadRef, RecordedPayload};
+
+const SECRET_PREFIX: &str = "payload:";
+
+/// The payload file that is being filled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PayloadFile {
+    /// The index of the first record whose payload is in it.
+    pub file: u64,
+    /// Its length.
+    pub bytes: u64,
+    /// The time of its first payload.
+    #[serde(with = "crate::times::micros")]
+    pub began: Micros,
+}
+
+/// The name of the internal credential that holds this generation of the payload secret.
+#[must_use]
+pub fn payload_secret(generation: u32) -> String {
+    format!("{SECRET_PREFIX}{generation}")
+}
+
+/// The generation of the payload secret that a credential of this name holds.
+pub(crate) fn generation_of(name: &str) -> Option<u32> {
+    name.strip_prefix(SECRET_PREFIX)?.parse().ok()
+}
+
+impl State {
+    /// Which payloads are captured by default, and for how long.
+    #[must_use]
+    pub fn capture(&self) -> CaptureSetting {
+        self.capture.unwrap_or(CaptureSetting::OFF)
+    }
+
+    /// The payload file that is being filled; none before the first payload.
+    #[must_use]
+    pub const fn payload_file(&self) -> Option<PayloadFile> {
+        self.payload_file
+    }
+
+    /// The newest generation of the payload secret; none before the first.
+    #[must_use]
+    pub fn payload_generation(&self) -> Option<u32> {
+        self.credentials.payload_generation()
+    }
+
+    pub(crate) fn capture_put(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        setting: CaptureSetting,
+    ) -> CommandResult {
+        let limit = usize::try_from(setting.limit_bytes).unwrap_or(usize::MAX);
+        let checked = too_large("actor", actor.len(), limits::NAME_BYTES)
+            .and_then(|()| too_large("payload limit", limit, limits::PAYLOAD_BYTES));
+        if let Err(rejection) = checked {
+            return CommandResult::Rejected(rejection);
+        }
+        let changed = self.capture() != setting;
+        if changed {
+            self.capture = Some(setting);
+            entry.touch(Row::Capture);
+            self.admin_record(entry, actor, "capture_set", "capture", setting.level.name());
+        }
+        CommandResult::Put {
+            revision: 0,
+            changed,
+        }
+    }
+
+    /// Gives a payload its place in a file. The entry's next record must be the one that refers to
+    /// it.
+    pub(crate) fn place_payload(
+        &mut self,
+        entry: &mut Entry,
+        captured: &Captured,
+    ) -> RecordedPayload<'static> {
+        let ciphertext = match captured {
+            Captured::Stored(ciphertext) => &ciphertext.0,
+            Captured::Missing(why) => return RecordedPayload::Missing(why.name()),
+        };
+        let length = u64::try_from(ciphertext.len()).expect("a length fits 64 bits");
+        let current = self.payload_file.filter(|current| {
+            current.bytes.saturating_add(length) <= PAYLOAD_FILE_BYTES_MAX
+                && entry.t.0.saturating_sub(current.began.0) < PAYLOAD_FILE_SPAN_US_MAX
+        });
+        let current = current.unwrap_or_else(|| PayloadFile {
+            file: self.next_index(entry),
+            bytes: 0,
+            began: entry.t,
+        });
+        let (file, at) = (current.file, current.bytes);
+        self.payload_file = Some(PayloadFile {
+            bytes: at.saturating_add(length),
+            ..current
+        });
+        match entry.payloads.last_mut() {
+            Some(write) if write.file == file => write.bytes.extend_from_slice(ciphertext),
+            Some(_) | None => {
+                let bytes = ciphertext.clone();
+                entry.payloads.push(PayloadWrite { file, at, bytes });
+                entry.touch(Row::PayloadFile);
+            }
+        }
+        RecordedPayload::Stored(PayloadRef::new(file, at, ciphertext))
+    }
+}
+
+/// Rejects a ciphertext that no reader would accept.
+pub(crate) fn check_payload(captured: &Captured) -> Result<(), Rejection> {
+    match captured {
+        Captured::Stored(ciphertext) => too_large("payload", ciphertext.0.len(), PAYLOAD_BYTES_MAX),
+        Captured::Missing(_) => Ok(()),
+    }
+}
