@@ -27,6 +27,7 @@ pub mod layout;
 pub mod limits;
 pub mod note;
 pub mod order;
+pub mod payload;
 pub mod proof;
 pub mod read;
 pub mod record;

@@ -15,6 +15,7 @@ use crate::frame::FrameHeader;
 use crate::hex;
 use crate::limits::OPEN_NAMED_MAX;
 use crate::note::Checkpoint;
+use crate::payload::PayloadReport;
 use crate::read::RecordKind;
 use crate::record::Micros;
 use crate::trust::Trust;
@@ -239,6 +240,10 @@ pub struct Report {
     pub newer_members: u64,
     /// Records of kinds that it does not know, and passed over.
     pub newer_records: u64,
+    /// Checked records that refer to a payload.
+    pub payload_references: u64,
+    /// The state of those payloads, if they were checked. It never changes the verdict.
+    pub payloads: Option<PayloadReport>,
 }
 
 impl Report {
@@ -283,6 +288,8 @@ impl Report {
             uncounted_size: 0,
             newer_members: 0,
             newer_records: 0,
+            payload_references: 0,
+            payloads: None,
         }
     }
 
@@ -501,6 +508,9 @@ impl Report {
         json.integer("newer_members", self.newer_members);
         json.integer("newer_records", self.newer_records);
         json.integer("clock_records", self.clock_records);
+        if let Some(payloads) = &self.payloads {
+            json.raw("payloads", &payloads.to_json());
+        }
         json.integer("open_count", self.open_count);
         let open = self.open.iter().map(|(call, index)| {
             let mut item = ReportJson::default();
@@ -526,6 +536,9 @@ impl fmt::Display for Report {
         for (call, index) in &self.open {
             writeln!(f, "  open: call {call}, record {index}")?;
         }
+        for damage in self.payloads.iter().flat_map(|payloads| &payloads.damage) {
+            writeln!(f, "  damaged payloads: {damage}")?;
+        }
         if let Some(origin) = &self.origin {
             writeln!(f, "  origin: {}", shown(origin))?;
         }
@@ -543,6 +556,9 @@ impl fmt::Display for Report {
             .collect();
         if !kinds.is_empty() {
             writeln!(f, "  kinds: {}", kinds.join(", "))?;
+        }
+        if let Some(payloads) = &self.payloads {
+            writeln!(f, "  payloads: {}", payloads.summary())?;
         }
         if let Covered::To { size, root } = self.covered {
             let records = counted(size, "record");

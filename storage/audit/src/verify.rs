@@ -420,6 +420,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
                 let checked = self.view(header, record.bytes, view);
                 checked.map_err(|check| self.at_record(index, check))?;
                 self.report.kinds.add(view.kind);
+                self.report.payload_references += u64::from(view.payload.is_some());
                 self.report.newer_members += u64::from(view.newer);
                 self.report.newer_records += u64::from(view.kind == RecordKind::Newer);
                 self.last_is_seal = view.kind == RecordKind::Seal;

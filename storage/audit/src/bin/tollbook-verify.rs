@@ -15,6 +15,7 @@ use tollbook_audit::dir::{
     self, CheckError, CheckedProof, ProveError, VerifyOptions, shown_on_terminal,
 };
 use tollbook_audit::evidence::{self, EvidenceQuery, Format};
+use tollbook_audit::payload::verify_with_payloads;
 use tollbook_audit::report::Strictness;
 use tollbook_audit::verify::Depth;
 
@@ -189,7 +190,7 @@ fn answer(asked: Task) -> ExitCode {
             strictness,
             json,
         } => {
-            let report = dir::verify(&dir, &options);
+            let report = verify_with_payloads(&dir, &options);
             let text = if json {
                 report.to_json() + "\n"
             } else {

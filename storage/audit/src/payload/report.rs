@@ -1,0 +1,154 @@
+//! The result of checking a log's payloads. It is reported beside the verification result and
+//! never changes that result.
+
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+use core::fmt;
+
+use super::PayloadFault;
+use crate::layout::{PAYLOADS, payload_name};
+use crate::record::PayloadRef;
+use crate::report::ReportJson;
+
+/// Entries of [`PayloadReport::damage`]. Further damaged payloads are only counted.
+const DAMAGE_NAMED_MAX: usize = 256;
+
+/// The state of the payloads that a range of records refers to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PayloadReport {
+    /// Payloads that match their records.
+    pub intact: u64,
+    /// Payloads that were deleted at the end of their retention period.
+    pub expired: u64,
+    /// Payloads that are missing, cut, changed or unreadable.
+    pub damaged: u64,
+    /// Payloads that were not checked, because the log directory has no payload folder.
+    pub not_included: u64,
+    /// The damaged payloads, by file and cause.
+    pub damage: Vec<DamagedPayloads>,
+    /// The record at which the check stopped, because the audit log could not be read.
+    pub stopped_at: Option<u64>,
+}
+
+/// Payloads of one file that are damaged in the same way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DamagedPayloads {
+    /// The file's number.
+    pub file: u64,
+    /// What is wrong.
+    pub fault: PayloadFault,
+    /// Index of the first record whose payload is affected.
+    pub first_record: u64,
+    /// Index of the last one.
+    pub last_record: u64,
+    /// How many payloads are affected.
+    pub count: u64,
+}
+
+impl DamagedPayloads {
+    /// The file's path in the log directory.
+    #[must_use]
+    pub fn path(&self) -> String {
+        format!("{PAYLOADS}/{}", payload_name(self.file))
+    }
+}
+
+impl fmt::Display for DamagedPayloads {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (first, last) = (self.first_record, self.last_record);
+        write!(f, "{}: ", self.path())?;
+        match self.count {
+            1 => write!(f, "record {first}")?,
+            count => write!(f, "{count} records from {first} to {last}")?,
+        }
+        write!(f, ": {}", self.fault)
+    }
+}
+
+impl PayloadReport {
+    /// Counts the payload of the record at `index`. Records must be added in order.
+    pub fn add(&mut self, index: u64, payload: &PayloadRef, fault: Option<PayloadFault>) {
+        let Some(fault) = fault else {
+            self.intact += 1;
+            return;
+        };
+        if !fault.is_damage() {
+            self.expired += 1;
+            return;
+        }
+        self.damaged += 1;
+        let newest_first = self.damage.iter_mut().rev();
+        let mut of_file = newest_first.take_while(|damage| damage.file == payload.file);
+        if let Some(damage) = of_file.find(|damage| damage.fault == fault) {
+            damage.last_record = index;
+            damage.count += 1;
+        } else if self.damage.len() < DAMAGE_NAMED_MAX {
+            self.damage.push(DamagedPayloads {
+                file: payload.file,
+                fault,
+                first_record: index,
+                last_record: index,
+                count: 1,
+            });
+        }
+    }
+
+    /// Whether no record refers to a payload.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The counts, in one line.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        if self.not_included > 0 {
+            return format!(
+                "{} not checked, because the folder `{PAYLOADS}` is missing; that is normal for \
+                 a copy of the log",
+                self.not_included
+            );
+        }
+        let mut line = format!("{} intact", self.intact);
+        if self.expired > 0 {
+            line += &format!(", {} expired", self.expired);
+        }
+        if self.damaged > 0 {
+            line += &format!(
+                ", {} damaged; this does not affect the audit log itself",
+                self.damaged
+            );
+        }
+        if let Some(index) = self.stopped_at {
+            line += &format!("; not checked from record {index} on, which cannot be read");
+        }
+        line
+    }
+
+    /// One JSON object.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let mut json = ReportJson::default();
+        json.integer("intact", self.intact);
+        json.integer("expired", self.expired);
+        json.integer("damaged", self.damaged);
+        json.integer("not_included", self.not_included);
+        let damage = self.damage.iter().map(|damage| {
+            let mut item = ReportJson::default();
+            item.text("file", &damage.path());
+            item.text("cause", damage.fault.name());
+            item.integer("first_record", damage.first_record);
+            item.integer("last_record", damage.last_record);
+            item.integer("count", damage.count);
+            item.text("message", &damage.fault.to_string());
+            item.finish()
+        });
+        let damage: Vec<String> = damage.collect();
+        json.raw("damage", &format!("[{}]", damage.join(",")));
+        if let Some(index) = self.stopped_at {
+            json.integer("stopped_at", index);
+        }
+        json.finish()
+    }
+}
