@@ -31,6 +31,7 @@ use crate::log_store::LogStore;
 use crate::members::{MemberStatus, Members};
 use crate::network::Network;
 use crate::options::ClusterOptions;
+use crate::payloads::{PayloadRepair, Payloads};
 use crate::peers::{Peers, ThisNode};
 use crate::persist_requests::WantedCheckpoints;
 use crate::persister::{self, Keeper};
@@ -60,6 +61,7 @@ pub struct Cluster {
     reach: watch::Receiver<Reach>,
     counters: Arc<StatCounters>,
     old: OldSegments,
+    payloads: Payloads,
     thread: Handle,
     stop: CancellationToken,
     ended: watch::Receiver<bool>,
@@ -201,6 +203,12 @@ impl Cluster {
         self.old.clone()
     }
 
+    /// This node's payload files.
+    #[must_use]
+    pub const fn payloads(&self) -> &Payloads {
+        &self.payloads
+    }
+
     /// The thread that consensus runs on. What commits much costs least there, since nobody is
     /// woken on another one. It must not block, and ends with the node.
     #[must_use]
@@ -317,6 +325,7 @@ struct ClusterShared<E> {
 /// What the parts tell the outside.
 struct Feeds<E> {
     backfill: Arc<Backfill<E>>,
+    payloads: Payloads,
     progress: watch::Receiver<Progress>,
     changes: watch::Receiver<u64>,
     sealed: watch::Receiver<Option<Sealed>>,
@@ -361,7 +370,8 @@ async fn launch<E: Engine>(
     ));
     let stop = CancellationToken::new();
     tasks.spawn(clocks::watch(raft.clone(), peers.clone(), stop.clone()));
-    start_filling(&feeds.backfill, &stop, &shared.fatal, workers)?;
+    let repair = PayloadRepair::new(&shared.engine, &state, &feeds.payloads);
+    start_filling(&feeds.backfill, repair, &stop, &shared.fatal, workers)?;
     let (queue, queued) = CommandQueue::new(Arc::clone(&shared.counters));
     let proposer = Proposer {
         way: LeaderRoute {
@@ -383,21 +393,20 @@ async fn launch<E: Engine>(
         reach: feeds.backfill.reach(),
         counters: shared.counters,
         old: OldSegments::new(&shared.engine, &shared.fatal),
+        payloads: feeds.payloads,
         thread: Handle::current(),
         stop: stop.clone(),
         ended,
     };
-    Ok((
-        cluster,
-        RunningNode {
-            raft,
-            tasks,
-            proposer,
-            transport,
-            stop,
-            fatal: shared.fatal,
-        },
-    ))
+    let node = RunningNode {
+        raft,
+        tasks,
+        proposer,
+        transport,
+        stop,
+        fatal: shared.fatal,
+    };
+    Ok((cluster, node))
 }
 
 fn this_node(options: &ClusterOptions) -> ThisNode {
@@ -466,6 +475,7 @@ async fn start_parts<E: Engine>(
     workers.run("raft-keep", &fatal, keeper.run())?;
 
     let tasks = workers.tasks();
+    let snapshots = machine.installed_snapshots();
     let (raft, backfill) = start_raft(options, peers, shared, tasks, log, machine).await?;
     let check = recovery::Replayed {
         engine: Arc::clone(engine),
@@ -482,17 +492,15 @@ async fn start_parts<E: Engine>(
             .tasks()
             .spawn(check.when_recovered(raft.clone(), members, fatal));
     }
-    Ok((
-        raft,
-        state,
-        Feeds {
-            backfill,
-            progress,
-            changes,
-            sealed,
-            flushed,
-        },
-    ))
+    let feeds = Feeds {
+        payloads: Payloads::new(engine, backfill.peers(), snapshots),
+        backfill,
+        progress,
+        changes,
+        sealed,
+        flushed,
+    };
+    Ok((raft, state, feeds))
 }
 
 /// The log, and the thread that syncs it where a sync takes long.
@@ -586,16 +594,21 @@ async fn start_raft<E: Engine>(
     Ok((raft, backfill))
 }
 
-/// Fetches what this node's book lacks. A contradiction ends the node.
+/// Fetches the segments and payloads that this node lacks. A contradiction ends the node.
 fn start_filling<E: Engine>(
     backfill: &Arc<Backfill<E>>,
+    repair: PayloadRepair,
     stop: &CancellationToken,
     fatal: &Fatal,
     workers: &mut Workers,
 ) -> Result<(), StartError> {
     let (backfill, stop, failed) = (Arc::clone(backfill), stop.clone(), fatal.clone());
     let fill = async move {
-        if let Err(error) = backfill.run(stop).await {
+        let ended = tokio::select! {
+            ended = backfill.run(stop) => ended,
+            error = repair.run(backfill.reach()) => Err(error),
+        };
+        if let Err(error) = ended {
             drop(failed.fail(error));
         }
     };

@@ -23,6 +23,7 @@ mod log_store;
 mod members;
 mod network;
 mod options;
+mod payloads;
 mod peer_bytes;
 mod peers;
 mod persist_requests;
@@ -63,6 +64,7 @@ pub use self::members::{Member, MemberStatus, Members};
 pub use self::options::{
     AskHook, ClusterOptions, ConnectHook, FrameHook, MaxSigned, Replay, Timing, WallClock,
 };
+pub use self::payloads::{PayloadStatus, Payloads};
 pub use self::peer_bytes::PeerBytes;
 pub use self::peers::LastContact;
 pub use self::pruned_segments::OldSegments;
@@ -128,7 +130,7 @@ pub mod limits {
     pub const FLUSH_STATE_BYTES: u64 = 32 << 20;
     /// Entries after which the state is flushed.
     pub const FLUSH_STATE_ENTRIES: u64 = 100_000;
-    /// Bytes of frames after which the segments are synced.
+    /// Bytes of frames and payloads after which their files are synced.
     pub const SYNC_SEGMENTS_BYTES: u64 = 4 << 20;
     /// Entries before the flushed one that the log keeps.
     pub const LOG_KEEP_ENTRIES: u64 = 1024;

@@ -4,6 +4,7 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
@@ -26,6 +27,7 @@ use crate::fatal::{Fatal, FatalFailure};
 use crate::limits::SYNC_SEGMENTS_BYTES;
 use crate::log_retention::RetainedEntries;
 use crate::options::{FrameHook, Replay};
+use crate::payloads::SnapshotCount;
 use crate::persist_requests::{PendingSeal, WantedCheckpoints};
 use crate::snapshot::{Image, Snapshot, SnapshotBuilder, StagedSnapshot, StateCopy, is_at};
 use crate::state::{Progress, SharedState};
@@ -65,6 +67,7 @@ pub(crate) struct StateMachine<E> {
     version: u16,
     /// Openraft asked for a snapshot, here or in an installed one.
     snapshot: bool,
+    installed: SnapshotCount,
     outlets: Outlets,
     unflushed: Unflushed,
 }
@@ -103,6 +106,7 @@ impl<E: Engine> StateMachine<E> {
             mark,
             version,
             snapshot: false,
+            installed: SnapshotCount::default(),
             outlets,
             unflushed,
         })
@@ -110,6 +114,10 @@ impl<E: Engine> StateMachine<E> {
 
     pub(crate) fn state(&self) -> SharedState {
         Arc::clone(&self.state)
+    }
+
+    pub(crate) fn installed_snapshots(&self) -> SnapshotCount {
+        Arc::clone(&self.installed)
     }
 
     fn apply_entry(&mut self, entry: &LogEntry) -> io::Result<()> {
@@ -121,8 +129,10 @@ impl<E: Engine> StateMachine<E> {
         if let Some(Rejection::Undecodable(CodecError::UnknownVersion { .. })) = effects.rejected {
             return Err(self.failed(FatalFailure::Newer { index }));
         }
+        // Payloads before their records, so that a reader of a record finds its payload.
+        let payload_bytes = self.write_payloads(&effects)?;
         // The book before the database: a state must never be durable ahead of its frames.
-        let frame_bytes = self.write_frames(&effects.frames)?;
+        let frame_bytes = payload_bytes + self.write_frames(&effects.frames)?;
         // A crash here leaves frames ahead of the state; the replay finds them equal.
         let mark = codec::encode_mark(self.advance(entry));
         self.engine
@@ -175,6 +185,17 @@ impl<E: Engine> StateMachine<E> {
             .map_err(|error| self.failed(error))?;
         self.version = version;
         Ok(())
+    }
+
+    fn write_payloads(&self, effects: &Effects) -> io::Result<u64> {
+        let (store, mut bytes) = (self.engine.payloads(), 0);
+        for write in &effects.payloads {
+            let written = store.write(write.file, write.at, &write.bytes);
+            written.map_err(|error| self.failed(error))?;
+            // A crash here, or before the next sync, may lose them; the replay writes them again.
+            bytes += write.bytes.len() as u64;
+        }
+        Ok(bytes)
     }
 
     fn write_frames(&self, frames: &[Frame]) -> io::Result<u64> {
@@ -376,6 +397,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         backfill::settle_head(&*self.engine, state.head()).map_err(|error| self.failed(error))?;
         let old = {
             let mut shared = self.state.write();
+            self.installed.fetch_add(1, Ordering::Relaxed);
             std::mem::replace(&mut *shared, state)
         };
         // Millions of rows take their time to go, too.

@@ -26,6 +26,10 @@ pub enum Bug {
     SignUnsynced,
     /// A batch has its effects each time that it commits.
     SkipDedup,
+    /// The payloads of records that came with a snapshot are not fetched.
+    SkipPayloadRepair,
+    /// No sync covers the payload files.
+    SkipPayloadSync,
     /// A write counts as durable without a sync.
     SkipSync,
     /// A call may have a second outcome.
@@ -34,7 +38,7 @@ pub enum Bug {
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::ClockBack,
         Self::DropRevocation,
         Self::DropRevisionCheck,
@@ -46,6 +50,8 @@ impl Bug {
         Self::ReplyBeforeDurable,
         Self::SignUnsynced,
         Self::SkipDedup,
+        Self::SkipPayloadRepair,
+        Self::SkipPayloadSync,
         Self::SkipSync,
         Self::TwoOutcomes,
     ];

@@ -5,7 +5,8 @@
 //! it back to the last [`Engine::flush`], in whole entries, and it is then rebuilt. The audit log
 //! *segments* are also derived from the log, and [`Engine::append_frame`] either writes or compares
 //! a frame. Segments that precede a snapshot come from peers and are verified by
-//! [`Engine::take_in`].
+//! [`Engine::take_in`]. The *payload files* are derived from the log too, and are synced with the
+//! segments.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 
 use crate::error::{EngineError, TakeError};
 use crate::incoming::{Incoming, Missing};
+use crate::payloads::PayloadStore;
 
 /// Newest format of a directory that this program opens.
 pub const FORMAT: u32 = 14;
@@ -246,8 +248,11 @@ pub trait Engine: Send + Sync + 'static {
     /// closes and syncs the one before.
     fn append_frame(&self, frame: SegmentFrame<'_>) -> Result<Wrote, EngineError>;
 
-    /// Makes durable all frames that were appended before the call.
+    /// Makes durable all frames and payloads that were written before the call.
     fn sync_segments(&self) -> Result<(), EngineError>;
+
+    /// The payload files. [`Engine::flush`] and [`Engine::sync_segments`] sync them.
+    fn payloads(&self) -> &dyn PayloadStore;
 
     /// The last whole frame of the book, torn tails left out.
     fn segment_tail(&self) -> Option<SegmentTail>;

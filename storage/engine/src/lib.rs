@@ -13,6 +13,7 @@ mod incoming;
 mod log_files;
 mod memory;
 mod parts;
+mod payloads;
 #[cfg(feature = "rocksdb")]
 mod rocks;
 mod scan;
@@ -27,6 +28,7 @@ pub use self::engine::{
 pub use self::error::{EngineError, TakeError};
 pub use self::incoming::{ChainPlace, FrameMisfit, Incoming, Missing, Unfit};
 pub use self::memory::{Crash, Disk, Memory};
+pub use self::payloads::{PayloadNote, PayloadStamps, PayloadStore};
 #[cfg(feature = "rocksdb")]
 pub use self::rocks::{Paths, Rocks};
 

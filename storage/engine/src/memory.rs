@@ -5,6 +5,7 @@
 //! It is deterministic: no threads, no clock, and no randomness except the seed.
 
 mod files;
+mod payloads;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,9 +23,11 @@ use crate::engine::{
 use crate::error::{EngineError, TakeError};
 use crate::incoming::{Incoming, IncomingPart, Missing};
 use crate::parts::PartWriters;
+use crate::payloads::PayloadStore;
 use crate::segments::Segments;
 
 use self::files::DiskFiles;
+use self::payloads::{DiskPayloads, MemoryPayloads};
 
 /// How a machine stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +84,7 @@ struct Platter {
     files: BTreeMap<u64, File>,
     /// What stands beside the segments.
     asides: BTreeMap<Aside, File>,
+    payloads: MemoryPayloads,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -256,6 +260,7 @@ impl Platter {
                 file.lose(picks);
             }
         }
+        self.payloads.crash(picks.as_mut());
         self.boot += 1;
         self.dead = false;
         self.fail_at = None;
@@ -465,6 +470,7 @@ pub struct Memory {
     segments: Mutex<Segments<DiskFiles>>,
     parts: Mutex<PartWriters<DiskFiles>>,
     staged: Mutex<StagedRows>,
+    payloads: DiskPayloads,
 }
 
 /// A whole state that waits to take the place of the one on the disk.
@@ -494,6 +500,7 @@ impl Memory {
             segments: Mutex::new(Segments::open(files())?),
             parts: Mutex::new(PartWriters::new(files())),
             staged: Mutex::default(),
+            payloads: DiskPayloads::new(disk, boot),
         })
     }
 
@@ -678,6 +685,7 @@ impl Engine for Memory {
     }
 
     fn flush(&self) -> Result<Option<u64>, EngineError> {
+        self.payloads.sync()?;
         self.book().sync()?;
         let mut platter = self.step(DiskStep::Write)?;
         // One table file of each family, log included, becomes durable at once.
@@ -692,8 +700,12 @@ impl Engine for Memory {
     }
 
     fn sync_segments(&self) -> Result<(), EngineError> {
-        drop(self.read()?);
+        self.payloads.sync()?;
         self.book().sync()
+    }
+
+    fn payloads(&self) -> &dyn PayloadStore {
+        &self.payloads
     }
 
     fn segment_tail(&self) -> Option<SegmentTail> {

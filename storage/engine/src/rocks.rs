@@ -28,6 +28,8 @@ use rocksdb::{
     IteratorMode, WriteBatch,
 };
 
+use tollbook_audit::layout::PAYLOADS;
+
 use crate::directory::{Directory, DirectoryParts};
 use crate::engine::{
     Applied, Engine, HeadPlace, HeldSegment, MetaKey, SegmentFrame, SegmentTail, StateView,
@@ -40,6 +42,7 @@ use crate::limits::{
 };
 use crate::log_files::LogFiles;
 use crate::parts::PartWriters;
+use crate::payloads::{PayloadFolder, PayloadStore};
 use crate::segments::Segments;
 use crate::wal::{self, Writes};
 
@@ -72,7 +75,7 @@ const MARKS: &[u8] = b"marks\n";
 pub struct Paths {
     /// The database: log and state.
     pub database: PathBuf,
-    /// The book's segments.
+    /// The audit log's segments. The payload folder is beside this one.
     pub segments: PathBuf,
 }
 
@@ -93,6 +96,7 @@ pub struct Rocks {
     segments: Mutex<Segments<Directory>>,
     /// Taken before `segments` where both are.
     parts: Mutex<PartWriters<DirectoryParts>>,
+    payloads: PayloadFolder,
     /// Released by the operating system, however this process ends.
     _in_use: File,
 }
@@ -154,6 +158,7 @@ impl Rocks {
             parts: Mutex::new(PartWriters::new(DirectoryParts::new(
                 paths.segments.clone(),
             ))),
+            payloads: PayloadFolder::new(paths.segments.with_file_name(PAYLOADS)),
             _in_use: in_use,
         };
         rocks.remove_staged()?;
@@ -228,6 +233,7 @@ impl Rocks {
         let families = FAMILIES.map(|name| self.family(name));
         let families: Vec<_> = families.iter().collect();
         let mut gate = self.gate.lock();
+        self.payloads.sync()?;
         self.book().sync()?;
         // A node may apply what its peers have committed before its own log is synced.
         self.sync()?;
@@ -303,10 +309,10 @@ impl Drop for Rocks {
     /// `RocksDB` writes its tables as it closes: the segments go first, as in every flush. Nothing
     /// depends on it: an orderly stop has flushed, and after any other the log is replayed.
     fn drop(&mut self) {
-        if let Err(error) = self.book().sync() {
+        if let Err(error) = self.book().sync().and_then(|()| self.payloads.sync()) {
             tracing::error!(
                 %error,
-                "cannot sync the newest audit log segment while closing the database"
+                "cannot sync the audit log or its payloads while closing the database"
             );
         }
     }
@@ -446,6 +452,7 @@ impl Engine for Rocks {
 
     /// Without the lock while the disk works: frames are appended meanwhile.
     fn sync_segments(&self) -> Result<(), EngineError> {
+        self.payloads.sync()?;
         let mut book = self.book();
         let Some((segment, end)) = book.unsynced() else {
             return Ok(());
@@ -457,6 +464,10 @@ impl Engine for Rocks {
         result.map_err(|source| book.files().sync_failed(segment, source))?;
         book.synced(segment, end);
         Ok(())
+    }
+
+    fn payloads(&self) -> &dyn PayloadStore {
+        &self.payloads
     }
 
     fn segment_tail(&self) -> Option<SegmentTail> {

@@ -7,11 +7,14 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tollbook_storage::{Engine, EngineError, Extent};
 
 use super::limits::{LIST_ENTRIES_LIMIT, READ_BYTES_LIMIT};
+use crate::payloads::expired_before;
 
 const VERSION: u8 = 1;
 
 const LIST: u8 = 1;
 const READ: u8 = 2;
+const PAYLOADS: u8 = 3;
+const EXPIRED: u8 = 4;
 const REFUSED: u8 = 0;
 
 /// A question about segments.
@@ -25,6 +28,11 @@ pub(crate) enum SegmentsRequest {
         offset: u64,
         length: u32,
     },
+    /// Bytes of a payload file. From cluster version 14 on.
+    Payloads { file: u64, offset: u64, length: u32 },
+    /// The index of the first record whose payload the peer retains, as 8 bytes. From cluster
+    /// version 14 on.
+    Expired,
 }
 
 /// A whole segment of a peer, as it says.
@@ -64,6 +72,17 @@ impl SegmentsRequest {
                 out.put_u64(offset);
                 out.put_u32(length);
             }
+            Self::Payloads {
+                file,
+                offset,
+                length,
+            } => {
+                out.put_u8(PAYLOADS);
+                out.put_u64(file);
+                out.put_u64(offset);
+                out.put_u32(length);
+            }
+            Self::Expired => out.put_u8(EXPIRED),
         }
         out.freeze()
     }
@@ -78,6 +97,12 @@ impl SegmentsRequest {
                 offset: bytes.try_get_u64().ok()?,
                 length: bytes.try_get_u32().ok()?,
             },
+            PAYLOADS => Self::Payloads {
+                file: bytes.try_get_u64().ok()?,
+                offset: bytes.try_get_u64().ok()?,
+                length: bytes.try_get_u32().ok()?,
+            },
+            EXPIRED => Self::Expired,
             _ => return None,
         };
         bytes.is_empty().then_some(request)
@@ -153,9 +178,30 @@ pub fn answer<E: Engine>(engine: &E, message: &[u8]) -> Bytes {
             );
             SegmentsAnswer::Refused
         }),
+        Some(SegmentsRequest::Payloads {
+            file,
+            offset,
+            length,
+        }) => {
+            let length = usize::try_from(length.min(READ_BYTES_LIMIT)).unwrap_or(0);
+            of_payloads(engine.payloads().read(file, offset, length))
+        }
+        Some(SegmentsRequest::Expired) => {
+            of_payloads(expired_before(engine).map(|index| index.to_be_bytes().into()))
+        }
         None => SegmentsAnswer::Refused,
     };
     answer.encode()
+}
+
+fn of_payloads(read: Result<Vec<u8>, EngineError>) -> SegmentsAnswer {
+    match read {
+        Ok(bytes) => SegmentsAnswer::Bytes(bytes.into()),
+        Err(error) => {
+            tracing::error!(%error, "cannot read payloads that a peer requested");
+            SegmentsAnswer::Refused
+        }
+    }
 }
 
 fn list<E: Engine>(engine: &E, below: u64) -> Vec<ListedSegment> {
@@ -200,6 +246,12 @@ mod tests {
                 offset: 2,
                 length: 3,
             },
+            SegmentsRequest::Payloads {
+                file: 1,
+                offset: 2,
+                length: 3,
+            },
+            SegmentsRequest::Expired,
         ];
         for request in requests {
             let bytes = request.encode();

@@ -167,6 +167,11 @@ impl<E: Engine> Backfill<E> {
         self.reach.subscribe()
     }
 
+    /// The way to ask peers, and whom to ask.
+    pub(crate) fn peers(&self) -> (Fetch, BackfillSources) {
+        (Arc::clone(&self.fetch), Arc::clone(&self.sources))
+    }
+
     /// A snapshot was installed: there may be more to fetch.
     pub fn wake(&self) {
         self.look(None);
@@ -404,7 +409,7 @@ impl<E: Engine> Backfill<E> {
             offset,
             length,
         };
-        match self.ask(node, request).await {
+        match ask(&self.fetch, node, request).await {
             Some(SegmentsAnswer::Bytes(bytes)) if bytes.len() as u64 <= u64::from(length) => {
                 Ok(bytes)
             }
@@ -439,7 +444,7 @@ impl<E: Engine> Backfill<E> {
         let mut below = u64::MAX;
         for _ in 0..LISTS_LIMIT {
             let Some(SegmentsAnswer::List(some)) =
-                self.ask(node, SegmentsRequest::List { below }).await
+                ask(&self.fetch, node, SegmentsRequest::List { below }).await
             else {
                 return None;
             };
@@ -453,19 +458,24 @@ impl<E: Engine> Backfill<E> {
         }
         Some(list)
     }
+}
 
-    async fn ask(&self, node: NodeId, request: SegmentsRequest) -> Option<SegmentsAnswer> {
-        let answer = (self.fetch)(node, request.encode());
-        let answer = timeout(limits::ANSWER_WAIT, answer).await.ok()??;
-        let read = SegmentsAnswer::decode(&answer);
-        if read.is_none() {
-            tracing::warn!(
-                node,
-                "cannot decode a member's response to a segment request"
-            );
-        }
-        read
+/// Sends a request to a member. `None` if it does not answer in time.
+pub(crate) async fn ask(
+    fetch: &Fetch,
+    node: NodeId,
+    request: SegmentsRequest,
+) -> Option<SegmentsAnswer> {
+    let answer = fetch(node, request.encode());
+    let answer = timeout(limits::ANSWER_WAIT, answer).await.ok()??;
+    let read = SegmentsAnswer::decode(&answer);
+    if read.is_none() {
+        tracing::warn!(
+            node,
+            "cannot decode a member's response to a segment request"
+        );
     }
+    read
 }
 
 /// The holes of a book but for those in what was pruned.
