@@ -367,6 +367,7 @@ fn published(entry: &FrameOrigin, action: &str, target: &str) -> Vec<u8> {
         revision: 1,
         before: None,
         after: None,
+        fields: &[],
     };
     encoded(entry, None, &Record::Admin(admin))
 }

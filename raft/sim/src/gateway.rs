@@ -478,6 +478,7 @@ const fn name_of(command: &Command) -> &'static str {
         Command::OutcomeSent { .. } => "outcome_sent",
         Command::IntentWith(..) => "intent_with",
         Command::OutcomeWith(..) => "outcome_with",
+        Command::Baseline => "baseline",
         Command::CapturePut { .. } => "capture_put",
     }
 }

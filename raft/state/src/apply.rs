@@ -223,6 +223,7 @@ impl State {
                 tools,
                 hash,
             } => self.manifest_put(entry, server, tools, hash),
+            Command::Baseline => self.baseline_continue(entry),
             Command::Census => self.census(entry),
             Command::Prune { actor, pruned } => self.prune(entry, &actor, pruned),
             Command::PruneBefore {

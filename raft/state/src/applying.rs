@@ -2,6 +2,7 @@
 
 use crate::State;
 use crate::audit_log::Entry;
+use crate::describe::BeforeAndAfter;
 use crate::effects::CommandResult;
 use crate::genesis::too_large;
 use crate::grants::AdminChange;
@@ -25,6 +26,22 @@ impl State {
         target: &str,
         name: &str,
     ) -> CommandResult {
+        self.described_record(
+            entry,
+            (actor, action),
+            (target, name),
+            &BeforeAndAfter::default(),
+        )
+    }
+
+    /// The same with the object's fields before and after the change.
+    pub(crate) fn described_record(
+        &self,
+        entry: &mut Entry,
+        (actor, action): (&str, &str),
+        (target, name): (&str, &str),
+        fields: &BeforeAndAfter,
+    ) -> CommandResult {
         let first = self.next_index(entry);
         let change = AdminChange {
             actor,
@@ -35,7 +52,7 @@ impl State {
             before: None,
             after: None,
         };
-        self.change(entry, &change);
+        self.described_change(entry, fields, &change);
         self.recorded_since(entry, first)
     }
 }

@@ -80,6 +80,11 @@ impl Entry {
         self.dirty.insert(row);
     }
 
+    /// The size of the records that have no frame yet.
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.pending.iter().map(Vec::len).sum()
+    }
+
     /// Hands the frames over, each result told which frame holds its records.
     pub(crate) fn take_frames(&mut self) -> Vec<Frame> {
         let frames = core::mem::take(&mut self.frames);

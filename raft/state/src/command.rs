@@ -378,6 +378,8 @@ pub enum Command {
         /// The new setting.
         setting: CaptureSetting,
     },
+    /// Writes the next part of an unfinished baseline. Safe to repeat.
+    Baseline,
 }
 
 impl From<ConsoleCommand> for Command {
@@ -452,7 +454,7 @@ impl Command {
                 let versions = fields.iter().map(OutcomeField::version);
                 versions.fold(PAYLOADS, u16::max)
             }
-            Self::CapturePut { .. } => PAYLOADS,
+            Self::Baseline | Self::CapturePut { .. } => PAYLOADS,
         }
     }
 }

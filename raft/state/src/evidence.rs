@@ -188,6 +188,7 @@ impl State {
         let first = self.write(entry, None, &record);
         self.pruned = Some(pruned);
         entry.touch(Row::Pruned);
+        self.baseline_begin(entry);
         CommandResult::Recorded { first, count: 1 }
     }
 

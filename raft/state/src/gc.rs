@@ -73,7 +73,7 @@ impl State {
     /// they open, and its counters until their windows end.
     fn forget_grant(&mut self, entry: &mut Entry, id: GrantId) {
         let row = Row::Grant(id);
-        let before = self.row_digest(&row);
+        let (before, old) = (self.row_digest(&row), self.grant_fields(&id));
         let Some(grant) = self.grants.remove(&id) else {
             return;
         };
@@ -95,8 +95,9 @@ impl State {
         if !entry.changed.grants.contains(&id) {
             entry.changed.grants.push(id);
         }
-        self.change(
+        self.described_change(
             entry,
+            &(old, Vec::new()),
             &AdminChange {
                 actor: "tollbook",
                 action: "grant_remove",

@@ -3,6 +3,7 @@
 use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{GrantId, GrantPut, GrantRotate, LASTING, SignInEnd};
+use crate::describe::{self, BeforeAndAfter};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
 use crate::limits;
@@ -169,7 +170,7 @@ impl State {
     ) -> CommandResult {
         let (id, revision, name) = (grant.id, grant.revision, grant.label.clone());
         let row = Row::Grant(id);
-        let before = self.row_digest(&row);
+        let (before, old) = (self.row_digest(&row), self.grant_fields(&id));
         if let Some(old) = self.grants.get(&id) {
             self.grant_labels.remove(&old.label);
             if let Some(end) = old.end() {
@@ -188,8 +189,9 @@ impl State {
             entry.changed.grants.push(id);
         }
         let (target, name) = (&text::grant(&id), &name);
-        self.change(
+        self.described_change(
             entry,
+            &(old, self.grant_fields(&id)),
             &AdminChange {
                 actor,
                 action,
@@ -207,6 +209,17 @@ impl State {
     }
 
     pub(crate) fn change(&mut self, entry: &mut Entry, change: &AdminChange<'_>) {
+        self.described_change(entry, &BeforeAndAfter::default(), change);
+    }
+
+    /// Records a change with the object's fields before and after it.
+    pub(crate) fn described_change(
+        &self,
+        entry: &mut Entry,
+        fields: &BeforeAndAfter,
+        change: &AdminChange<'_>,
+    ) {
+        let fields = self.describes_changes().then(|| describe::compare(fields));
         let AdminChange {
             actor,
             action,
@@ -226,6 +239,7 @@ impl State {
             revision,
             before: before.as_deref(),
             after: after.as_deref(),
+            fields: fields.as_deref().unwrap_or_default(),
         });
         self.write(entry, None, &record);
     }

@@ -14,10 +14,12 @@ mod admit;
 mod apply;
 mod applying;
 mod audit_log;
+mod baseline;
 pub mod codec;
 pub mod command;
 mod console;
 mod dedup;
+mod describe;
 mod effects;
 mod evidence;
 mod gc;
@@ -120,6 +122,8 @@ pub struct State {
     /// `gs` of each grant at the last census that told of it.
     counted: BTreeMap<GrantId, u64>,
     census: Option<CensusProgress>,
+    /// How far an unfinished baseline is.
+    baseline: Option<baseline::BaselineCursor>,
     pruned: Option<Pruned>,
     /// Keys of days that are being removed.
     sweep: Option<Sweep>,

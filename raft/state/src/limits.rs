@@ -236,3 +236,6 @@ pub const FORMER_TEXTS: u64 = 20;
 pub const FORMER_TEXTS_BYTES: usize = 64 << 20;
 /// Tickets. Ended ones make room.
 pub const TICKETS: usize = 262_144;
+
+/// Bytes of records after which a baseline continues in another Raft entry.
+pub const BASELINE_BYTES: usize = 256 << 10;

@@ -166,6 +166,7 @@ impl State {
     /// The stored value of a row, none where there is no such row.
     pub(crate) fn value(&self, row: &Row) -> Option<Vec<u8>> {
         match row {
+            Row::Baseline => encoded(self.baseline.as_ref()),
             Row::Capture => encoded(self.capture.as_ref()),
             Row::Census => encoded(self.census.as_ref()),
             Row::Cluster => encoded(self.stored_cluster()),
@@ -251,6 +252,7 @@ impl State {
             .chain(self.manifests.keys().copied().map(Row::Manifest))
             .chain(self.counted.keys().copied().map(Row::Counted))
             .chain(census)
+            .chain(self.baseline.as_ref().map(|_| Row::Baseline))
             .chain(self.pruned.as_ref().map(|_| Row::Pruned))
             .chain(self.sweep.map(|_| Row::Sweep));
         let credentials = self.credentials.iter().map(|one| Row::Credential(one.id));
@@ -446,6 +448,10 @@ impl State {
             Some(rows::CAPTURE) => {
                 self.capture = Some(row.decode()?);
                 Row::Capture
+            }
+            Some(rows::BASELINE) => {
+                self.baseline = Some(row.decode()?);
+                Row::Baseline
             }
             Some(rows::PAYLOAD_FILE) => {
                 self.payload_file = Some(row.decode()?);

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use crate::State;
 use crate::audit_log::{BatchProposer, Entry};
-use crate::command::{APPROVAL_TERMS, DIGESTS};
+use crate::command::{APPROVAL_TERMS, DIGESTS, PAYLOADS};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
 use crate::grants::AdminChange;
@@ -175,7 +175,11 @@ impl State {
             before: None,
             after: None,
         };
-        self.change(entry, &change);
+        let side = |version: u16| crate::describe::single("version", format!("{version}"));
+        self.described_change(entry, &(side(current), side(version)), &change);
+        if current < PAYLOADS && version >= PAYLOADS {
+            self.baseline_after_upgrade(entry);
+        }
         CommandResult::Put {
             revision,
             changed: true,

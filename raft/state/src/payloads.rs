@@ -73,9 +73,14 @@ impl State {
         }
         let changed = self.capture() != setting;
         if changed {
+            let old = self.capture_fields();
             self.capture = Some(setting);
             entry.touch(Row::Capture);
-            self.admin_record(entry, actor, "capture_set", "capture", setting.level.name());
+            let (object, fields) = (
+                ("capture", setting.level.name()),
+                (old, self.capture_fields()),
+            );
+            self.described_record(entry, (actor, "capture_set"), object, &fields);
         }
         CommandResult::Put {
             revision: 0,

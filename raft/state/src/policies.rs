@@ -42,7 +42,7 @@ impl State {
             past: old.map(Policy::history).unwrap_or_default(),
         };
         let row = Row::Policy(put.name.clone());
-        let before = self.row_digest(&row);
+        let (before, old) = (self.row_digest(&row), self.policy_fields(&put.name));
         if let Some(former) = self.policies.insert(put.name.clone(), policy) {
             self.keep_former(entry, former);
         }
@@ -53,8 +53,9 @@ impl State {
         if !entry.changed.policies.contains(&put.name) {
             entry.changed.policies.push(put.name.clone());
         }
-        self.change(
+        self.described_change(
             entry,
+            &(old, self.policy_fields(&put.name)),
             &AdminChange {
                 actor: &put.actor,
                 action: "policy_put",
@@ -65,6 +66,9 @@ impl State {
                 after,
             },
         );
+        if let Some(policy) = self.policy(&put.name) {
+            self.record_text(entry, "policy", &policy.digest.0, &policy.text);
+        }
         CommandResult::Put {
             revision,
             changed: true,
@@ -97,13 +101,14 @@ impl State {
             };
         }
         let row = Row::Policy(name.clone());
-        let before = self.row_digest(&row);
+        let (before, old) = (self.row_digest(&row), self.policy_fields(&name));
         self.policies.remove(&name);
         self.forget_former(entry, &name, u64::MAX);
         self.void_changes(entry, Some(&name));
         entry.touch(row);
-        self.change(
+        self.described_change(
             entry,
+            &(old, self.policy_fields(&name)),
             &AdminChange {
                 actor,
                 action: "policy_remove",

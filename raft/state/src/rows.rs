@@ -4,6 +4,7 @@
 //! | first byte | row | rest of the key |
 //! |---|---|---|
 //! | `a` | reservation of a call that awaits more input | grant id, hash |
+//! | `b` | progress of a baseline | |
 //! | `c` | [`Counter`] | end of its window (8 bytes, big endian), postcard of the key |
 //! | `d` | key of a grant's day | grant id, day (4 bytes, big endian) |
 //! | `e` | progress of the census | |
@@ -515,6 +516,7 @@ pub(crate) struct AppliedSequences {
 /// Names one row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Row {
+    Baseline,
     Capture,
     Census,
     Cluster,
@@ -547,6 +549,7 @@ pub(crate) enum Row {
 }
 
 pub(crate) const ROUND: u8 = b'a';
+pub(crate) const BASELINE: u8 = b'b';
 pub(crate) const COUNTER: u8 = b'c';
 pub(crate) const DAY_KEY: u8 = b'd';
 pub(crate) const CENSUS: u8 = b'e';
@@ -577,6 +580,7 @@ impl Row {
     /// Its key in the state family.
     pub(crate) fn key(&self) -> Vec<u8> {
         match self {
+            Self::Baseline => joined(BASELINE, &[]),
             Self::Capture => joined(CAPTURE, &[]),
             Self::Census => joined(CENSUS, &[]),
             Self::Cluster => joined(CLUSTER, &[]),

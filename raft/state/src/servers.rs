@@ -3,6 +3,7 @@
 use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{ServerId, ServerPut, Upstream};
+use crate::describe::Fields;
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
 use crate::grants::AdminChange;
@@ -54,7 +55,7 @@ impl State {
         let revision = revision.saturating_add(1);
         server.revision = revision;
         let old_name = old.map(|server| server.name.clone());
-        let before = self.row_digest(&Row::Server(id));
+        let before = (self.row_digest(&Row::Server(id)), self.server_fields(&id));
         if let Some(old_name) = old_name {
             self.server_names.remove(&old_name);
         }
@@ -102,7 +103,7 @@ impl State {
         }
         self.connector_remove(entry, actor, id);
         self.inventory_remove(entry, id);
-        let before = self.row_digest(&Row::Server(id));
+        let before = (self.row_digest(&Row::Server(id)), self.server_fields(&id));
         let Server { name, .. } = self.servers.remove(&id).expect("it is there, above");
         self.server_names.remove(&name);
         if self.manifests.remove(&id).is_some() {
@@ -125,7 +126,7 @@ impl State {
         &mut self,
         entry: &mut Entry,
         id: ServerId,
-        before: Option<[u8; 32]>,
+        (before, old): (Option<[u8; 32]>, Fields),
         act: AdminAction<'_>,
     ) {
         let row = Row::Server(id);
@@ -141,8 +142,9 @@ impl State {
             revision,
         } = act;
         let target = &text::server(&id);
-        self.change(
+        self.described_change(
             entry,
+            &(old, self.server_fields(&id)),
             &AdminChange {
                 actor,
                 action,

@@ -51,6 +51,21 @@ fn month(t: Micros) -> Span {
     }
 }
 
+/// A time as RFC 3339 in UTC, with six decimals. Later times than the log's last are written as it.
+pub(crate) fn rfc_3339(t: Micros) -> alloc::string::String {
+    let t = t.0.min(crate::limits::TIME_US_MAX);
+    let Date {
+        year,
+        month,
+        day_of_month,
+    } = date_of(t / DAY_US);
+    let (hour, minute) = (t % DAY_US / HOUR_US, t % HOUR_US / MINUTE_US);
+    let (second, us) = (t % MINUTE_US / 1_000_000, t % 1_000_000);
+    alloc::format!(
+        "{year:04}-{month:02}-{day_of_month:02}T{hour:02}:{minute:02}:{second:02}.{us:06}Z"
+    )
+}
+
 struct Date {
     year: u64,
     /// 1 to 12.

@@ -52,6 +52,7 @@ impl Calls {
             RecordKind::Access
             | RecordKind::Admin
             | RecordKind::Approval
+            | RecordKind::Baseline
             | RecordKind::Clock
             | RecordKind::Config
             | RecordKind::DenyAuth
@@ -65,7 +66,8 @@ impl Calls {
             | RecordKind::Prune
             | RecordKind::Refused
             | RecordKind::Seal
-            | RecordKind::State => Ok(()),
+            | RecordKind::State
+            | RecordKind::Text => Ok(()),
         }
     }
 

@@ -8,15 +8,16 @@ use alloc::vec::Vec;
 
 use crate::hex;
 use crate::limits::{
-    ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CENSUS_MAX, CLEAR_BYTES_MAX, CLEAR_MAX, CREDENTIALS_MAX,
-    FINDS_MAX, ID_BYTES_MAX, INTEGER_MAX, MEMBERS_MAX, NAME_BYTES_MAX, POINTER_BYTES_MAX,
-    RECORD_BYTES_MAX, RESERVATIONS_MAX, TEXT_BYTES_MAX, WINDOW_BYTES_MAX,
+    ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CENSUS_MAX, CHUNK_BYTES_MAX, CLEAR_BYTES_MAX, CLEAR_MAX,
+    CREDENTIALS_MAX, FIELD_BYTES_MAX, FIELDS_MAX, FINDS_MAX, ID_BYTES_MAX, INTEGER_MAX,
+    MEMBERS_MAX, NAME_BYTES_MAX, POINTER_BYTES_MAX, RECORD_BYTES_MAX, RESERVATIONS_MAX,
+    TEXT_BYTES_MAX, WINDOW_BYTES_MAX,
 };
 use crate::record::{
-    Access, AdminRecord, Approval, CensusRecord, ClockRecord, Common, ConfigRecord, DenyAuth,
-    EraseRecord, GenesisRecord, IntentRecord, KeyRecord, ListRecord, Manifest, Member, NodeRecord,
-    OutcomeRecord, PolicyRef, PruneRecord, Record, RecordVersion, RecordedPayload, RefusedRecord,
-    Reservation, SealRecord, StateRecord, Verdict,
+    Access, AdminRecord, Approval, BaselineRecord, CensusRecord, ClockRecord, Common, ConfigRecord,
+    DenyAuth, EraseRecord, GenesisRecord, IntentRecord, KeyRecord, ListRecord, Manifest, Member,
+    NodeRecord, OutcomeRecord, PolicyRef, PruneRecord, Record, RecordVersion, RecordedPayload,
+    RefusedRecord, Reservation, SealRecord, StateRecord, TextRecord, Verdict,
 };
 
 /// Ends a string that was cut.
@@ -76,6 +77,7 @@ impl Record<'_> {
             Self::Access(record) => access(&mut writer, *record),
             Self::Admin(record) => admin(&mut writer, record),
             Self::Approval(record) => approval(&mut writer, record),
+            Self::Baseline(record) => baseline(&mut writer, record),
             Self::Census(record) => census(&mut writer, *record),
             Self::Clock(record) => clock(&mut writer, *record),
             Self::Config(record) => config(&mut writer, record),
@@ -92,6 +94,7 @@ impl Record<'_> {
             Self::Refused(record) => refused(&mut writer, record),
             Self::Seal(record) => seal(&mut writer, record),
             Self::State(record) => state(&mut writer, record),
+            Self::Text(record) => text(&mut writer, record),
         }
         writer.out.push(b'}');
         assert!(
@@ -107,6 +110,7 @@ impl Record<'_> {
             Self::Access(_) => "access",
             Self::Admin(_) => "admin",
             Self::Approval(_) => "approval",
+            Self::Baseline(_) => "baseline",
             Self::Census(_) => "census",
             Self::Clock(_) => "clock",
             Self::Config(_) => "config",
@@ -123,6 +127,7 @@ impl Record<'_> {
             Self::Refused(_) => "refused",
             Self::Seal(_) => "seal",
             Self::State(_) => "state",
+            Self::Text(_) => "text",
         }
     }
 }
@@ -205,6 +210,42 @@ fn admin(w: &mut RecordWriter<'_>, record: &AdminRecord<'_>) {
     w.integer("revision", record.revision);
     w.optional("before", record.before, ID_BYTES_MAX);
     w.optional("after", record.after, ID_BYTES_MAX);
+    w.array(
+        "fields",
+        record.fields,
+        FIELDS_MAX,
+        |w, (name, old, new)| {
+            field(w, name, &[old, new]);
+        },
+    );
+}
+
+fn baseline(w: &mut RecordWriter<'_>, record: &BaselineRecord<'_>) {
+    w.text("object", record.object, ID_BYTES_MAX);
+    w.text("target", record.target, NAME_BYTES_MAX);
+    w.text("name", record.name, NAME_BYTES_MAX);
+    w.integer("revision", record.revision);
+    w.array("fields", record.fields, FIELDS_MAX, |w, (name, value)| {
+        field(w, name, &[value]);
+    });
+}
+
+fn field(w: &mut RecordWriter<'_>, name: &str, values: &[&str]) {
+    w.out.push(b'[');
+    w.value_text(name, ID_BYTES_MAX);
+    for value in values {
+        w.out.push(b',');
+        w.value_text(value, FIELD_BYTES_MAX);
+    }
+    w.out.push(b']');
+}
+
+fn text(w: &mut RecordWriter<'_>, record: &TextRecord<'_>) {
+    w.text("of", record.of, WINDOW_BYTES_MAX);
+    w.text("digest", record.digest, ID_BYTES_MAX);
+    w.integer("part", u64::from(record.part));
+    w.integer("parts", u64::from(record.parts));
+    w.text("chunk", record.chunk, CHUNK_BYTES_MAX);
 }
 
 fn clock(w: &mut RecordWriter<'_>, record: ClockRecord) {

@@ -53,6 +53,12 @@ pub const CENSUS_MAX: usize = 192;
 pub const CREDENTIALS_MAX: usize = 16;
 /// Rules, labels or findings that one record names. None has more.
 pub const FINDS_MAX: usize = 16;
+/// Fields of an object that one record describes. No object has more.
+pub const FIELDS_MAX: usize = 24;
+/// The value of one such field: encoded bytes.
+pub const FIELD_BYTES_MAX: usize = 512;
+/// One part of a recorded text: encoded bytes.
+pub const CHUNK_BYTES_MAX: usize = 30_000;
 /// Members that one record names; the rest is a count.
 pub const MEMBERS_MAX: usize = 32;
 

@@ -13,7 +13,7 @@ use alloc::string::String;
 use core::fmt;
 
 use crate::limits::{
-    ARGUMENTS_MAX, CENSUS_MAX, CLEAR_MAX, CREDENTIALS_MAX, FINDS_MAX, MEMBERS_MAX,
+    ARGUMENTS_MAX, CENSUS_MAX, CLEAR_MAX, CREDENTIALS_MAX, FIELDS_MAX, FINDS_MAX, MEMBERS_MAX,
     RECORD_BYTES_MAX, RESERVATIONS_MAX,
 };
 use crate::record::{Micros, PayloadRef};
@@ -259,6 +259,7 @@ impl<'a> RecordView<'a> {
             RecordKind::Access => access(&mut c)?,
             RecordKind::Admin => admin(&mut c, &mut view)?,
             RecordKind::Approval => approval(&mut c, &mut view)?,
+            RecordKind::Baseline => baseline(&mut c)?,
             RecordKind::Census => census(&mut c, &mut view)?,
             RecordKind::Clock => clock(&mut c)?,
             RecordKind::Config => config(&mut c, &mut view)?,
@@ -276,6 +277,7 @@ impl<'a> RecordView<'a> {
             RecordKind::Refused => refused(&mut c, &mut view)?,
             RecordKind::Seal => seal(&mut c, &mut view)?,
             RecordKind::State => state(&mut c)?,
+            RecordKind::Text => text_part(&mut c)?,
         }
         c.pass_over();
         view.newer = c.newer.map_or(0, |newer| newer.passed);
@@ -444,6 +446,31 @@ fn admin<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), 
     });
     c.optional("before")?;
     c.optional("after")?;
+    if c.newer.is_some() {
+        c.array("fields", FIELDS_MAX, |c| {
+            ["[", ",", ","]
+                .iter()
+                .try_for_each(|mark| c.token(mark).and_then(|()| c.value_text()).map(|_| ()))?;
+            c.token("]")
+        })?;
+    }
+    Ok(())
+}
+
+fn baseline(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
+    c.text("object")?;
+    c.text("target")?;
+    c.text("name")?;
+    c.integer("revision")?;
+    pairs(c, "fields", FIELDS_MAX)
+}
+
+fn text_part(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
+    c.text("of")?;
+    c.text("digest")?;
+    c.small("part")?;
+    c.small("parts")?;
+    c.text("chunk")?;
     Ok(())
 }
 

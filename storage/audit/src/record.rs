@@ -4,6 +4,10 @@
 //! Records are made by the replicated state at apply and nowhere else, so that every replica
 //! writes the same bytes.
 
+mod changes;
+
+pub use self::changes::{BaselineRecord, TextRecord, summarize_fields, text_chunks};
+
 /// Microseconds since the Unix epoch, UTC. On the log's own clock, which never goes back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Micros(pub u64);
@@ -45,6 +49,8 @@ pub enum Record<'a> {
     Admin(AdminRecord<'a>),
     /// `approval`
     Approval(Approval<'a>),
+    /// `baseline`
+    Baseline(BaselineRecord<'a>),
     /// `census`
     Census(CensusRecord<'a>),
     /// `clock`
@@ -77,6 +83,8 @@ pub enum Record<'a> {
     Seal(SealRecord<'a>),
     /// `state`
     State(StateRecord<'a>),
+    /// `text`
+    Text(TextRecord<'a>),
 }
 
 /// Leaf 0: which log this is.
@@ -380,6 +388,9 @@ pub struct AdminRecord<'a> {
     pub before: Option<&'a str>,
     /// Hex digest of the object after; absent where it is gone.
     pub after: Option<&'a str>,
+    /// The name, old value and new value of each of the object's fields. An empty value is not
+    /// set. From version 2 on.
+    pub fields: &'a [(&'a str, &'a str, &'a str)],
 }
 
 /// Somebody read or exported records: one record a reading.

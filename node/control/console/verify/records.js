@@ -5,8 +5,9 @@ const ROWS_TEXT = `
 {common}   v:int k call? t:int node:u32
 {newer}    gs:int? grant?
 access     actor action query?
-admin      actor action target name revision:int before? after?
+admin      actor action target name revision:int before? after? fields:text+text+text*24?2
 approval   grant request person decision reason? call_digest policy_digest tool_definition?
+baseline   object target name revision:int fields:text+text*24?
 census     grants:text+int*192? grants_more:more?
 clock      stamp:int accepted:bool
 config     epoch:u32 members:u32+text+text*32? members_more:more?
@@ -31,6 +32,7 @@ prune      actor before:int objects
 refused    gs:int grant reason count:int
 seal       chain index:int frame:int term:int log_index:int config_epoch:u32 previous? beacon?
 state      digest
+text       of digest part:u32 parts:u32 chunk
 {counter}  counter window scope window_start:int amount:int
 {payload}  file:int at:int bytes:u32 hash
 {policy}   name revision:int digest

@@ -27,6 +27,8 @@ use crate::dir::DirError;
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 /// How often the leader looks whether it has become one, and whether members have changed.
 const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
+/// Parts of a baseline that are committed between two checkpoints.
+const BASELINE_ENTRIES_AT_ONCE: usize = 16;
 /// Records whose tiles are written before the node's end is looked for again.
 const TILED_AT_ONCE: u64 = 65_536;
 /// How long a start or a stop waits for its checkpoint.
@@ -50,6 +52,7 @@ pub(crate) async fn seal_regularly(book: Arc<Book>) {
             waited = Duration::ZERO;
             before = led;
             count_records(&book).await;
+            write_baseline(&book).await;
             seal(&book).await;
         }
     }
@@ -61,6 +64,19 @@ async fn count_records(book: &Book) {
     while book.cluster.status().leads && book.cluster.read(due) {
         if let Err(error) = book.cluster.commit(&Command::Census).await {
             tracing::warn!(%error, "cannot commit the per-grant record counts");
+            return;
+        }
+    }
+}
+
+/// Continues an unfinished baseline, but not for so long that checkpoints are delayed.
+async fn write_baseline(book: &Book) {
+    for _ in 0..BASELINE_ENTRIES_AT_ONCE {
+        if !book.cluster.status().leads || !book.cluster.read(State::baseline_is_due) {
+            return;
+        }
+        if let Err(error) = book.cluster.commit(&Command::Baseline).await {
+            tracing::warn!(%error, "cannot commit a part of the audit log's baseline");
             return;
         }
     }

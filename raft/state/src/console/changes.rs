@@ -225,10 +225,13 @@ impl State {
             ProposedChange::Setting(actor, setting) => {
                 let changed = setting != self.second_person();
                 if changed {
+                    let old = self.two_person_fields();
                     self.console.control.get_or_insert_default().setting = setting;
                     entry.touch(Row::Console(ConsoleRow::Control));
                     self.void_changes(entry, None);
-                    self.admin_event(entry, &actor, "second_person", setting.name());
+                    let (object, fields) =
+                        (("log", setting.name()), (old, self.two_person_fields()));
+                    self.described_record(entry, (&actor, "second_person"), object, &fields);
                 }
                 Ok(CommandResult::Put {
                     revision: 0,

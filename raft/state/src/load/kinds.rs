@@ -70,7 +70,8 @@ const fn kind(row: &Row) -> RowKind {
         | Row::Seen(..)
         | Row::Start(_)
         | Row::Written => RowKind::Cluster,
-        Row::Census
+        Row::Baseline
+        | Row::Census
         | Row::Counted(_)
         | Row::Gs(_)
         | Row::Manifest(_)

@@ -82,6 +82,7 @@ impl State {
         {
             return Err(CommandResult::Full(bound));
         }
+        let old = self.connector_fields(&server);
         let is_same = self
             .connector(&server)
             .is_some_and(|old| old.id == connector.id);
@@ -91,7 +92,8 @@ impl State {
         for put in credentials {
             self.credential_put(entry, put);
         }
-        Ok(self.admin_record(entry, actor, "oauth_connect", &text::server(&server), &name))
+        let (target, fields) = (text::server(&server), (old, self.connector_fields(&server)));
+        Ok(self.described_record(entry, (actor, "oauth_connect"), (&target, &name), &fields))
     }
 
     pub(crate) fn connector_remove(
@@ -100,6 +102,7 @@ impl State {
         actor: &str,
         server: ServerId,
     ) -> CommandResult {
+        let fields = (self.connector_fields(&server), Vec::new());
         if self.oauth.connectors.remove(&server).is_none() {
             return CommandResult::NotFound;
         }
@@ -109,12 +112,11 @@ impl State {
             .server(&server)
             .map(|server| server.name.clone())
             .unwrap_or_default();
-        self.admin_record(
+        self.described_record(
             entry,
-            actor,
-            "oauth_disconnect",
-            &text::server(&server),
-            &name,
+            (actor, "oauth_disconnect"),
+            (&text::server(&server), &name),
+            &fields,
         )
     }
 

@@ -13,7 +13,7 @@ use crate::grants::AdminChange;
 use crate::rows::Row;
 use crate::rows::oauth::{OAuthRow, SignInRules};
 use crate::users::{USER_KEYS, UserKey};
-use crate::{State, limits};
+use crate::{State, describe, limits};
 
 const BARRED: CommandResult = CommandResult::Unauthorised(Unauthorised::Revoked);
 
@@ -86,7 +86,6 @@ impl State {
             .map_or(0, |old| old.revision)
             .saturating_add(changed.into());
         if changed {
-            self.oauth.rules = Some(SignInRules { text, revision });
             entry.touch(Row::OAuth(OAuthRow::Rules));
             let change = AdminChange {
                 actor,
@@ -97,7 +96,13 @@ impl State {
                 before,
                 after,
             };
-            self.change(entry, &change);
+            let fields = (
+                describe::digest(before.as_ref()),
+                describe::digest(after.as_ref()),
+            );
+            self.described_change(entry, &fields, &change);
+            self.record_text(entry, "sso_rules", &digest(&text), &text);
+            self.oauth.rules = Some(SignInRules { text, revision });
         }
         Ok(CommandResult::Put { revision, changed })
     }

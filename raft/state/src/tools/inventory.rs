@@ -20,7 +20,7 @@ use crate::command::{
 use crate::effects::CommandResult;
 use crate::rows::Row;
 use crate::rows::tools::ToolRow;
-use crate::{State, limits, text};
+use crate::{State, describe, limits, text};
 
 const TOO_LARGE: &str = "too_large: it is over 1 MiB, or its server's tools are over 16 MiB";
 const FORMER_TOO_LARGE: &str = "too_large: it is over 64 KiB, or its server's tools are over 4 MiB";
@@ -145,6 +145,17 @@ impl State {
             .get(&server)
             .into_iter()
             .flat_map(BTreeMap::values)
+    }
+
+    /// The tools of all servers, ordered by server and name, from this one on.
+    pub(crate) fn tools_from(&self, server: ServerId, name: &str) -> impl Iterator<Item = &Tool> {
+        self.tools
+            .listed
+            .range(server..)
+            .flat_map(move |(id, tools)| {
+                let first = if *id == server { name } else { "" };
+                tools.range(String::from(first)..).map(|(_, tool)| tool)
+            })
     }
 
     /// One tool of a server.
@@ -370,13 +381,12 @@ impl State {
         let result = applied(self.server_put(entry, put))?;
         let inventory = self.inventory(server);
         if inventory.on_change != on_change {
-            self.admin_record(
-                entry,
-                &actor,
-                "tools_mode",
-                &text::server(&server),
-                on_change.name(),
+            let fields = (
+                describe::pinning(inventory.on_change),
+                describe::pinning(on_change),
             );
+            let object = (&*text::server(&server), on_change.name());
+            self.described_record(entry, (&actor, "tools_mode"), object, &fields);
             self.decided_on(
                 entry,
                 Inventory {
@@ -573,8 +583,11 @@ impl State {
             let seen = seen.filter(|one| one.text.is_some()).map(|one| one.hash);
             for hash in seen.filter(&is_wanted).collect::<Vec<_>>() {
                 let mut pins = self.pins(server, name.clone(), entry.t);
+                let old = describe::digest(pins.tool.accepted.as_ref().map(|old| &old.hash));
                 pins.accept(&hash);
-                self.admin_record(entry, actor, "tools_accept", &text::server(&server), &name);
+                let (target, fields) =
+                    (text::server(&server), (old, describe::digest(Some(&hash))));
+                self.described_record(entry, (actor, "tools_accept"), (&target, &name), &fields);
                 self.pins_put(entry, pins, Some(hash));
             }
         }
@@ -669,6 +682,7 @@ impl State {
     /// Stores a tool, and records how the definition with this hash stands now.
     fn pins_put(&mut self, entry: &mut Entry, mut pins: ToolPins, news: Option<[u8; 32]>) {
         pins.trim();
+        self.record_newly_accepted(entry, &pins);
         let ToolPins { tool, variants } = pins;
         let (server, name) = (tool.server, tool.name.clone());
         let before = self
@@ -679,6 +693,18 @@ impl State {
         if let Some(hash) = news {
             entry.touch(Row::Tools(self.tools.insert_tool(tool)));
             self.record_definition(entry, server, &name, before, hash);
+        }
+    }
+
+    /// Records the text of each definition that these pins accept, and the stored ones do not.
+    fn record_newly_accepted(&self, entry: &mut Entry, pins: &ToolPins) {
+        let stored = self.tool(pins.tool.server, &pins.tool.name);
+        for new in pins.tool.accepted.iter().chain(&pins.variants.accepted) {
+            let mut old = stored.into_iter().flat_map(|tool| self.accepted_of(tool));
+            let is_recorded = old.any(|old| old.hash == new.hash && old.text.is_some());
+            if let Some(text) = new.text.as_ref().filter(|_| !is_recorded) {
+                self.record_text(entry, "tool", &new.hash, text);
+            }
         }
     }
 

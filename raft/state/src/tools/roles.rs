@@ -8,7 +8,7 @@ use crate::effects::{Bound, CommandResult};
 use crate::rows::Row;
 use crate::rows::tools::ToolRow;
 use crate::users::{USER_KEYS, may_be_same_user};
-use crate::{State, limits};
+use crate::{State, describe, limits};
 
 impl ToolTables {
     pub(super) fn insert_staff(&mut self, staff: Staff) -> ToolRow {
@@ -54,8 +54,10 @@ impl State {
             }
             None => {}
         }
-        let recorded =
-            self.admin_record(entry, actor, "role_put", &staff.person, staff.role.name());
+        let old = describe::role(self.staff_member(&staff.person));
+        let fields = (old, describe::role(Some(&staff)));
+        let object = (&*staff.person, staff.role.name());
+        let recorded = self.described_record(entry, (actor, "role_put"), object, &fields);
         entry.touch(Row::Tools(self.tools.insert_staff(staff)));
         Ok(recorded)
     }
@@ -66,11 +68,20 @@ impl State {
         actor: &str,
         person: &str,
     ) -> CommandResult {
+        let fields = (
+            describe::role(self.staff_member(person)),
+            describe::role(None),
+        );
         let Some(Staff { person, role, .. }) = self.staff_member(person).cloned() else {
             return CommandResult::NotFound;
         };
         self.tools.staff.remove(&person);
         entry.touch(Row::Tools(ToolRow::Staff(person.clone())));
-        self.admin_record(entry, actor, "role_remove", &person, role.name())
+        self.described_record(
+            entry,
+            (actor, "role_remove"),
+            (&person, role.name()),
+            &fields,
+        )
     }
 }

@@ -471,6 +471,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::OutcomeSent { .. }
             | Command::IntentWith(..)
             | Command::OutcomeWith(..)
+            | Command::Baseline
             | Command::CapturePut { .. }
             | Command::KeyChange { .. } => {}
         }

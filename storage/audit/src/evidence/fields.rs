@@ -38,6 +38,17 @@ impl<'a> Fields<'a> {
         items(inside(self.value(name).unwrap_or(""), '[', ']')).filter_map(text)
     }
 
+    /// One line about the `fields` of an `admin` record; empty if it has none.
+    pub(super) fn changes(&self) -> std::string::String {
+        let all = items(inside(self.value("fields").unwrap_or(""), '[', ']'));
+        let all = all.filter_map(|field| {
+            let texts = items(inside(field, '[', ']')).filter_map(text);
+            let mut texts = texts.map(RecordText::decode);
+            Some((texts.next()?, texts.next()?, texts.next()?))
+        });
+        crate::record::summarize_fields(&all.collect::<Vec<_>>())
+    }
+
     fn value(&self, name: &str) -> Option<&'a str> {
         let field = self.0.iter().find(|(found, _)| *found == name);
         field.map(|(_, value)| *value)

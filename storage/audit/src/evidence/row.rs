@@ -156,7 +156,7 @@ impl<'a> EvidenceRow<'a> {
             }
             RecordKind::Admin => {
                 let actor = fields.text("actor").map(RecordText::decode);
-                (None, note(&view, actor, admin(&fields)))
+                (None, note(&view, actor, described(&fields)))
             }
             RecordKind::DenyAuth | RecordKind::List | RecordKind::Refused => {
                 (None, note(&view, None, counted(view.kind, &fields)))
@@ -183,6 +183,7 @@ impl<'a> EvidenceRow<'a> {
                 (None, note(&view, actor, text))
             }
             RecordKind::Access
+            | RecordKind::Baseline
             | RecordKind::Census
             | RecordKind::Clock
             | RecordKind::Config
@@ -192,7 +193,8 @@ impl<'a> EvidenceRow<'a> {
             | RecordKind::Node
             | RecordKind::Prune
             | RecordKind::Seal
-            | RecordKind::State => return None,
+            | RecordKind::State
+            | RecordKind::Text => return None,
         };
         Some(Self {
             index,
@@ -363,6 +365,14 @@ fn note<'a>(view: &RecordView<'a>, actor: Option<Cow<'a, str>>, text: String) ->
         kind: view.kind,
         actor,
         text,
+    }
+}
+
+/// An administrator's action, with the values that it changed.
+fn described(fields: &Fields<'_>) -> String {
+    match fields.changes() {
+        changes if changes.is_empty() => admin(fields),
+        changes => format!("{} ({changes})", admin(fields)),
     }
 }
 

@@ -112,6 +112,7 @@ impl EvidenceScope {
                 changed.any(|(action, ids)| acts_on(&fields, action) && ids.contains(target))
             }),
             RecordKind::Access
+            | RecordKind::Baseline
             | RecordKind::Census
             | RecordKind::Clock
             | RecordKind::Config
@@ -121,7 +122,8 @@ impl EvidenceScope {
             | RecordKind::Node
             | RecordKind::Prune
             | RecordKind::Seal
-            | RecordKind::State => false,
+            | RecordKind::State
+            | RecordKind::Text => false,
         }
     }
 }

@@ -9,6 +9,8 @@ pub enum RecordKind {
     Admin,
     /// `approval`
     Approval,
+    /// `baseline`
+    Baseline,
     /// `census`
     Census,
     /// `clock`
@@ -43,14 +45,17 @@ pub enum RecordKind {
     Seal,
     /// `state`
     State,
+    /// `text`
+    Text,
 }
 
 impl RecordKind {
     /// Every kind that has a name here, in the order of the enum.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 21] = [
         Self::Access,
         Self::Admin,
         Self::Approval,
+        Self::Baseline,
         Self::Census,
         Self::Clock,
         Self::Config,
@@ -67,6 +72,7 @@ impl RecordKind {
         Self::Refused,
         Self::Seal,
         Self::State,
+        Self::Text,
     ];
 
     /// As records spell it; `newer` for what has no name here.
@@ -76,6 +82,7 @@ impl RecordKind {
             Self::Access => "access",
             Self::Admin => "admin",
             Self::Approval => "approval",
+            Self::Baseline => "baseline",
             Self::Census => "census",
             Self::Clock => "clock",
             Self::Config => "config",
@@ -93,6 +100,7 @@ impl RecordKind {
             Self::Refused => "refused",
             Self::Seal => "seal",
             Self::State => "state",
+            Self::Text => "text",
         }
     }
 
@@ -113,6 +121,7 @@ impl RecordKind {
             "access" => Self::Access,
             "admin" => Self::Admin,
             "approval" => Self::Approval,
+            "baseline" => Self::Baseline,
             "census" => Self::Census,
             "clock" => Self::Clock,
             "config" => Self::Config,
@@ -129,6 +138,7 @@ impl RecordKind {
             "refused" => Self::Refused,
             "seal" => Self::Seal,
             "state" => Self::State,
+            "text" => Self::Text,
             _ => return None,
         })
     }

@@ -61,10 +61,11 @@ fn from<'n>(mut names: &'n str, name: &str) -> Option<&'n str> {
 const COMMON: &str = "v k call t node";
 
 /// What each kind has besides, in the order of the enum.
-const MEMBERS: [&str; 20] = [
+const MEMBERS: [&str; 22] = [
     "actor action query",
-    "actor action target name revision before after",
+    "actor action target name revision before after fields",
     "grant request person decision reason call_digest policy_digest tool_definition",
+    "object target name revision fields",
     "grants grants_more",
     "stamp accepted",
     "epoch members members_more",
@@ -87,6 +88,7 @@ const MEMBERS: [&str; 20] = [
     "gs grant reason count",
     "chain index frame term log_index config_epoch previous beacon",
     "digest",
+    "of digest part parts chunk",
 ];
 
 impl<'a> RecordCursor<'a> {

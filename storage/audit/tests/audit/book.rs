@@ -93,6 +93,7 @@ impl Book {
                 revision,
                 before: None,
                 after: None,
+                fields: &[],
             };
             (None, Record::Admin(admin))
         };

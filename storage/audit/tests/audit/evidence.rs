@@ -71,6 +71,7 @@ fn admin(action: &'static str, target: &'static str) -> Record<'static> {
         revision: 1,
         before: None,
         after: Some("00"),
+        fields: &[],
     })
 }
 
@@ -261,6 +262,7 @@ fn hostile() -> Book {
             revision: 1,
             before: None,
             after: None,
+            fields: &[],
         };
         let id = call_id(number);
         book.entry(&[

@@ -71,3 +71,10 @@ fn a_log_with_tool_control_has_its_golden_bytes() {
     book.controlled();
     assert_golden("tools", &book, &single_signer_text(&key().verifier()));
 }
+
+#[test]
+fn a_log_with_readable_changes_has_its_golden_bytes() {
+    let mut book = Book::of_all_kinds(1);
+    book.described();
+    assert_golden("changes", &book, &single_signer_text(&key().verifier()));
+}

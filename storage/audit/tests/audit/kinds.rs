@@ -2,8 +2,9 @@
 
 use tollbook_audit::Record;
 use tollbook_audit::record::{
-    Approval, CensusRecord, IntentRecord, ListRecord, Manifest, ManifestTool, NodeRecord,
-    OutcomeRecord, RecordVersion, RefusedRecord, ReplyInspection, Verdict,
+    AdminRecord, Approval, BaselineRecord, CensusRecord, IntentRecord, ListRecord, Manifest,
+    ManifestTool, NodeRecord, OutcomeRecord, RecordVersion, RefusedRecord, ReplyInspection,
+    TextRecord, Verdict,
 };
 
 use crate::book::{Book, call_id, key};
@@ -91,6 +92,35 @@ impl Book {
             (Some(&call_id(80)), Record::Approval(APPROVAL)),
             (Some(&call_id(81)), Record::Intent(intent)),
             (Some(&call_id(81)), Record::Outcome(outcome)),
+        ]);
+        self.checkpoint();
+    }
+
+    /// A change with its fields, a baseline, and a text.
+    pub(crate) fn described(&mut self) {
+        self.version = RecordVersion::Two;
+        let admin = AdminRecord {
+            fields: &[("name", "ci-bot", "ci-bot"), ("policy", "", "a \"b\"")],
+            ..ADMIN
+        };
+        let baseline = BaselineRecord {
+            object: "role",
+            target: "bob",
+            name: "approver",
+            revision: 0,
+            fields: &[("role", "approver")],
+        };
+        let text = TextRecord {
+            of: "policy",
+            digest: "0b",
+            part: 1,
+            parts: 1,
+            chunk: "{\n\"default\": \"deny\"}",
+        };
+        self.entry(&[
+            (None, Record::Admin(admin)),
+            (None, Record::Baseline(baseline)),
+            (None, Record::Text(text)),
         ]);
         self.checkpoint();
     }
@@ -189,9 +219,56 @@ impl Book {
 fn every_kind_has_its_place_in_the_log_that_the_others_read() {
     let mut book = Book::of_all_kinds(2);
     book.controlled();
+    book.described();
     let report = book.verify();
     assert!(report.finding.is_none(), "{report}");
     for (kind, count) in report.kinds.iter() {
         assert!(count > 0, "no `{}`", kind.name());
+    }
+}
+
+#[test]
+fn descriptions_fit_a_record_whatever_they_hold() {
+    let long = &*"\n".repeat(40_000);
+    let (triples, pairs) = ([(long, long, long); 40], [(long, long); 40]);
+    let admin = AdminRecord {
+        actor: long,
+        action: long,
+        target: long,
+        name: long,
+        revision: u64::MAX,
+        before: Some(long),
+        after: Some(long),
+        fields: &triples,
+    };
+    let baseline = BaselineRecord {
+        object: long,
+        target: long,
+        name: long,
+        revision: u64::MAX,
+        fields: &pairs,
+    };
+    let text = TextRecord {
+        of: long,
+        digest: long,
+        part: u32::MAX,
+        parts: u32::MAX,
+        chunk: long,
+    };
+    let common = tollbook_audit::Common {
+        version: RecordVersion::Two,
+        call: Some(long),
+        t: tollbook_audit::Micros(u64::MAX),
+        node: u32::MAX,
+    };
+    for record in [
+        Record::Admin(admin),
+        Record::Baseline(baseline),
+        Record::Text(text),
+    ] {
+        let mut bytes = Vec::new();
+        record.encode(&common, &mut bytes);
+        let view = tollbook_audit::read::RecordView::parse(&bytes).unwrap();
+        assert_eq!((view.kind.name(), view.newer), (record.kind(), 0));
     }
 }

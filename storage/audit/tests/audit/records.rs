@@ -108,6 +108,7 @@ pub(crate) const ADMIN: AdminRecord<'_> = AdminRecord {
     revision: 1,
     before: Some("01"),
     after: Some("02"),
+    fields: &[],
 };
 
 pub(crate) const DENY_AUTH: DenyAuth<'_> = DenyAuth {
@@ -338,10 +339,10 @@ fn every_kind_is_among_the_golden_and_is_read_back() {
         seen.push(view.kind);
     }
     seen.dedup();
-    // The golden log of tool control has that one.
-    let of_version_1 = RecordKind::ALL
-        .into_iter()
-        .filter(|kind| *kind != RecordKind::Approval);
+    // The golden log of tool control has approvals, and that of changes the others.
+    let of_version_1 = RecordKind::ALL.into_iter().filter(|kind| {
+        ![RecordKind::Approval, RecordKind::Baseline, RecordKind::Text].contains(kind)
+    });
     assert_eq!(seen, Vec::from_iter(of_version_1));
 }
 
@@ -722,6 +723,7 @@ fn longest_plain(long: &str) -> [String; 8] {
         revision: u64::MAX,
         before: some,
         after: some,
+        fields: &[],
     });
     let deny_auth = DenyAuth {
         source: long,

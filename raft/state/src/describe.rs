@@ -1,0 +1,192 @@
+//! Describes objects in audit records as short, readable fields, and records the full texts of
+//! policies, tool definitions and SSO rules. Nothing here writes a secret.
+
+mod redact;
+
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+
+use sha2::{Digest as _, Sha256};
+
+use tollbook_audit::record::{TextRecord, text_chunks};
+use tollbook_audit::{Record, hex};
+
+use crate::audit_log::Entry;
+use crate::command::{GrantId, Micros, OnChange, PAYLOADS, ServerId, Staff, Transport, Upstream};
+use crate::{State, text, windows};
+
+/// An object's fields by name. An object that does not exist has none, and an empty value means
+/// that the field is not set.
+pub(crate) type Fields = Vec<(&'static str, String)>;
+
+/// An object before and after a change.
+pub(crate) type BeforeAndAfter = (Fields, Fields);
+
+/// Name, old value and new value of each field that is set on either side.
+pub(crate) fn compare((before, after): &BeforeAndAfter) -> Vec<(&str, &str, &str)> {
+    let only_before = before
+        .iter()
+        .filter(|(name, _)| value(after, name).is_none());
+    let names = after.iter().chain(only_before).map(|(name, _)| *name);
+    let side = |fields, name| value(fields, name).unwrap_or_default();
+    names
+        .map(|name| (name, side(before, name), side(after, name)))
+        .filter(|(_, old, new)| !old.is_empty() || !new.is_empty())
+        .collect()
+}
+
+fn value<'f>(fields: &'f Fields, name: &str) -> Option<&'f str> {
+    let found = fields.iter().find(|(known, _)| *known == name);
+    found.map(|(_, value)| value.as_str())
+}
+
+/// The fields of an object that has only one.
+pub(crate) fn single(name: &'static str, value: impl Into<String>) -> Fields {
+    Vec::from([(name, value.into())])
+}
+
+pub(crate) fn role(staff: Option<&Staff>) -> Fields {
+    staff.map_or_else(Fields::new, |staff| {
+        Vec::from([
+            ("role", staff.role.name().into()),
+            ("expires", time(Some(staff.expires))),
+        ])
+    })
+}
+
+pub(crate) fn pinning(mode: OnChange) -> Fields {
+    single("mode", mode.name())
+}
+
+/// The fields of an object whose text is recorded under its digest.
+pub(crate) fn digest(digest: Option<&[u8; 32]>) -> Fields {
+    single("digest", text::hex_option(digest).unwrap_or_default())
+}
+
+fn time(time: Option<Micros>) -> String {
+    time.map(windows::rfc_3339).unwrap_or_default()
+}
+
+fn references(pairs: &[(String, String)]) -> String {
+    let each = pairs.iter();
+    let each = each.map(|(name, value)| format!("{name}={}", redact::references(value)));
+    each.collect::<Vec<_>>().join(", ")
+}
+
+impl State {
+    /// Whether all nodes write descriptions and texts.
+    pub(crate) fn describes_changes(&self) -> bool {
+        self.version() >= PAYLOADS
+    }
+
+    pub(crate) fn grant_fields(&self, id: &GrantId) -> Fields {
+        let Some(grant) = self.grant(id) else {
+            return Fields::new();
+        };
+        let server_name = self.server(&grant.server).map(|server| server.name.clone());
+        let status = grant.revoked_at.map_or("active", |_| "revoked");
+        Vec::from([
+            ("name", grant.label.clone()),
+            ("owner", grant.owner.clone().unwrap_or_default()),
+            ("server", text::server(&grant.server)),
+            ("server_name", server_name.unwrap_or_default()),
+            ("policy", grant.policy.clone().unwrap_or_default()),
+            ("not_before", time(grant.not_before)),
+            ("expires", time(grant.expires)),
+            ("old_token_until", time(grant.former.map(|old| old.until))),
+            ("status", status.into()),
+        ])
+    }
+
+    pub(crate) fn server_fields(&self, id: &ServerId) -> Fields {
+        let Some(server) = self.server(id) else {
+            return Fields::new();
+        };
+        let upstream = &server.upstream;
+        let mut fields = single("name", server.name.clone());
+        if let Upstream::Program {
+            command,
+            environment,
+            writes,
+        } = upstream
+        {
+            fields.extend([
+                ("transport", "stdio".into()),
+                ("command", redact::command(command)),
+                ("environment", references(environment)),
+                ("writes", writes.join(", ")),
+            ]);
+            return fields;
+        }
+        let transport = match upstream.transport() {
+            Transport::Streamable => "http",
+            Transport::Events => "sse",
+        };
+        let ca = upstream.ca().map(|pem| hex(&Sha256::digest(pem)));
+        fields.extend([
+            ("transport", transport.into()),
+            ("url", redact::url(upstream.url().unwrap_or_default())),
+            ("headers", references(upstream.headers())),
+            ("passed_headers", upstream.passed().join(", ")),
+            ("networks", upstream.networks().join(", ")),
+            ("ca_sha256", ca.unwrap_or_default()),
+        ]);
+        fields
+    }
+
+    pub(crate) fn policy_fields(&self, name: &str) -> Fields {
+        digest(self.policy(name).map(|policy| &policy.digest.0))
+    }
+
+    pub(crate) fn connector_fields(&self, server: &ServerId) -> Fields {
+        self.connector(server)
+            .map_or_else(Fields::new, |connector| {
+                let accounts = if connector.each_owner {
+                    "per_user"
+                } else {
+                    "shared"
+                };
+                Vec::from([
+                    ("url", redact::url(&connector.url)),
+                    ("accounts", accounts.into()),
+                    ("settings", connector.settings.clone()),
+                ])
+            })
+    }
+
+    pub(crate) fn two_person_fields(&self) -> Fields {
+        single("mode", self.second_person().name())
+    }
+
+    pub(crate) fn capture_fields(&self) -> Fields {
+        let setting = self.capture();
+        Vec::from([
+            ("level", setting.level.name().into()),
+            ("limit_bytes", setting.limit_bytes.to_string()),
+            (
+                "retention_seconds",
+                (setting.retention_us / 1_000_000).to_string(),
+            ),
+        ])
+    }
+
+    /// Records a whole text under its digest, in as many consecutive records as it needs.
+    pub(crate) fn record_text(&self, entry: &mut Entry, of: &str, digest: &[u8; 32], text: &str) {
+        if !self.describes_changes() {
+            return;
+        }
+        let (digest, chunks) = (&hex(digest), text_chunks(text));
+        let parts = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
+        for (part, chunk) in (1..=parts).zip(chunks) {
+            let record = TextRecord {
+                of,
+                digest,
+                part,
+                parts,
+                chunk,
+            };
+            self.write(entry, None, &Record::Text(record));
+        }
+    }
+}

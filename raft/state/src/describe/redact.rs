@@ -1,0 +1,176 @@
+//! Removes what may be a secret from a server's definition. A record can never be taken back, so
+//! only what looks like an ordinary name or path is kept.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+const HIDDEN: &str = "[redacted]";
+/// The prefixes of secret references. A reference says where a secret is, and is not one itself.
+const SCHEMES: [&str; 6] = ["cred:", "env:", "exchange:", "file:", "own:", "stored:"];
+/// Parts of the names of flags whose value is hidden, whatever it looks like.
+const SECRET_FLAGS: [&str; 9] = [
+    "auth",
+    "cookie",
+    "credential",
+    "header",
+    "key",
+    "pass",
+    "pwd",
+    "secret",
+    "token",
+];
+/// The longest word in an ordinary name.
+const WORD_BYTES_MAX: usize = 20;
+/// The longest subcommand, such as `run` or `serve`, and the longest port or version number.
+const SHORT_BYTES_MAX: usize = 5;
+
+fn is_reference(text: &str) -> bool {
+    SCHEMES.iter().any(|scheme| text.starts_with(scheme))
+}
+
+/// The references in the value of a header or variable, without the literal text around them.
+pub(super) fn references(value: &str) -> String {
+    if is_reference(value) {
+        return value.into();
+    }
+    let braced = value.split('{').skip(1);
+    let braced = braced.filter_map(|rest| Some(rest.split_once('}')?.0));
+    let found: Vec<&str> = braced.filter(|inner| is_reference(inner)).collect();
+    if found.is_empty() {
+        HIDDEN.into()
+    } else {
+        found.join("+")
+    }
+}
+
+/// A URL without its user, query and fragment, and without path segments that look random.
+pub(super) fn url(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| is_name(scheme)) else {
+        return HIDDEN.into();
+    };
+    let (rest, query) = match rest.split_once(['?', '#']) {
+        Some((rest, _)) => (rest, "?[redacted]"),
+        None => (rest, ""),
+    };
+    let mut segments = rest.split('/');
+    let authority = segments.next().unwrap_or_default();
+    // In a password, an unescaped `/` or `?` would end the authority too early.
+    if url.contains('@') && !authority.contains('@') {
+        return format!("{scheme}://{HIDDEN}");
+    }
+    let host = authority.rsplit('@').next().unwrap_or_default();
+    let mut shown = format!("{scheme}://{host}");
+    for segment in segments {
+        let inner = segment.strip_prefix('{').and_then(|s| s.strip_suffix('}'));
+        let is_kept = is_name(segment) || inner.is_some_and(is_reference);
+        shown.extend(["/", if is_kept { segment } else { HIDDEN }]);
+    }
+    shown.push_str(query);
+    shown
+}
+
+/// A program with its flags, and with the arguments that look like paths, packages or URLs.
+pub(super) fn command(words: &[String]) -> String {
+    let mut shown: Vec<String> = words.first().cloned().into_iter().collect();
+    for (previous, word) in words.iter().zip(words.iter().skip(1)) {
+        shown.push(match word.split_once('=') {
+            _ if takes_secret(previous) => HIDDEN.into(),
+            Some((flag, _)) if is_flag(flag) && takes_secret(flag) => format!("{flag}={HIDDEN}"),
+            Some((flag, value)) if is_flag(flag) => format!("{flag}={}", argument(value)),
+            None if is_flag(word) => word.clone(),
+            Some(_) | None => argument(word),
+        });
+    }
+    shown.join(" ")
+}
+
+/// Text after a one-letter flag, as in `-pVALUE`, is a value.
+fn is_flag(word: &str) -> bool {
+    match word.strip_prefix("--") {
+        Some(name) => is_name(name),
+        None => word.len() == 2 && word.starts_with('-'),
+    }
+}
+
+/// A one-letter flag does not say what its value is, except the usual ones of `npx`, `python` and
+/// `docker`.
+fn takes_secret(word: &str) -> bool {
+    if !word.starts_with('-') || word.contains('=') {
+        return false;
+    }
+    let name = word.to_ascii_lowercase();
+    let is_unknown_letter = word.len() == 2 && !["-y", "-m", "-i", "--"].contains(&word);
+    is_unknown_letter || SECRET_FLAGS.iter().any(|part| name.contains(part))
+}
+
+fn argument(word: &str) -> String {
+    if word.contains("://") {
+        return url(word);
+    }
+    let is_structured = word.len() <= SHORT_BYTES_MAX || word.contains(['/', '.', '-']);
+    let mut names = word.strip_prefix('@').unwrap_or(word).split(['/', '@']);
+    if is_structured && !word.starts_with('-') && names.all(is_name) {
+        word.into()
+    } else {
+        HIDDEN.into()
+    }
+}
+
+/// Whether it consists of lower-case words and short numbers, as `server-git` or `v1.2` does.
+fn is_name(text: &str) -> bool {
+    text.split(['-', '_', '.']).all(|word| {
+        let letters = word.trim_end_matches(|c: char| c.is_ascii_digit());
+        if letters.is_empty() {
+            return word.len() <= SHORT_BYTES_MAX;
+        }
+        letters.bytes().all(|byte| byte.is_ascii_lowercase())
+            && letters.len() <= WORD_BYTES_MAX
+            && word.len().saturating_sub(letters.len()) <= 1
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_keeps_its_host_and_ordinary_path() {
+        for (given, shown) in [
+            ("http://127.0.0.1:80/v1/mcp", "http://127.0.0.1:80/v1/mcp"),
+            ("https://u:pw@h.example/mcp", "https://h.example/mcp"),
+            ("https://u:p/w@h.example/mcp", "https://[redacted]"),
+            ("https://h/mcp?key=abc#x", "https://h/mcp?[redacted]"),
+            ("https://h/s/Zk9a77Qx/mcp", "https://h/s/[redacted]/mcp"),
+            ("https://h/s/{stored:a}/mcp", "https://h/s/{stored:a}/mcp"),
+            ("no url", "[redacted]"),
+        ] {
+            assert_eq!(url(given), shown);
+        }
+    }
+
+    #[test]
+    fn a_header_keeps_only_its_references() {
+        assert_eq!(references("file:/etc/key"), "file:/etc/key");
+        assert_eq!(references("Bearer {stored:a}:{own:b}"), "stored:a+own:b");
+        assert_eq!(references("Bearer abc {x}"), HIDDEN);
+    }
+
+    #[test]
+    fn a_command_hides_values_that_may_be_secret() {
+        for (given, shown) in [
+            (
+                "npx -y @a/server-git@1.2 /srv",
+                "npx -y @a/server-git@1.2 /srv",
+            ),
+            ("s --api-key abc --port 80", "s --api-key # --port 80"),
+            ("s --token=abc --dir=/a", "s --token=# --dir=/a"),
+            ("s -p abc -pabc", "s -p # #"),
+            ("s sk-Ab12Cd34 password A=b", "s # # #"),
+            ("s postgres://u:pw@db/shop", "s postgres://db/shop"),
+        ] {
+            let words: Vec<String> = given.split(' ').map(String::from).collect();
+            assert_eq!(command(&words), shown.replace('#', HIDDEN));
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The records that make changes readable: baselines, and texts under their digests.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::encode::is_escaped;
+use crate::limits::CHUNK_BYTES_MAX;
+
+/// One object as it is now, whether or not an earlier record describes it.
+#[derive(Clone, Copy, Debug)]
+pub struct BaselineRecord<'a> {
+    /// `grant`, `server`, `policy`, `role`, …; or `begin` or `end` of the baseline.
+    pub object: &'a str,
+    /// As in the object's `admin` records.
+    pub target: &'a str,
+    /// As in the object's `admin` records.
+    pub name: &'a str,
+    /// Its revision; 0 if it has none.
+    pub revision: u64,
+    /// The name and value of each field that is set.
+    pub fields: &'a [(&'a str, &'a str)],
+}
+
+/// One part of a text. All parts are consecutive records.
+#[derive(Clone, Copy, Debug)]
+pub struct TextRecord<'a> {
+    /// `policy`, `tool` or `sso_rules`.
+    pub of: &'a str,
+    /// The digest by which other records name the text.
+    pub digest: &'a str,
+    /// From 1 to `parts`.
+    pub part: u32,
+    /// The number of parts.
+    pub parts: u32,
+    /// One of [`text_chunks`].
+    pub chunk: &'a str,
+}
+
+/// Splits a text into at least one chunk, so that the encoder cuts none of them.
+#[must_use]
+pub fn text_chunks(text: &str) -> Vec<&str> {
+    let (mut chunks, mut start, mut encoded) = (Vec::new(), 0, 0);
+    for (at, c) in text.char_indices() {
+        let length = match c {
+            '"' | '\\' => 2,
+            _ if is_escaped(c) => 6,
+            _ => c.len_utf8(),
+        };
+        if encoded + length > CHUNK_BYTES_MAX {
+            chunks.extend(text.get(start..at));
+            (start, encoded) = (at, 0);
+        }
+        encoded += length;
+    }
+    chunks.extend(text.get(start..));
+    chunks
+}
+
+/// One line about the `fields` of an `admin` record: the values of an object that was created or
+/// removed, and otherwise only those that changed.
+#[must_use]
+pub fn summarize_fields<S: AsRef<str>>(fields: &[(S, S, S)]) -> String {
+    let all = || {
+        let fields = fields.iter();
+        fields.map(|(name, before, after)| (name.as_ref(), before.as_ref(), after.as_ref()))
+    };
+    let is_new = all().all(|(_, before, _)| before.is_empty());
+    let has_server_name = all().any(|(name, ..)| name == "server_name");
+    let changed = all().filter(|(_, before, after)| before != after);
+    let shown = changed.filter_map(|(name, before, after)| {
+        let name = match name {
+            "server" if has_server_name => return None,
+            "name" | "status" if is_new => return None,
+            "server_name" => "server",
+            _ => name,
+        };
+        let value = |text| shorten(name, text);
+        Some(if is_new {
+            format!("{name}: {}", value(after))
+        } else {
+            format!("{name}: {} -> {}", value(before), value(after))
+        })
+    });
+    shown.collect::<Vec<_>>().join("; ")
+}
+
+fn shorten(name: &str, value: &str) -> String {
+    let is_time = matches!(name, "expires" | "not_before" | "old_token_until");
+    match (value.get(..12), value.get(..19)) {
+        _ if value.is_empty() => "none".into(),
+        (Some(start), _) if name == "digest" => start.into(),
+        (_, Some(seconds)) if is_time => format!("{seconds}Z"),
+        _ => value.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::encode::fits;
+
+    #[test]
+    fn chunks_fit_their_records_and_add_up_to_the_text() {
+        for unit in ["", "a", "\n", "\"", "é\u{2028}x", "😀"] {
+            let text = unit.repeat(40_000);
+            let chunks = text_chunks(&text);
+            assert!(!chunks.is_empty());
+            assert!(chunks.iter().all(|chunk| fits(chunk, CHUNK_BYTES_MAX)));
+            assert_eq!(chunks.concat(), text);
+        }
+    }
+
+    #[test]
+    fn a_summary_names_only_what_changed() {
+        let new = [("name", "", "bot"), ("policy", "", "a")];
+        assert_eq!(summarize_fields(&new), "policy: a");
+        let changed = [("name", "bot", "bot"), ("policy", "a", "")];
+        assert_eq!(summarize_fields(&changed), "policy: a -> none");
+    }
+}
