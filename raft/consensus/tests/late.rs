@@ -7,6 +7,7 @@
     reason = "helpers of tests may panic, and the test's runtime has no node's tasks"
 )]
 
+mod payloads;
 mod wires;
 
 use std::collections::BTreeMap;

@@ -9,6 +9,7 @@ mod frames;
 mod holes;
 #[cfg(feature = "rocksdb")]
 mod order;
+mod payloads;
 
 use bytes::Bytes;
 
@@ -22,6 +23,10 @@ use self::holes::{
     bytes_that_do_not_fit_are_refused_and_change_nothing,
     what_came_in_part_is_gone_at_the_next_open,
 };
+use self::payloads::{
+    a_payload_file_is_removed_unless_it_has_grown, only_changes_by_others_are_reported,
+    payloads_are_written_at_their_offsets_and_survive_reopening,
+};
 
 /// Something that can be opened again after the engine was closed in order.
 trait Machine {
@@ -32,6 +37,8 @@ trait Machine {
     }
     /// Changes a byte of a segment behind the closed engine's back.
     fn damage(&self, segment: u64, at: usize);
+    /// Deletes a payload file behind the engine's back.
+    fn lose_payloads(&self, file: u64);
 }
 
 mod memory {
@@ -50,6 +57,10 @@ mod memory {
         fn damage(&self, segment: u64, at: usize) {
             self.0
                 .edit_segments(|segments| segments.get_mut(&segment).unwrap()[at] ^= 1);
+        }
+
+        fn lose_payloads(&self, file: u64) {
+            self.0.edit_payloads(|files| drop(files.remove(&file)));
         }
     }
 }
@@ -91,6 +102,11 @@ mod rocks {
             let mut file = std::fs::File::create(file).unwrap();
             std::io::Write::write_all(&mut file, &bytes).unwrap();
         }
+
+        fn lose_payloads(&self, file: u64) {
+            let file = format!("log/payloads/{file:020}.tbp");
+            std::fs::remove_file(self.0.path().join(file)).unwrap();
+        }
     }
 }
 
@@ -113,6 +129,10 @@ mod files {
 
         fn damage(&self, segment: u64, at: usize) {
             self.0.damage(segment, at);
+        }
+
+        fn lose_payloads(&self, file: u64) {
+            self.0.lose_payloads(file);
         }
     }
 }
@@ -158,6 +178,9 @@ claims!(
     a_damaged_end_of_ours_is_replaced_by_checked_bytes,
     a_second_incoming_ends_the_first,
     what_came_in_part_is_gone_at_the_next_open,
+    payloads_are_written_at_their_offsets_and_survive_reopening,
+    a_payload_file_is_removed_unless_it_has_grown,
+    only_changes_by_others_are_reported,
 );
 
 fn rows(count: u64, from: u64) -> Vec<Bytes> {

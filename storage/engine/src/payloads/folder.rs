@@ -268,7 +268,7 @@ impl PayloadStore for PayloadFolder {
     fn put_note(&self, note: PayloadNote, content: &[u8]) -> Result<(), EngineError> {
         let _one_at_a_time = self.noting.lock();
         let path = self.note_file(note);
-        let unfinished = path.with_extension("part");
+        let unfinished = path.with_extension("new");
         let replace = || {
             fs::create_dir_all(&self.path)?;
             let mut file = File::create(&unfinished)?;

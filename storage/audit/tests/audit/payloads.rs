@@ -1,0 +1,204 @@
+//! Payload files: reading them, naming their damage, and finding the expired ones.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use tollbook_audit::dir::{Records, VerifyOptions};
+use tollbook_audit::layout::payload_name;
+use tollbook_audit::limits::PAYLOAD_FILE_SPAN_US_MAX;
+use tollbook_audit::payload::{
+    PayloadFault, PayloadFiles, PayloadRef, first_needed_file, first_record_since, reference_in,
+    verify_with_payloads,
+};
+use tollbook_audit::read::RecordView;
+use tollbook_audit::record::{IntentRecord, RecordVersion, RecordedPayload, Verdict};
+use tollbook_audit::report::BookVerdict;
+use tollbook_audit::{Micros, Record};
+
+use crate::book::{Book, call_id, intent};
+use crate::files::Folder;
+
+const FILES: u64 = 5;
+const CALLS_PER_FILE: u64 = 3;
+
+struct Captured {
+    book: Book,
+    folder: Folder,
+    /// Each intent's index and time, and its payload.
+    calls: Vec<(u64, Micros, PayloadRef)>,
+}
+
+fn ciphertext(index: u64) -> Vec<u8> {
+    format!("the ciphertext of record {index:04}").into_bytes()
+}
+
+impl Captured {
+    fn new(name: &str) -> Self {
+        let (mut book, folder, mut calls) = (Book::new(), Folder::new(name), Vec::new());
+        book.version = RecordVersion::Two;
+        book.publish();
+        for _ in 0..FILES {
+            let (file, mut bytes) = (book.head.size(), Vec::new());
+            for _ in 0..CALLS_PER_FILE {
+                let (index, call) = (book.head.size(), call_id(book.head.size()));
+                let payload = PayloadRef::new(file, bytes.len() as u64, &ciphertext(index));
+                bytes.extend(ciphertext(index));
+                book.gs += 1;
+                let record = IntentRecord {
+                    payload: Some(RecordedPayload::Stored(payload)),
+                    ..intent(book.gs, Verdict::Allow)
+                };
+                book.entry(&[(Some(&call), Record::Intent(record))]);
+                calls.push((index, book.meta.wall_us, payload));
+                book.outcome(&call, "ok", false);
+            }
+            folder.put(&format!("log/payloads/{}", payload_name(file)), &bytes);
+            book.meta.wall_us.0 += PAYLOAD_FILE_SPAN_US_MAX;
+        }
+        book.checkpoint();
+        folder.write(&book);
+        Self {
+            book,
+            folder,
+            calls,
+        }
+    }
+
+    /// The name, below the folder, of the file with this position.
+    fn name(&self, position: usize) -> String {
+        let (.., payload) = self.calls[position * 3];
+        format!("log/payloads/{}", payload_name(payload.file))
+    }
+
+    fn path(&self, position: usize) -> PathBuf {
+        self.folder.root.join(self.name(position))
+    }
+}
+
+#[test]
+fn the_quick_search_finds_the_references_that_the_parser_finds() {
+    let log = Captured::new("payloads-search");
+    let mut found = Vec::new();
+    for record in Records::open(&log.folder.root, 0).unwrap() {
+        let (_, record) = record.unwrap();
+        let view = RecordView::parse(&record).unwrap();
+        assert_eq!(reference_in(&record), view.payload);
+        found.extend(view.payload);
+    }
+    assert_eq!(found.len(), log.calls.len());
+    let field =
+        r#","payload":{"file":1,"at":2,"bytes":3,"hash":"00000000000000000000000000000000"}"#;
+    let record = |kind: &str, rest: &str| format!(r#"{{"v":2,"k":"{kind}"{rest}}}"#).into_bytes();
+    assert!(reference_in(&record("outcome", &format!(r#"{field},"new":{{}}"#))).is_some());
+    assert_eq!(reference_in(&record("admin", field)), None);
+    let quoted = format!(r#","client":"{}""#, field.replace('"', "\\\""));
+    assert_eq!(reference_in(&record("intent", &quoted)), None);
+}
+
+#[test]
+fn each_kind_of_damage_is_named_and_leaves_the_result_unchanged() {
+    let log = Captured::new("payloads-damage");
+    let intact = verify_with_payloads(&log.folder.root, &VerifyOptions::default());
+    assert_eq!(intact.verdict, BookVerdict::Valid, "{intact}");
+    assert!(intact.to_string().contains("  payloads: 15 intact\n"));
+
+    let content = |position| fs::read(log.path(position)).unwrap();
+    fs::remove_file(log.path(0)).unwrap();
+    log.folder.put(&log.name(1), &content(1)[..40]);
+    let mut changed = content(2);
+    changed[35] ^= 1;
+    log.folder.put(&log.name(2), &changed);
+    log.folder.put(&log.name(3), &content(4));
+
+    let report = verify_with_payloads(&log.folder.root, &VerifyOptions::default());
+    let payloads = report.payloads.clone().unwrap();
+    let damage = payloads.damage.iter();
+    let damage: Vec<_> = damage
+        .map(|one| (one.fault, one.first_record, one.count))
+        .collect();
+    let index = |call: usize| log.calls[call].0;
+    let expected = [
+        (PayloadFault::Missing, index(0), 3),
+        (PayloadFault::Cut, index(4), 2),
+        (PayloadFault::Changed, index(7), 1),
+        (PayloadFault::Changed, index(9), 3),
+    ];
+    assert_eq!(damage, expected);
+    assert_eq!((payloads.intact, payloads.damaged), (6, 9));
+    assert!(report.to_json().contains(r#""cause":"cut""#));
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tollbook-verify"));
+    let output = command.arg(&log.folder.root).arg("--strict").output();
+    let output = output.unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success() && text.starts_with("valid\n"));
+    let file = log.name(2).replace("log/", "");
+    let line = format!("{file}: record {}: the payload file was changed", index(7));
+    assert!(text.contains(&line), "{text}");
+}
+
+#[test]
+fn a_copy_without_the_payload_folder_is_not_damaged() {
+    let log = Captured::new("payloads-copy");
+    fs::remove_dir_all(log.folder.root.join("log/payloads")).unwrap();
+    let report = verify_with_payloads(&log.folder.root, &VerifyOptions::default());
+    let payloads = report.payloads.unwrap();
+    assert_eq!((payloads.not_included, payloads.damaged), (15, 0));
+
+    let plain = Folder::of("payloads-none", &Book::sample());
+    let report = verify_with_payloads(&plain.root, &VerifyOptions::default());
+    assert!(!report.to_json().contains("payloads"));
+}
+
+#[test]
+fn a_reader_notices_repair_and_expiry_while_it_is_open() {
+    let log = Captured::new("payloads-reader");
+    let whole = fs::read(log.path(0)).unwrap();
+    let with_hole = [&whole[..29], &[0; 29], &whole[58..]].concat();
+    log.folder.put(&log.name(0), &with_hole);
+    let mut files = PayloadFiles::open(&log.folder.root);
+    let mut read = |call: usize| {
+        let (index, _, payload) = log.calls[call];
+        let bytes = files.read(index, &payload);
+        bytes.map(|bytes| assert_eq!(bytes, ciphertext(index)))
+    };
+    assert_eq!([read(0), read(1)], [Ok(()), Err(PayloadFault::Missing)]);
+    log.folder.put(&log.name(0), &whole);
+    assert_eq!([read(1), read(2), read(3)], [Ok(()); 3]);
+    fs::remove_file(log.path(0)).unwrap();
+    log.folder.put("log/payloads/expired", b"no number");
+    assert_eq!(read(0), Err(PayloadFault::Missing));
+    let mark = format!("{}\n", log.calls[4].0);
+    log.folder.put("log/payloads/expired", mark.as_bytes());
+    assert_eq!([read(0), read(3)], [Err(PayloadFault::Expired); 2]);
+    assert_eq!(read(4), Ok(()));
+
+    let (index, _, payload) = log.calls[4];
+    let (at, bytes) = (u64::MAX, u32::MAX);
+    for absurd in [
+        PayloadRef { at, ..payload },
+        PayloadRef { bytes, ..payload },
+    ] {
+        assert!(files.read(index, &absurd).unwrap_err().is_damage());
+    }
+}
+
+#[test]
+fn a_file_is_needed_until_its_last_payload_has_expired() {
+    let log = Captured::new("payloads-expiry");
+    let (root, size) = (&log.folder.root, log.book.head.size());
+    let needed = |from| first_needed_file(root, from, size).unwrap().unwrap().file;
+    for (index, time, payload) in &log.calls {
+        assert_eq!(first_record_since(root, *time, size).unwrap(), *index);
+        assert_eq!(needed(*index), payload.file);
+    }
+    let (last_of_first_file, _, payload) = log.calls[2];
+    assert!(needed(last_of_first_file + 1) > payload.file);
+    assert_eq!(first_record_since(root, Micros(0), size).unwrap(), 0);
+    assert_eq!(first_record_since(root, Micros(u64::MAX), 9).unwrap(), 9);
+    assert_eq!(needed(size), size);
+    // Records that this directory does not have may refer to any file.
+    assert_eq!(first_needed_file(root, size, size + 1).unwrap(), None);
+    assert_eq!(first_needed_file(root, size + 1, size).unwrap(), None);
+}
