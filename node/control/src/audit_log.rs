@@ -1,6 +1,7 @@
 //! The handle to this node's audit log that the checkpoint and pruning tasks share.
 
 pub(crate) mod checkpoint;
+pub(crate) mod payload_expiry;
 pub(crate) mod pruning;
 
 use std::sync::Arc;
