@@ -30,6 +30,13 @@ use super::respond::{Queried, blocking, unreadable};
 use super::{Plane, respond};
 use crate::background;
 
+/// The files and folders of the log directory that are served.
+const SERVED: [&str; 4] = [
+    layout::CHECKPOINT,
+    layout::CHECKPOINTS,
+    layout::SEGMENTS,
+    layout::TILES,
+];
 const RANGE_BYTES_MAX: u64 = 4 << 20;
 /// A check reads thousands of parts; so long one record tells of them.
 const NOTED_FOR: Duration = Duration::from_mins(10);
@@ -129,7 +136,9 @@ async fn part(
         name.starts_with(char::is_alphanumeric)
             && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '.')
     };
-    if !path.split('/').all(is_plain) {
+    // Other folders, such as `payloads`, are not for readers.
+    let (top, _) = path.split_once('/').unwrap_or((&path, ""));
+    if !SERVED.contains(&top) || !path.split('/').all(is_plain) {
         return Err(AdminRefusal::PathUnknown);
     }
     let range = headers.get(RANGE).and_then(|range| {
