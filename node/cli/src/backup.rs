@@ -2,7 +2,9 @@
 //! new data is copied.
 //!
 //! An earlier backup stays valid at every step: complete segments are added in order, then the
-//! checkpoint that covers them, and the state last.
+//! checkpoint that covers them, then their payloads, and the state last.
+
+mod payloads;
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -184,10 +186,20 @@ fn fetch(
     tell("verifying the backup");
     let first = parts.segments.first().copied().unwrap_or(0);
     write_tiles(root, &parts, &file.state, end)?;
-    let backup = check(root, file, None, earlier)?;
+    let mut backup = check(root, file, None, earlier)?;
+    if backup.state.payload_file().is_some() || backup.report.payload_references > 0 {
+        backup.report.payloads = Some(payloads::update(client, root, end, &mut tell)?);
+    }
     bytes.extend_from_slice(&Sha256::digest(&bytes));
     write_whole(&root.join(STATE), &bytes, 0o600).map_err(BackupError::from)?;
     // A crash here leaves records that the node has no more; the next backup lets them go.
+    prune_segments(root, first)?;
+    payloads::delete_expired(root, end)?;
+    Ok(backup)
+}
+
+/// Deletes the segments below `first`.
+fn prune_segments(root: &Path, first: u64) -> Result<(), BackupError> {
     let folder = root.join(LOG).join(layout::SEGMENTS);
     let pruned = prune(root, first, |next| {
         let old = segments(root)?.into_iter();
@@ -196,11 +208,10 @@ fn fetch(
         }
         File::open(&folder)?.sync_all()
     });
-    pruned.map_err(|error| match error {
+    pruned.map(drop).map_err(|error| match error {
         PruneError::Io(source) => io_error(&folder, source),
         error @ PruneError::Tiles(_) => io_error(&folder, io::Error::other(error)),
-    })?;
-    Ok(backup)
+    })
 }
 
 /// Those that are not there, and the newest that is: it may have grown. The copy has `end` records,

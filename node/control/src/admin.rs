@@ -273,6 +273,10 @@ fn api() -> Router<Arc<Plane>> {
         .route("/audit/erasures", post(evidence::erase))
         .route("/audit/prunings", post(evidence::prune))
         .route("/backup", get(backup::parts))
+        .route(
+            "/backup/payloads/{file}/{at}/{bytes}",
+            get(backup::payloads),
+        )
         .route("/backup/state", get(backup::state))
         .route("/backup/segments/{first_index}", get(backup::segment))
         .route("/status", get(health::status))

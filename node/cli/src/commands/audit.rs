@@ -8,6 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use tollbook_audit::dir::{self, VerifyOptions};
 use tollbook_audit::evidence::EvidenceQuery;
+use tollbook_audit::payload::verify_with_payloads;
 use tollbook_audit::report::{Report, Strictness};
 use tollbook_audit::verify::{ClientReceipt, Depth};
 
@@ -316,7 +317,7 @@ fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
     } else {
         Strictness::Lenient
     };
-    let report = dir::verify(&verify.dir, &options);
+    let report = verify_with_payloads(&verify.dir, &options);
     let printed = if verify.json || output != Output::Table {
         out::line(&report.to_json())
     } else {

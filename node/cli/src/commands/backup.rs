@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use tollbook_audit::Head;
+use tollbook_audit::payload::{PayloadReport, add_payloads};
 use tollbook_audit::report::Strictness;
 use tollbook_control::admin::api::BackupRecorded;
 use tollbook_control::config::{Address, Config};
@@ -33,7 +34,7 @@ pub(super) enum BackupCommand {
 /// Back up the audit log and state of a running node, and verify the copy
 ///
 /// Calls continue during the backup. It contains no signing key and no token, but it does contain
-/// encrypted credentials and the keys for verifying argument values.
+/// encrypted credentials, encrypted payloads, and the keys for verifying argument values.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  tollbook backup create /backups/2027-01-31")]
 pub(super) struct BackupCreateArgs {
@@ -46,7 +47,7 @@ pub(super) struct BackupCreateArgs {
 
 /// Verify a backup's audit log, and check its state against it
 ///
-/// Needs no running node.
+/// Needs no running node. Damaged payloads are named, but do not change the exit code.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  \
     tollbook backup verify /backups/2027-01-31 --trust trust.policy")]
@@ -62,8 +63,8 @@ pub(super) struct BackupVerifyArgs {
 /// Create a new cluster from a backup
 ///
 /// The new cluster has new keys, a new admin token and a new audit log, which refers to the last
-/// checkpoint of the old one. Retain the backup: it holds the old audit log. `tollbook.toml` is not
-/// restored.
+/// checkpoint of the old one. Retain the backup: it holds the old audit log and its payloads.
+/// `tollbook.toml` is not restored.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  \
     tollbook backup restore /backups/2027-01-31 --dir /var/lib/tollbook --grants keep")]
@@ -130,6 +131,9 @@ struct BackupSummary {
     grants: usize,
     /// Whether a signed checkpoint covers the whole state.
     state_signed: bool,
+    /// The payloads that were checked, as in `audit verify --json`. Absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payloads: Option<serde_json::Value>,
     not_checked: Vec<String>,
 }
 
@@ -166,7 +170,8 @@ pub(super) fn run(backup: BackupCommand, output: Output) -> Result<Exit, Failure
             show(&backup, &made, output)
         }
         BackupCommand::Verify(BackupVerifyArgs { backup, trust }) => {
-            let read = backup::open_backup(&backup, trust).map_err(of_backup)?;
+            let mut read = backup::open_backup(&backup, trust).map_err(of_backup)?;
+            add_payloads(&backup, &mut read.report);
             show(&backup, &read, output)
         }
         BackupCommand::Restore(restore) => self::restore(restore, output),
@@ -191,6 +196,7 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
     let live = state.grants().filter(|grant| {
         grant.revoked_at.is_none() && grant.expires.is_none_or(|expires| taken < expires)
     });
+    let payloads = backup.report.payloads.as_ref();
     let shown = BackupSummary {
         backup: root.display().to_string(),
         verdict: backup.report.verdict.name(),
@@ -203,6 +209,7 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
         policies: state.policies().count(),
         grants: live.count(),
         state_signed: backup.is_state_signed,
+        payloads: payloads.and_then(|report| serde_json::from_str(&report.to_json()).ok()),
         not_checked: backup.not_checked(),
     };
     let book = match shown.verified_from {
@@ -228,6 +235,7 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
         ("policies", shown.policies.to_string()),
         ("active grants", shown.grants.to_string()),
     ];
+    rows.extend(payloads.into_iter().flat_map(payload_rows));
     rows.extend(
         shown
             .not_checked
@@ -235,6 +243,12 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
             .map(|line| ("not checked", line.clone())),
     );
     out::verdict(Exit::Done, out::object(output, &shown, &rows))
+}
+
+fn payload_rows(report: &PayloadReport) -> impl Iterator<Item = (&'static str, String)> {
+    let damage = report.damage.iter();
+    let damage = damage.map(|damage| ("damaged payloads", damage.to_string()));
+    std::iter::once(("payloads", report.summary())).chain(damage)
 }
 
 fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {

@@ -436,6 +436,9 @@ pub struct BackupParts {
     /// Where records before the first segment are gone: what the tree's tiles hold there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub edge: Option<Vec<Vec<[u8; 32]>>>,
+    /// The index of the first record whose payload is retained; absent if none has expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payloads_expired_before: Option<u64>,
 }
 
 /// An error of the admin API, RFC 9457.

@@ -2,7 +2,7 @@
 //! `crate::offline::backup` assembles them into a backup.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Take};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use tokio::sync::OwnedSemaphorePermit;
 
 use tollbook_audit::dir::{edge, segments};
+use tollbook_audit::payload::expired_before;
 use tollbook_audit::{Head, layout};
 use tollbook_raft::CommitError;
 use tollbook_state::command::SIGNED_BACKUPS;
@@ -31,6 +32,9 @@ use crate::dir::read_secret;
 const CHUNK_BYTES: usize = 256 << 10;
 /// For a signed checkpoint to cover the record of a state. One is made every second.
 const SIGNED_WITHIN: Duration = Duration::from_secs(10);
+/// How long a request for payloads waits while the node checks or fetches its own.
+const PAYLOADS_WITHIN: Duration = Duration::from_secs(5);
+const PAYLOADS_CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// What there is beside the state.
 pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
@@ -52,6 +56,7 @@ pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, A
             trust: read_secret(&dir.trust_policy())?.as_str().to_owned(),
             segments,
             edge,
+            payloads_expired_before: Some(expired_before(&dir.log())).filter(|index| *index > 0),
         })
     });
     let parts = read.await.map_err(|_panicked| AdminRefusal::Internal)?;
@@ -129,16 +134,56 @@ pub(super) async fn segment(
             AdminRefusal::Log
         }
     })?;
+    Ok(transfer(file.take(u64::MAX), permit))
+}
+
+/// A range of a payload file, still encrypted. It is shorter if the file is, and empty if the file
+/// is missing: the client checks each payload against its record.
+pub(super) async fn payloads(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    range: Result<Path<(u64, u64, u64)>, PathRejection>,
+) -> Result<Response, AdminRefusal> {
+    let Path((file, at, bytes)) = range.map_err(|_no_numbers| AdminRefusal::PathUnknown)?;
+    audit::note_reading(&plane, &admin, format!("encrypted_payloads={file}")).await;
+    let permit = Arc::clone(&plane.readers).try_acquire_owned();
+    let permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
+    let deadline = tokio::time::Instant::now() + PAYLOADS_WITHIN;
+    while let status = plane.book.cluster.payloads().status()
+        && !status.complete
+        && status.lacking == 0
+        && tokio::time::Instant::now() < deadline
+    {
+        tokio::time::sleep(PAYLOADS_CHECK_EVERY).await;
+    }
+    let folder = plane.identity.dir.log().join(layout::PAYLOADS);
+    let opened = respond::blocking(move || {
+        let mut file = File::open(folder.join(layout::payload_name(file)))?;
+        file.seek(SeekFrom::Start(at.min(file.metadata()?.len())))?;
+        Ok::<_, io::Error>(file)
+    });
+    match opened.await? {
+        Ok(file) => Ok(transfer(file.take(bytes), permit)),
+        Err(error) => {
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::error!(file, %error, "cannot read a payload file for a backup");
+            }
+            Ok(octets(Body::empty()))
+        }
+    }
+}
+
+fn transfer(file: Take<File>, permit: OwnedSemaphorePermit) -> Response {
     let pieces = stream::unfold(Some((file, permit)), |reading| async move {
         match piece(reading?).await {
             Ok(next) => next.map(|(bytes, reading)| (Ok(bytes), Some(reading))),
             Err(error) => Some((Err(error), None)),
         }
     });
-    Ok(octets(Body::from_stream(pieces)))
+    octets(Body::from_stream(pieces))
 }
 
-type FileInTransfer = (File, OwnedSemaphorePermit);
+type FileInTransfer = (Take<File>, OwnedSemaphorePermit);
 
 /// The next bytes; none at the end.
 async fn piece((mut file, permit): FileInTransfer) -> io::Result<Option<(Bytes, FileInTransfer)>> {

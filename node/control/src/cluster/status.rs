@@ -113,6 +113,9 @@ pub(crate) struct NodeReport {
     /// When a backup was last made from it, in microseconds since 1970.
     #[serde(default)]
     pub(crate) last_backup_us: Option<u64>,
+    /// Payloads that are missing or damaged on it, and that no other node has supplied.
+    #[serde(default)]
+    pub(crate) payloads_lacking: u64,
 }
 
 /// Answers other nodes' questions.
@@ -150,6 +153,7 @@ impl Probe {
             disk_free: *self.identity.disk_free.lock(),
             settings: shared_settings(&self.identity.active.lock().config),
             last_backup_us: self.identity.last_backup.lock().map(|time| time.0),
+            payloads_lacking: self.cluster.payloads().status().lacking,
             not_ready: self
                 .gate
                 .health

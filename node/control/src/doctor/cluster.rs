@@ -37,6 +37,7 @@ pub(super) fn check(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Ve
         );
         found.extend(check_clock(member));
         found.extend(check_peer_certificate(name, report, now));
+        found.extend(check_payloads(name, report));
         answered.push((name, report));
     }
     // A removed node is not among its own members.
@@ -71,6 +72,20 @@ pub(super) fn check(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Ve
     found.extend(check_versions(&answered));
     found.extend(check_settings(&answered));
     found
+}
+
+fn check_payloads(name: &str, report: &NodeReport) -> Option<Diagnosis> {
+    let payloads = match report.payloads_lacking {
+        0 => return None,
+        1 => "1 payload is".to_owned(),
+        count => format!("{count} payloads are"),
+    };
+    let message = format!(
+        "{payloads} missing or damaged on node `{name}`, and no other node has supplied a copy; \
+         run `tollbook audit verify` on its data directory to name the files, and copy them from a \
+         backup"
+    );
+    Some(Diagnosis::warning("payloads", message))
 }
 
 fn not_ready(name: &str, reason: &str) -> Diagnosis {

@@ -103,8 +103,9 @@ pub(super) fn check_space(dir: &Dir, config: &Config, now: Micros) -> Option<Dia
 /// Averaged over at least one day, so that a short load test does not count as the usual rate.
 fn daily_growth(dir: &Dir, now: Micros) -> u64 {
     let window = GROWTH_DAYS * DAY_SECONDS;
-    let segments = fs::read_dir(dir.log().join(layout::SEGMENTS));
-    let recent = segments.into_iter().flatten().filter_map(|entry| {
+    let folders =
+        [layout::SEGMENTS, layout::PAYLOADS].map(|name| fs::read_dir(dir.log().join(name)));
+    let recent = folders.into_iter().flatten().flatten().filter_map(|entry| {
         let file = entry.ok()?.metadata().ok()?;
         (seconds_ago(file.modified().ok()?, now) <= window).then_some(file.len())
     });

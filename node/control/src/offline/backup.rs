@@ -5,7 +5,7 @@
 //! state          grants, policies, servers, counters, then their SHA-256; written last, so a
 //!                backup without it is incomplete
 //! trust.policy   the keys that signed the audit log
-//! log/           seg/*.tbs, checkpoint, checkpoints/<size>.note, tile/, as in a data directory
+//! log/           seg/*.tbs, checkpoint, checkpoints/, tile/, payloads/, as in a data directory
 //! ```
 //!
 //! An earlier backup is updated in place. Until the new state is written, the audit log extends
