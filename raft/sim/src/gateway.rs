@@ -479,6 +479,7 @@ const fn name_of(command: &Command) -> &'static str {
         Command::IntentWith(..) => "intent_with",
         Command::OutcomeWith(..) => "outcome_with",
         Command::Baseline => "baseline",
+        Command::CensusOf { .. } => "census_of",
         Command::CapturePut { .. } => "capture_put",
     }
 }

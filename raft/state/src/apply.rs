@@ -225,6 +225,7 @@ impl State {
             } => self.manifest_put(entry, server, tools, hash),
             Command::Baseline => self.baseline_continue(entry),
             Command::Census => self.census(entry),
+            Command::CensusOf { grants } => self.census_of(entry, &grants),
             Command::Prune { actor, pruned } => self.prune(entry, &actor, pruned),
             Command::PruneBefore {
                 actor,

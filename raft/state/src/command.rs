@@ -380,6 +380,12 @@ pub enum Command {
     },
     /// Writes the next part of an unfinished baseline. Safe to repeat.
     Baseline,
+    /// Records how many records these grants have, and names no other grant. A partial export uses
+    /// it to prove where their records end.
+    CensusOf {
+        /// Grants without records are left out.
+        grants: Vec<GrantId>,
+    },
 }
 
 impl From<ConsoleCommand> for Command {
@@ -454,7 +460,7 @@ impl Command {
                 let versions = fields.iter().map(OutcomeField::version);
                 versions.fold(PAYLOADS, u16::max)
             }
-            Self::Baseline | Self::CapturePut { .. } => PAYLOADS,
+            Self::Baseline | Self::CapturePut { .. } | Self::CensusOf { .. } => PAYLOADS,
         }
     }
 }

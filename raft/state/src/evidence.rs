@@ -139,15 +139,7 @@ impl State {
             .map(|(grant, gs)| (*grant, *gs))
             .take(limits::CENSUS_GRANTS)
             .collect();
-        for part in untold.chunks(tollbook_audit::limits::CENSUS_MAX) {
-            let names: Vec<(String, u64)> = part
-                .iter()
-                .map(|(grant, gs)| (text::grant(grant), *gs))
-                .collect();
-            let grants: Vec<(&str, u64)> = names.iter().map(|(id, gs)| (&**id, *gs)).collect();
-            let record = record::CensusRecord { grants: &grants };
-            self.write(entry, None, &Record::Census(record));
-        }
+        self.write_census(entry, &untold);
         let today = day_of(entry.t);
         let rest = untold
             .last()
@@ -161,6 +153,34 @@ impl State {
             entry.touch(Row::Counted(grant));
         }
         self.recorded_since(entry, first)
+    }
+
+    /// Tells the newest `gs` of these grants alone. The daily census does not change.
+    pub(crate) fn census_of(&self, entry: &mut Entry, grants: &[GrantId]) -> CommandResult {
+        if let Err(rejection) = too_large("grants", grants.len(), limits::CENSUS_GRANTS) {
+            return CommandResult::Rejected(rejection);
+        }
+        let first = self.next_index(entry);
+        let counted = grants
+            .iter()
+            .filter_map(|id| Some((*id, *self.gs.get(id)?)));
+        let mut counted: Vec<(GrantId, u64)> = counted.collect();
+        counted.sort_unstable();
+        counted.dedup();
+        self.write_census(entry, &counted);
+        self.recorded_since(entry, first)
+    }
+
+    pub(crate) fn write_census(&self, entry: &mut Entry, counted: &[(GrantId, u64)]) {
+        for part in counted.chunks(tollbook_audit::limits::CENSUS_MAX) {
+            let names: Vec<(String, u64)> = part
+                .iter()
+                .map(|(grant, gs)| (text::grant(grant), *gs))
+                .collect();
+            let grants: Vec<(&str, u64)> = names.iter().map(|(id, gs)| (&**id, *gs)).collect();
+            let record = record::CensusRecord { grants: &grants };
+            self.write(entry, None, &Record::Census(record));
+        }
     }
 
     /// Lets the nodes delete records that a checkpoint covers. Only ever more of them.

@@ -8,7 +8,7 @@ use core::ops::Bound;
 
 use crate::State;
 use crate::audit_log::Entry;
-use crate::command::{GrantId, Micros};
+use crate::command::{GrantId, Micros, PAYLOADS};
 use crate::evidence::day_of;
 use crate::grants::AdminChange;
 use crate::limits;
@@ -84,8 +84,12 @@ impl State {
         if self.grant_labels.get(&grant.label) == Some(&id) {
             self.grant_labels.remove(&grant.label);
         }
-        if self.gs.remove(&id).is_some() {
+        if let Some(gs) = self.gs.remove(&id) {
             entry.touch(Row::Gs(id));
+            // The last chance to record the count that a partial export of this grant needs.
+            if self.version() >= PAYLOADS {
+                self.write_census(entry, &[(id, gs)]);
+            }
         }
         if self.counted.remove(&id).is_some() {
             entry.touch(Row::Counted(id));

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::world::{GRANT, HOUR, SERVER, World, allow, genesis, intent};
-use tollbook_state::command::{Clear, Command, DayKey, EVIDENCE, GrantId};
+use tollbook_state::command::{Clear, Command, DayKey, EVIDENCE, GrantId, PAYLOADS};
 use tollbook_state::{CommandResult, Pruned, Rejection, State};
 
 const DAY: u32 = 20_781;
@@ -122,6 +122,26 @@ fn a_census_tells_of_each_grant_that_has_had_records_once_a_day() {
     let nothing = world.one(Command::Census);
     assert!(matches!(nothing, CommandResult::Recorded { count: 0, .. }));
     assert!(!world.state.census_is_due());
+}
+
+#[test]
+fn a_census_on_request_names_only_the_requested_grants_that_have_records() {
+    let mut world = World::of_version(PAYLOADS);
+    world.admit(1, vec![]);
+    let other = GrantId(*b"grant0000009");
+    let of = |grants: &[GrantId]| Command::CensusOf {
+        grants: grants.to_vec(),
+    };
+    let nothing = world.one(of(&[other]));
+    assert!(matches!(nothing, CommandResult::Recorded { count: 0, .. }));
+    // Unlike the daily census, it repeats a count that has not changed.
+    for _ in 0..2 {
+        let told = world.one(of(&[GRANT, other, GRANT]));
+        assert!(matches!(told, CommandResult::Recorded { count: 1, .. }));
+        assert_eq!(world.last()["grants"], json!([["grant0000001", 1]]));
+    }
+    let too_many = world.one(of(&vec![GRANT; 4097]));
+    assert!(matches!(too_many, CommandResult::Rejected(_)));
 }
 
 #[test]

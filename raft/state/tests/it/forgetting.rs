@@ -112,6 +112,24 @@ fn a_table_full_of_past_counters_lets_the_next_call_pass_and_shrinks_by_steps() 
 }
 
 #[test]
+fn a_forgotten_grant_gets_a_last_census_right_before_its_removal() {
+    let mut world = World::of_version(tollbook_state::command::PAYLOADS);
+    let call = world.admit(1, vec![]);
+    world.one(outcome(call, Status::Ok, false));
+    world.one(revoke());
+    world.one(Command::Census);
+    outlast(&mut world);
+    world.one(Command::Seal);
+    assert!(world.state.grant(&GRANT).is_none());
+    let (census, admin) = (world.of_kind("census"), world.of_kind("admin"));
+    let (last, removal) = (census.last().unwrap(), admin.last().unwrap());
+    assert_eq!(census.len(), 2);
+    assert_eq!(last["grants"], json!([["grant0000001", 2]]));
+    assert_eq!(removal["action"], "grant_remove");
+    assert_eq!(removal["t"], last["t"]);
+}
+
+#[test]
 fn a_grant_is_forgotten_a_while_after_it_ended_with_all_that_is_its_own() {
     let mut world = World::of_version(LASTING);
     let handles = vec![Handle([7; 16])];

@@ -472,6 +472,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::IntentWith(..)
             | Command::OutcomeWith(..)
             | Command::Baseline
+            | Command::CensusOf { .. }
             | Command::CapturePut { .. }
             | Command::KeyChange { .. } => {}
         }
