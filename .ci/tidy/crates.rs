@@ -57,7 +57,12 @@ const EDGES: [(&str, &[&str]); 12] = [
     ("tollbook-clients", &["tollbook-policy"]),
     (
         "tollbook-evidence",
-        &["tollbook-audit", "tollbook-mcp", "tollbook-policy"],
+        &[
+            "tollbook-audit",
+            "tollbook-mcp",
+            "tollbook-policy",
+            "tollbook-state",
+        ],
     ),
     ("tollbook-mcp", &["tollbook-policy"]),
     ("tollbook-policy", &[]),

@@ -27,6 +27,7 @@ use tollbook_upstream::tls::{TlsFileError, explain_handshake};
 pub use self::location::NodeLocation;
 use self::tls::NodeTrust;
 
+mod lines;
 mod location;
 mod tls;
 
@@ -34,8 +35,6 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// Longer than the node takes to say that it has no quorum.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// One record is at most 32 KiB.
-const LINE_BYTES_MAX: usize = 64 << 10;
 
 /// A node that can be asked.
 pub struct AdminClient {
@@ -247,37 +246,6 @@ impl AdminClient {
         self.ask(Method::DELETE, &self.url(path), None, Bytes::new())
     }
 
-    /// Gives each line of the answer to `line`, as it comes, until there are no more or `line`
-    /// fails.
-    pub fn lines<E: From<ClientError>>(
-        &self,
-        path: &[&str],
-        query: &[(&str, String)],
-        mut line: impl FnMut(&[u8]) -> Result<(), E>,
-    ) -> Result<(), E> {
-        let mut url = self.url(path);
-        url.query_pairs_mut().extend_pairs(query);
-        let unfinished = || ClientError::Answer { url: url.clone() };
-        let mut rest: Vec<u8> = Vec::new();
-        self.pieces::<E>(&url, |data| {
-            rest.extend_from_slice(data);
-            while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
-                let whole: Vec<u8> = rest.drain(..=end).collect();
-                line(whole.strip_suffix(b"\n").unwrap_or(&whole))?;
-            }
-            if rest.len() > LINE_BYTES_MAX {
-                return Err(unfinished().into());
-            }
-            Ok(())
-        })?;
-        // A line without its end: the node broke off in the middle of it.
-        if rest.is_empty() {
-            Ok(())
-        } else {
-            Err(unfinished().into())
-        }
-    }
-
     /// Gives the bytes of the answer to `piece`, as they come, until there are no more or `piece`
     /// fails.
     pub fn bytes<E: From<ClientError>>(
@@ -285,16 +253,17 @@ impl AdminClient {
         path: &[&str],
         piece: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.pieces(&self.url(path), piece)
+        self.pieces(&self.url(path), (Method::GET, Bytes::new()), piece)
     }
 
     fn pieces<E: From<ClientError>>(
         &self,
         url: &Url,
+        (method, body): (Method, Bytes),
         mut piece: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         self.runtime.block_on(async {
-            let head = self.answer(Method::GET, url, None, Bytes::new());
+            let head = self.answer(method, url, None, body);
             let mut response = within(ANSWER_WITHIN, url, head).await?;
             while let Some(frame) = response.body_mut().frame().await {
                 let frame = frame.map_err(|source| ClientError::Broken {

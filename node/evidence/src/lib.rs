@@ -1,2 +1,4 @@
 //! Answers an auditor's questions from the files of an audit log. It needs no running node, and
 //! knows nothing about sockets, Raft or RocksDB.
+
+pub mod calls;

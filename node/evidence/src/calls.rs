@@ -1,0 +1,30 @@
+//! Searches an audit log for calls. A result is one row a call: its intent joined with its outcome.
+//!
+//! A search reads *summaries* instead of segments. Each covers a block of frames, and says where
+//! the block's calls are and which users, grants, servers, tools and rules they have. Summaries are
+//! a cache outside the log: a missing, damaged or stale one is built again from the frames. They
+//! only select candidates; every row is read from the log itself and compared with the filter.
+//!
+//! A search checks frames and the hash chain of what it summarises, but no signature. That is the
+//! verifier's job.
+
+mod argument;
+mod blocks;
+mod error;
+mod id;
+mod pages;
+mod query;
+mod row;
+mod search;
+mod summary;
+mod unknown;
+
+pub use self::argument::ArgumentFilter;
+pub use self::blocks::{CallLog, remove_pruned_summaries};
+pub use self::error::CallsError;
+pub use self::query::{CallFilter, CallQuery, DECISIONS, OUTCOMES};
+pub use self::row::{
+    CallApproval, CallLine, CallPolicy, CallRow, PayloadLine, PayloadSource, STORED, SearchEnd,
+    UnknownValue, why_unavailable,
+};
+pub use self::search::{payloads, search};

@@ -1,0 +1,419 @@
+//! A log as a list of segments and their blocks, and the cache folder that holds the summaries.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use tollbook_audit::dir::{log_dir, segments};
+use tollbook_audit::frame::{FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES};
+use tollbook_audit::layout::{SEGMENTS, segment_name};
+use tollbook_audit::next_frame;
+
+use super::error::CallsError;
+use super::pages::{PageReader, PageStore};
+use super::summary::{BlockEdge, SummaryBuilder, SummaryHeader, SummaryReader};
+
+/// Bytes of frames that one summary covers. The log's last block is still growing, so every search
+/// summarises it again.
+const BLOCK_BYTES: u64 = 8 << 20;
+/// Bytes of summaries that stay in memory because they are not in the cache folder. Any further
+/// ones are built again each time that they are needed.
+const MEMORY_BYTES_MAX: usize = 64 << 20;
+
+/// Is told the index of the record that slow work has reached. An error ends the search.
+pub(super) type OnProgress<'p> = &'p mut dyn FnMut(u64) -> io::Result<()>;
+
+/// An audit log that is open for searching.
+#[derive(Debug)]
+pub struct CallLog {
+    folder: PathBuf,
+    cache: Option<PathBuf>,
+    /// Whether new summaries are written to `cache`.
+    stores: bool,
+    segments: Vec<BlockedSegment>,
+    block_bytes: u64,
+    memory_left: usize,
+}
+
+#[derive(Debug)]
+struct BlockedSegment {
+    first: u64,
+    /// None until a search needs them.
+    blocks: Option<Vec<SummaryBlock>>,
+}
+
+#[derive(Debug)]
+struct SummaryBlock {
+    header: SummaryHeader,
+    memory: Option<Arc<[u8]>>,
+}
+
+/// A block, by the position of its segment and its own position in that.
+pub(super) type BlockAt = (usize, usize);
+
+/// A summary's header and pages.
+type BuiltSummary = (SummaryHeader, Arc<[u8]>);
+
+/// An open segment.
+struct SegmentFile {
+    file: File,
+    path: PathBuf,
+    identity: (u64, u128),
+    length: u64,
+    first: u64,
+    /// The first index of the next segment, if there is one.
+    next: Option<u64>,
+}
+
+impl CallLog {
+    /// Opens a data directory, its `log/` folder, a backup or a copy of any of them. Nothing is
+    /// written there.
+    ///
+    /// `cache` is the folder for this log's summaries, which only the caller may write to. Without
+    /// one, or if it cannot be written, searches give the same results more slowly.
+    pub fn open(dir: &Path, cache: Option<PathBuf>) -> Result<Self, CallsError> {
+        let folder = log_dir(dir).join(SEGMENTS);
+        // The list is empty if the folder is missing, which must not pass for an empty log.
+        let firsts = fs::read_dir(&folder).and_then(|_| segments(dir));
+        let firsts = firsts.map_err(|source| unreadable(&folder, source))?;
+        if let Some((cache, first)) = cache.as_deref().zip(firsts.first()) {
+            remove_pruned_summaries(cache, *first);
+        }
+        let unread = |first| BlockedSegment {
+            first,
+            blocks: None,
+        };
+        Ok(Self {
+            folder,
+            cache,
+            stores: true,
+            segments: firsts.into_iter().map(unread).collect(),
+            block_bytes: BLOCK_BYTES,
+            memory_left: MEMORY_BYTES_MAX,
+        })
+    }
+
+    /// Leaves out the segments before this record. A joining node has a gap there.
+    #[must_use]
+    pub fn starting_at(mut self, record: u64) -> Self {
+        self.segments.retain(|segment| segment.first >= record);
+        self
+    }
+
+    /// Uses the summaries in the cache, but adds none: for a disk that is nearly full.
+    #[must_use]
+    pub const fn without_storing(mut self) -> Self {
+        self.stores = false;
+        self
+    }
+
+    /// Sets the size of new blocks, so that a small log has many.
+    #[must_use]
+    pub fn with_block_bytes(mut self, bytes: u32) -> Self {
+        self.block_bytes = u64::from(bytes).clamp(1, BLOCK_BYTES);
+        self
+    }
+
+    /// The index of the first record that is there.
+    pub(super) fn first_record(&self) -> u64 {
+        self.segments.first().map_or(0, |segment| segment.first)
+    }
+
+    pub(super) const fn segment_count(&self) -> usize {
+        self.segments.len()
+    }
+
+    /// The segments that can hold records with these indexes and times.
+    pub(super) fn segments_of(
+        &self,
+        indexes: &Range<u64>,
+        times: &Range<u64>,
+    ) -> Result<Range<usize>, CallsError> {
+        let by_index = |index| self.segments.partition_point(|one| one.first < index);
+        let start = by_index(indexes.start.saturating_add(1)).max(self.begun_before(times.start)?);
+        let end = by_index(indexes.end).min(self.begun_before(times.end)?);
+        Ok(start.saturating_sub(1)..end)
+    }
+
+    /// How many segments begin before this time. The log's time never goes back.
+    pub(super) fn begun_before(&self, time: u64) -> Result<usize, CallsError> {
+        let (mut low, mut high) = match time {
+            0 => return Ok(0),
+            u64::MAX => return Ok(self.segments.len()),
+            _ => (0, self.segments.len()),
+        };
+        while low < high {
+            let middle = usize::midpoint(low, high);
+            if self.open_segment(middle)?.begun()? < time {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        Ok(low)
+    }
+
+    /// The blocks of a segment for which `is_wanted` holds. Builds the summaries that are missing.
+    pub(super) fn blocks(
+        &mut self,
+        at: usize,
+        progress: OnProgress<'_>,
+        is_wanted: impl Fn(&SummaryHeader) -> bool,
+    ) -> Result<Vec<BlockAt>, CallsError> {
+        if (self.segments.get(at)).is_some_and(|segment| segment.blocks.is_none()) {
+            let blocks = self.load(at, progress)?;
+            if let Some(segment) = self.segments.get_mut(at) {
+                segment.blocks = Some(blocks);
+            }
+        }
+        let blocks = self.segments.get(at).and_then(|one| one.blocks.as_ref());
+        let blocks = blocks.into_iter().flatten().enumerate();
+        let wanted = blocks.filter(|(_, block)| is_wanted(&block.header));
+        Ok(wanted.map(|(number, _)| (at, number)).collect())
+    }
+
+    /// Frees the memory of a segment's summaries.
+    pub(super) fn release(&mut self, at: usize) {
+        let blocks = self
+            .segments
+            .get_mut(at)
+            .and_then(|one| one.blocks.as_mut());
+        for block in blocks.into_iter().flatten() {
+            self.memory_left += block.memory.take().map_or(0, |bytes| bytes.len());
+        }
+    }
+
+    /// Runs `read` on a block's summary. If that fails, builds the summary again and repeats it.
+    pub(super) fn read<T>(
+        &mut self,
+        (at, number): BlockAt,
+        mut read: impl FnMut(&mut SummaryReader<'_>) -> Option<T>,
+    ) -> Result<T, CallsError> {
+        let segment = self.open_segment(at)?;
+        let block = self.block((at, number));
+        let block = block.ok_or_else(|| damaged(segment.first))?;
+        let (header, memory) = (block.header.clone(), block.memory.clone());
+        let store = memory.map(PageStore::Memory);
+        let store = store.or_else(|| self.stored(&segment, header.start));
+        let open = |store| SummaryReader::open(PageReader::new(store), &segment.file);
+        let reader = store.and_then(open).filter(|one| one.header == header);
+        if let Some(found) = reader.and_then(|mut reader| read(&mut reader)) {
+            return Ok(found);
+        }
+        let built = segment.summarise(header.start, header.end.offset - header.start.offset)?;
+        let built = built.filter(|(again, _)| *again == header);
+        let (_, bytes) = built.ok_or_else(|| damaged(header.start.index))?;
+        let memory = self.keep(&segment, &header, &bytes);
+        if let Some(block) = self.block((at, number)) {
+            block.memory = memory;
+        }
+        let found = open(PageStore::Memory(bytes)).and_then(|mut reader| read(&mut reader));
+        found.ok_or_else(|| damaged(header.start.index))
+    }
+
+    fn block(&mut self, (at, number): BlockAt) -> Option<&mut SummaryBlock> {
+        self.segments.get_mut(at)?.blocks.as_mut()?.get_mut(number)
+    }
+
+    fn load(
+        &mut self,
+        at: usize,
+        progress: OnProgress<'_>,
+    ) -> Result<Vec<SummaryBlock>, CallsError> {
+        let segment = self.open_segment(at)?;
+        let mut blocks = Vec::new();
+        let mut edge = BlockEdge {
+            offset: 0,
+            index: segment.first,
+            frame_hash: None,
+        };
+        while edge.offset < segment.length && segment.next != Some(edge.index) {
+            let block = if let Some(header) = self.stored_header(&segment, edge) {
+                SummaryBlock {
+                    header,
+                    memory: None,
+                }
+            } else if let Some((header, bytes)) = segment.summarise(edge, self.block_bytes)? {
+                if self.is_complete(&segment, &header) {
+                    progress(header.end.index).map_err(CallsError::Output)?;
+                }
+                let memory = self.keep(&segment, &header, &bytes);
+                SummaryBlock { header, memory }
+            } else {
+                break;
+            };
+            edge = block.header.end;
+            blocks.push(block);
+        }
+        match segment.next {
+            Some(next) if next != edge.index => Err(damaged(edge.index.min(next))),
+            Some(_) | None => Ok(blocks),
+        }
+    }
+
+    fn stored(&self, segment: &SegmentFile, start: BlockEdge) -> Option<PageStore> {
+        let path = self.cache.as_ref()?.join(summary_name(segment, start));
+        open_regular(&path).ok().map(PageStore::File)
+    }
+
+    /// The header of a stored summary that was built from this very file, and still fits it.
+    fn stored_header(&self, segment: &SegmentFile, start: BlockEdge) -> Option<SummaryHeader> {
+        let pages = PageReader::new(self.stored(segment, start)?);
+        let reader = SummaryReader::open(pages, &segment.file)?;
+        let fits = reader.header.file == segment.identity && reader.header.start == start;
+        (fits && reader.is_current()).then_some(reader.header)
+    }
+
+    fn is_complete(&self, segment: &SegmentFile, header: &SummaryHeader) -> bool {
+        segment.next.is_some() || header.end.offset - header.start.offset >= self.block_bytes
+    }
+
+    /// Stores a new summary, or else returns it if there is room for it in memory.
+    fn keep(
+        &mut self,
+        segment: &SegmentFile,
+        header: &SummaryHeader,
+        bytes: &Arc<[u8]>,
+    ) -> Option<Arc<[u8]>> {
+        if let Some(cache) = self.cache.as_ref().filter(|_| self.stores)
+            && self.is_complete(segment, header)
+        {
+            self.stores = store(cache, &summary_name(segment, header.start), bytes).is_ok();
+            if self.stores {
+                return None;
+            }
+        }
+        self.memory_left = self.memory_left.checked_sub(bytes.len())?;
+        Some(Arc::clone(bytes))
+    }
+
+    fn open_segment(&self, at: usize) -> Result<SegmentFile, CallsError> {
+        let first = self.segments.get(at).map_or(0, |segment| segment.first);
+        let path = self.folder.join(segment_name(first));
+        let opened = open_regular(&path).and_then(|file| Ok((file.metadata()?, file)));
+        let (metadata, file) = opened.map_err(|source| unreadable(&path, source))?;
+        // Where the file system has no creation time, the time of the last change serves. It
+        // cannot be set either, but the summaries of a growing segment are then built again.
+        let changed = (metadata.ctime().unsigned_abs(), metadata.ctime_nsec());
+        let changed = u128::from(changed.0) << 64 | u128::from(changed.1.unsigned_abs());
+        let created = metadata.created().ok();
+        let created = created.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Ok(SegmentFile {
+            identity: (
+                metadata.ino(),
+                created.map_or(changed, |since| since.as_nanos()),
+            ),
+            length: metadata.len(),
+            first,
+            next: self.segments.get(at + 1).map(|segment| segment.first),
+            file,
+            path,
+        })
+    }
+}
+
+impl SegmentFile {
+    /// The time of the first frame. A crash can leave the last segment without one.
+    fn begun(&self) -> Result<u64, CallsError> {
+        let mut bytes = [0; HEADER_BYTES];
+        let header = match self.file.read_exact_at(&mut bytes, 0) {
+            Ok(()) => FrameHeader::parse(&bytes).ok().flatten(),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
+            Err(source) => return Err(unreadable(&self.path, source)),
+        };
+        match header {
+            Some(header) => Ok(header.wall_us.0),
+            None if self.next.is_none() => Ok(u64::MAX),
+            None => Err(damaged(self.first)),
+        }
+    }
+
+    /// Summarises the frames that begin within `bytes` after `start`. None: there is no whole one.
+    fn summarise(&self, start: BlockEdge, bytes: u64) -> Result<Option<BuiltSummary>, CallsError> {
+        let most = bytes.min(BLOCK_BYTES + FRAME_BYTES_MAX as u64) + FRAME_BYTES_MAX as u64;
+        let expected = most.min(self.length.saturating_sub(start.offset));
+        let mut buffer = Vec::with_capacity(usize::try_from(expected).unwrap_or_default());
+        (&self.file)
+            .seek(SeekFrom::Start(start.offset))
+            .and_then(|_| (&self.file).take(expected).read_to_end(&mut buffer))
+            .map_err(|source| unreadable(&self.path, source))?;
+        let (mut builder, mut rest) = (SummaryBuilder::new(self.identity, start), &*buffer);
+        while builder.end().offset - start.offset < bytes && self.next != Some(builder.end().index)
+        {
+            let index = builder.end().index;
+            let frame = match next_frame(rest) {
+                Ok(Some(frame)) => frame,
+                Ok(None) => break,
+                Err(_) if start.offset + expected >= self.length && is_torn(rest) => break,
+                Err(_) => return Err(damaged(index)),
+            };
+            builder.push(&frame).ok_or_else(|| damaged(index))?;
+            rest = rest.get(frame.bytes.len()..).unwrap_or_default();
+        }
+        if builder.end() == start {
+            return Ok(None);
+        }
+        let (header, bytes) = builder.finish().ok_or_else(|| damaged(start.index))?;
+        Ok(Some((header, bytes.into())))
+    }
+}
+
+/// Whether this is what a machine's crash leaves: the beginning of a frame, or nothing, then zeros.
+fn is_torn(rest: &[u8]) -> bool {
+    let written = rest.iter().rposition(|byte| *byte != 0);
+    let written = rest.get(..written.map_or(0, |last| last + 1));
+    written.is_some_and(|written| matches!(next_frame(written), Ok(None)))
+}
+
+/// Opening a named pipe would wait for ever.
+fn open_regular(path: &Path) -> io::Result<File> {
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+    File::open(path)
+}
+
+fn summary_name(segment: &SegmentFile, start: BlockEdge) -> String {
+    format!("{:020}-{:010}.summary", segment.first, start.offset)
+}
+
+/// Nothing is synced: after a crash the checksums fail, and the summary is built again. A temporary
+/// file that is left goes when its segment is pruned.
+fn store(cache: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(cache)?;
+    let mut file = tempfile::Builder::new().prefix(name).tempfile_in(cache)?;
+    file.write_all(bytes)?;
+    file.persist(cache.join(name))?;
+    Ok(())
+}
+
+/// Deletes the summaries of the segments before this record, since they hold users' names. What
+/// cannot be deleted is tried again by the next search.
+pub fn remove_pruned_summaries(cache: &Path, first_record: u64) {
+    for entry in fs::read_dir(cache).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let name = name.to_str().filter(|name| name.contains(".summary"));
+        let segment = name.and_then(|name| name.split_once('-')?.0.parse::<u64>().ok());
+        if segment.is_some_and(|segment| segment < first_record) {
+            drop(fs::remove_file(entry.path()));
+        }
+    }
+}
+
+const fn damaged(record: u64) -> CallsError {
+    CallsError::Damaged { record }
+}
+
+fn unreadable(path: &Path, source: io::Error) -> CallsError {
+    CallsError::File {
+        path: path.to_owned(),
+        source,
+    }
+}

@@ -1,0 +1,33 @@
+//! Why a search fails.
+
+use std::io;
+use std::path::PathBuf;
+
+use thiserror::Error;
+
+/// Why a search stopped. The rows before it are correct, but there may be more.
+#[derive(Debug, Error)]
+pub enum CallsError {
+    /// A frame, a record or the hash chain is broken, or records are missing.
+    #[error(
+        "the audit log is damaged or incomplete at record {record}; see `tollbook audit verify`"
+    )]
+    Damaged {
+        /// The first record that cannot be read.
+        record: u64,
+    },
+    /// A file or folder of the log.
+    #[error("cannot read `{}`", path.display())]
+    File {
+        /// Which.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+    /// The receiver of the rows has failed or gone away.
+    #[error("cannot deliver the result")]
+    Output(#[source] io::Error),
+    /// The query makes no sense. The text never has an argument's value.
+    #[error("{0}")]
+    Query(String),
+}

@@ -1,0 +1,53 @@
+//! Call IDs as sortable numbers.
+
+use std::ops::RangeInclusive;
+
+/// Hex digits of a UUID.
+const DIGITS: usize = 32;
+/// A shorter prefix is more likely a typing error than an ID.
+const PREFIX_DIGITS_MIN: usize = 8;
+
+/// The number under which summaries list a call: its UUID, or a hash of any other text.
+pub(super) fn key(call: &str) -> u128 {
+    match digits(call) {
+        Some((number, DIGITS)) => number,
+        Some(_) | None => hashed(&[call]),
+    }
+}
+
+/// The number under which summaries list an approval request.
+pub(super) fn request_key(grant: &str, request: &str) -> u128 {
+    hashed(&[grant, request])
+}
+
+/// The keys of all UUIDs that begin with this text.
+pub(super) fn keys_with_prefix(text: &str) -> Option<RangeInclusive<u128>> {
+    let (number, count) = digits(text).filter(|(_, count)| *count >= PREFIX_DIGITS_MIN)?;
+    let open_bits = 4 * (DIGITS - count);
+    let first = number << open_bits;
+    Some(first..=first | ((1 << open_bits) - 1))
+}
+
+/// When a UUIDv7 was made, in microseconds, by a clock that may have been wrong.
+pub(super) fn made_at(key: u128) -> u64 {
+    u64::try_from((key >> 80) * 1000).unwrap_or(u64::MAX)
+}
+
+/// The value and the number of the hex digits, with hyphens ignored.
+fn digits(text: &str) -> Option<(u128, usize)> {
+    let mut letters = text.chars().filter(|letter| *letter != '-');
+    letters.try_fold((0_u128, 0), |(number, count), letter| {
+        let digit = letter.to_digit(16).filter(|_| count < DIGITS)?;
+        Some((number << 4 | u128::from(digit), count + 1))
+    })
+}
+
+fn hashed(parts: &[&str]) -> u128 {
+    let mut hasher = blake3::Hasher::new();
+    for part in parts {
+        hasher.update(part.as_bytes()).update(&[0]);
+    }
+    let mut bytes = [0; 16];
+    hasher.finalize_xof().fill(&mut bytes);
+    u128::from_le_bytes(bytes)
+}

@@ -1,0 +1,211 @@
+//! What a search asks for.
+
+use std::ops::{Range, RangeInclusive};
+
+use serde::{Deserialize, Serialize};
+
+use tollbook_state::UserKey;
+
+use super::argument::{ArgumentFilter, ArgumentTest};
+use super::error::CallsError;
+use super::id;
+use super::row::CallRow;
+use super::summary::SummaryColumn;
+
+/// The values of [`CallFilter::decision`].
+pub const DECISIONS: [&str; 2] = ["allow", "deny"];
+/// The values of [`CallFilter::outcome`]: an outcome's status, or `open` if there is none yet.
+pub const OUTCOMES: [&str; 10] = [
+    "ok",
+    "tool_error",
+    "rpc_error",
+    "timeout",
+    "upstream_down",
+    "not_sent",
+    "cancelled",
+    "detached",
+    "unknown",
+    "open",
+];
+
+/// Grants in one filter.
+const GRANTS_MAX: usize = 256;
+/// Argument filters in one query.
+const ARGUMENTS_MAX: usize = 16;
+
+/// Which calls are wanted. A call must match every field that is set. Names are those that the
+/// call's intent has, and so are its time and index.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct CallFilter {
+    /// Names or IDs of grants; the call has one of them.
+    pub grants: Vec<String>,
+    /// The grant's owner, in any letter case.
+    pub user: Option<String>,
+    /// A call's ID, or at least its first 8 digits.
+    pub call: Option<String>,
+    /// A server's name or ID.
+    pub server: Option<String>,
+    /// A tool, or the method of a call that has no tool.
+    pub tool: Option<String>,
+    /// One of [`DECISIONS`].
+    pub decision: Option<String>,
+    /// One of [`OUTCOMES`].
+    pub outcome: Option<String>,
+    /// The rule that denied the call.
+    pub rule: Option<String>,
+    /// The first instant that counts, in microseconds since the Unix epoch.
+    pub since: Option<u64>,
+    /// The first instant that no longer counts.
+    pub until: Option<u64>,
+    /// The first index that counts.
+    pub from_index: Option<u64>,
+    /// The first index that no longer counts.
+    pub until_index: Option<u64>,
+}
+
+/// A search for calls, and what each row shall include.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct CallQuery {
+    /// Which calls.
+    pub filter: CallFilter,
+    /// Arguments that must all have these values.
+    pub args: Vec<ArgumentFilter>,
+    /// Include the arguments.
+    pub arguments: bool,
+    /// Include the results.
+    pub results: bool,
+    /// Include approvals. Only with [`CallFilter::call`].
+    pub approvals: bool,
+    /// Stop after so many calls.
+    pub limit: Option<u64>,
+}
+
+impl CallQuery {
+    /// Whether the search decrypts payloads.
+    #[must_use]
+    pub const fn reads_payloads(&self) -> bool {
+        self.arguments || self.results || !self.args.is_empty()
+    }
+
+    /// Rejects a query that cannot be run.
+    pub fn check(&self) -> Result<(), CallsError> {
+        let filter = &self.filter;
+        for (name, value, known) in [
+            ("decision", &filter.decision, &DECISIONS[..]),
+            ("outcome", &filter.outcome, &OUTCOMES),
+        ] {
+            if let Some(value) = value.as_deref().filter(|value| !known.contains(value)) {
+                let known = known.join(", ");
+                let text = format!("`{value}` is not a known {name}; use one of {known}");
+                return Err(CallsError::Query(text));
+            }
+        }
+        filter.ids()?;
+        let text = if filter.grants.len() > GRANTS_MAX || self.args.len() > ARGUMENTS_MAX {
+            format!("a search can name at most {GRANTS_MAX} grants and {ARGUMENTS_MAX} arguments")
+        } else if self.approvals && filter.call.is_none() {
+            "`approvals` needs a call ID".to_owned()
+        } else if self.limit == Some(0) {
+            "the limit must be at least 1".to_owned()
+        } else {
+            return self.argument_tests().map(drop);
+        };
+        Err(CallsError::Query(text))
+    }
+
+    pub(super) fn argument_tests(&self) -> Result<Vec<ArgumentTest>, CallsError> {
+        self.args.iter().map(ArgumentTest::new).collect()
+    }
+
+    /// The query as names and values, for the record of the access. An argument filter appears
+    /// with its path only, since its value may be as secret as a payload.
+    #[must_use]
+    pub fn terms(&self) -> Vec<(&'static str, String)> {
+        let filter = &self.filter;
+        let number = |value: Option<u64>| value.map(|value| value.to_string());
+        let flag = |is_set: bool| is_set.then(|| "true".to_owned());
+        let singles = [
+            ("call", filter.call.clone()),
+            ("user", filter.user.clone()),
+            ("server", filter.server.clone()),
+            ("tool", filter.tool.clone()),
+            ("decision", filter.decision.clone()),
+            ("outcome", filter.outcome.clone()),
+            ("rule", filter.rule.clone()),
+            ("since", number(filter.since)),
+            ("until", number(filter.until)),
+            ("from_index", number(filter.from_index)),
+            ("until_index", number(filter.until_index)),
+            ("limit", number(self.limit)),
+            ("arguments", flag(self.arguments)),
+            ("results", flag(self.results)),
+        ];
+        let singles = singles.into_iter();
+        let singles = singles.filter_map(|(name, value)| Some((name, value?)));
+        let grants = filter.grants.iter().map(|grant| ("grant", grant.clone()));
+        let args = self.args.iter().map(|arg| ("arg", arg.path.clone()));
+        singles.chain(grants).chain(args).collect()
+    }
+}
+
+/// One of the columns must have one of the values.
+pub(super) type ColumnTest<'f> = (&'static [SummaryColumn], &'f [String]);
+
+impl CallFilter {
+    pub(super) fn times(&self) -> Range<u64> {
+        self.since.unwrap_or(0)..self.until.unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn indexes(&self) -> Range<u64> {
+        self.from_index.unwrap_or(0)..self.until_index.unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn ids(&self) -> Result<Option<RangeInclusive<u128>>, CallsError> {
+        let keys = |call: &str| {
+            id::keys_with_prefix(call).ok_or_else(|| {
+                CallsError::Query(format!(
+                    "`{call}` is not a call ID; give the whole ID, or at least its first 8 \
+                     digits; `tollbook audit calls` lists IDs"
+                ))
+            })
+        };
+        self.call.as_deref().map(keys).transpose()
+    }
+
+    /// The fields that are set, as tests of a summary's columns.
+    pub(super) fn column_tests(&self) -> Vec<ColumnTest<'_>> {
+        use SummaryColumn::{
+            Decision, Grant, GrantId, Outcome, Rule, Server, ServerId, Tool, User,
+        };
+        let all: [ColumnTest<'_>; 7] = [
+            (&[User], self.user.as_slice()),
+            (&[Grant, GrantId], &self.grants),
+            (&[Server, ServerId], self.server.as_slice()),
+            (&[Tool], self.tool.as_slice()),
+            (&[Rule], self.rule.as_slice()),
+            (&[Decision], self.decision.as_slice()),
+            (&[Outcome], self.outcome.as_slice()),
+        ];
+        let set = all.into_iter().filter(|(_, values)| !values.is_empty());
+        set.collect()
+    }
+
+    /// Whether a call matches in everything that its intent tells, apart from its ID.
+    pub(super) fn matches_intent(&self, row: &CallRow) -> bool {
+        let is_grant = |wanted: &String| *wanted == row.grant || *wanted == row.grant_id;
+        let is_server = |wanted: &String| *wanted == row.server || *wanted == row.server_id;
+        let is_user = |wanted: &String| {
+            (row.user.as_deref()).is_some_and(|user| UserKey::matches(wanted, user))
+        };
+        self.times().contains(&row.t)
+            && self.indexes().contains(&row.index)
+            && (self.grants.is_empty() || self.grants.iter().any(is_grant))
+            && self.user.as_ref().is_none_or(is_user)
+            && self.server.as_ref().is_none_or(is_server)
+            && (self.tool.as_deref()).is_none_or(|tool| tool == row.tool_or_method())
+            && (self.decision.as_ref()).is_none_or(|decision| *decision == row.decision)
+            && (self.rule.is_none() || self.rule == row.rule)
+    }
+}

@@ -1,0 +1,374 @@
+//! What a search returns.
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use tollbook_audit::read::RecordKind;
+
+/// The status of a payload that the log refers to, and that has not been found unreadable.
+pub const STORED: &str = "stored";
+const NONE: &str = "none";
+const NOT_CAPTURED: &str = "not_captured";
+const OPEN: &str = "open";
+
+/// One line of a search's result.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CallLine {
+    /// A call that matches.
+    Call(Box<CallRow>),
+    /// Slow work has reached this record.
+    Progress(u64),
+    /// The last line of a complete result.
+    End(SearchEnd),
+    /// The last line of a result that is cut short, with the reason.
+    Error(String),
+}
+
+/// What a reader must know to interpret a result.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct SearchEnd {
+    /// The number of rows.
+    pub calls: u64,
+    /// Records before this one are pruned or not on this node, so they were not searched.
+    pub first_record: u64,
+    /// Calls that match the other filters, but whose arguments could not be compared.
+    pub not_compared: u64,
+    /// For an empty result: the filter values that no call of the searched period has.
+    pub unknown: Vec<UnknownValue>,
+}
+
+/// A filter value that no call has.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnknownValue {
+    /// `user`, `grant`, `server`, `tool` or `rule`.
+    pub filter: String,
+    /// As it was given.
+    pub value: String,
+    /// A value that calls have and that may have been meant.
+    pub similar: Option<String>,
+}
+
+/// One call: its intent, joined with its newest outcome. Absent values are `null`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CallRow {
+    /// The call's ID.
+    pub call: String,
+    /// The index of the intent.
+    pub index: u64,
+    /// The time of the intent, in microseconds since the Unix epoch.
+    pub t: u64,
+    /// The grant's owner.
+    pub user: Option<String>,
+    /// The grant's name at that time.
+    pub grant: String,
+    /// The grant's ID.
+    pub grant_id: String,
+    /// The name that the client reported; not verified.
+    pub client: String,
+    /// The client's address.
+    pub from: Option<String>,
+    /// The server's name at that time.
+    pub server: String,
+    /// The server's ID.
+    pub server_id: String,
+    /// The JSON-RPC method.
+    pub method: String,
+    /// The tool of a `tools/call`.
+    pub tool: Option<String>,
+    /// `allow` or `deny`.
+    pub decision: String,
+    /// The policy that decided.
+    pub policy: Option<CallPolicy>,
+    /// The rule that denied the call.
+    pub rule: Option<String>,
+    /// Why the rule denied it, if not by its conditions.
+    pub reason: Option<String>,
+    /// The policy's message for the denial.
+    pub message: Option<String>,
+    /// The approval request that denied the call, or that let it pass.
+    pub request: Option<String>,
+    /// The decisions on that request, if they were asked for.
+    pub approvals: Option<Vec<CallApproval>>,
+    /// The call that used the approval, if approvals were asked for and it is another call.
+    pub approved_call: Option<String>,
+    /// The earlier call that this one continues.
+    pub resumes: Option<String>,
+    /// The paths and JSON values of the arguments that the policy records in plain text.
+    pub clear: Vec<(String, String)>,
+    /// The outcome's status, or `open`. A denied call has none.
+    pub outcome: Option<String>,
+    /// The index of the outcome.
+    pub outcome_index: Option<u64>,
+    /// What caused that status.
+    pub cause: Option<String>,
+    /// The outcome replaces an earlier `unknown` or `detached` one.
+    pub late: bool,
+    /// How long the server took.
+    pub duration_us: Option<u64>,
+    /// The size of the response.
+    pub bytes: Option<u64>,
+    /// `redacted` or `withheld`, if the client did not get the response as the server sent it.
+    pub inspected: Option<String>,
+    /// [`STORED`], or a word for [`why_unavailable`].
+    pub arguments_status: String,
+    /// The arguments, if they were asked for and could be read.
+    pub arguments: Option<Box<RawValue>>,
+    /// As `arguments_status`.
+    pub result_status: String,
+    /// The server's response, if it was asked for and could be read.
+    pub result: Option<Box<RawValue>>,
+}
+
+/// The policy that decided a call.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CallPolicy {
+    /// Its name.
+    pub name: String,
+    /// Its revision.
+    pub revision: u64,
+    /// Its digest.
+    pub digest: String,
+}
+
+/// An approver's decision on a request.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CallApproval {
+    /// The index of its record.
+    #[serde(default)]
+    pub index: u64,
+    /// When it was made.
+    pub t: u64,
+    /// The approver.
+    pub person: String,
+    /// `approve` or `refuse`.
+    pub decision: String,
+    /// The reason for a rejection.
+    pub reason: Option<String>,
+}
+
+/// One payload in plain text, or the reason why there is none.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PayloadLine {
+    /// The index of the record that refers to the payload.
+    pub index: u64,
+    /// The call's ID.
+    pub call: String,
+    /// `args`, `params` or `reply`.
+    pub path: String,
+    /// The exact text that the record's commitment covers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// The key that opens that commitment, in hex.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub opening: Option<String>,
+    /// A word for [`why_unavailable`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<String>,
+}
+
+impl std::fmt::Debug for PayloadLine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PayloadLine")
+            .field("index", &self.index)
+            .field("path", &self.path)
+            .field("missing", &self.missing)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Reads and decrypts payloads.
+pub trait PayloadSource {
+    /// The payload of an intent or an outcome. None: the record says that capture was off.
+    fn read(&mut self, index: u64, record: &[u8]) -> Option<PayloadLine>;
+}
+
+/// Explains the status of a payload that cannot be shown.
+#[must_use]
+pub fn why_unavailable(status: &str) -> &'static str {
+    match status {
+        NONE => "there is none",
+        NOT_CAPTURED => "not captured: capture was off for this call; see `tollbook audit capture`",
+        "too_large" => "not captured: it was larger than the limit; see `tollbook audit capture`",
+        "no_key" => "no key: a node lacked the key to encrypt or decrypt it",
+        "erased" => "erased: the key for this grant and day was deleted",
+        "expired" => "expired: it was deleted at the end of its retention period",
+        "missing" => "missing: its file is not in log/payloads",
+        "cut" => "damaged: its file in log/payloads is cut short",
+        "changed" => "damaged: its file in log/payloads was changed or swapped",
+        "unreadable" => "unreadable: its file in log/payloads cannot be read",
+        _ => "not available to this version of Tollbook",
+    }
+}
+
+/// Whether no late outcome can follow an outcome with this status.
+pub(super) fn is_final(status: &str) -> bool {
+    !matches!(status, "unknown" | "detached" | OPEN)
+}
+
+#[derive(Deserialize)]
+struct RowIntent {
+    call: String,
+    t: u64,
+    grant: String,
+    label: String,
+    owner: Option<String>,
+    client: String,
+    server: String,
+    server_name: String,
+    method: String,
+    tool: Option<String>,
+    verdict: String,
+    rule: Option<String>,
+    reason: Option<String>,
+    message: Option<String>,
+    policy: Option<CallPolicy>,
+    argument_keys: Option<IgnoredAny>,
+    argument_keys_more: Option<IgnoredAny>,
+    #[serde(default)]
+    clear: Vec<(String, String)>,
+    from: Option<String>,
+    resumes: Option<String>,
+    request: Option<String>,
+    payload: Option<IgnoredAny>,
+    payload_missing: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct RowOutcome {
+    status: String,
+    cause: Option<String>,
+    bytes: RecordInteger,
+    duration_us: RecordInteger,
+    #[serde(default)]
+    late: bool,
+    inspected: Option<String>,
+    payload: Option<IgnoredAny>,
+    payload_missing: Option<String>,
+}
+
+/// Records write an integer above 2^53 as a string.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum RecordInteger {
+    Small(u64),
+    Large(String),
+}
+
+impl RecordInteger {
+    fn value(self) -> Option<u64> {
+        match self {
+            Self::Small(number) => Some(number),
+            Self::Large(digits) => digits.parse().ok(),
+        }
+    }
+}
+
+fn status(stored: Option<IgnoredAny>, missing: Option<String>, is_empty: bool) -> String {
+    let word = match (stored, is_empty) {
+        (Some(_), _) => STORED,
+        (None, true) => NONE,
+        (None, false) => NOT_CAPTURED,
+    };
+    missing.unwrap_or_else(|| word.to_owned())
+}
+
+fn parse<'r, T: Deserialize<'r>>(record: &'r [u8]) -> Option<T> {
+    serde_json::from_str(str::from_utf8(record).ok()?).ok()
+}
+
+impl CallRow {
+    pub(super) fn of_intent(index: u64, record: &[u8]) -> Option<Self> {
+        let intent: RowIntent = parse(record)?;
+        let keys = intent.argument_keys.or(intent.argument_keys_more);
+        let is_empty = intent.tool.is_some() && keys.is_none();
+        Some(Self {
+            call: intent.call,
+            index,
+            t: intent.t,
+            user: intent.owner,
+            grant: intent.label,
+            grant_id: intent.grant,
+            client: intent.client,
+            from: intent.from,
+            server: intent.server_name,
+            server_id: intent.server,
+            method: intent.method,
+            tool: intent.tool,
+            outcome: (intent.verdict == "allow").then(|| OPEN.to_owned()),
+            decision: intent.verdict,
+            policy: intent.policy,
+            rule: intent.rule,
+            reason: intent.reason,
+            message: intent.message,
+            request: intent.request,
+            approvals: None,
+            approved_call: None,
+            resumes: intent.resumes,
+            clear: intent.clear,
+            outcome_index: None,
+            cause: None,
+            late: false,
+            duration_us: None,
+            bytes: None,
+            inspected: None,
+            arguments_status: status(intent.payload, intent.payload_missing, is_empty),
+            arguments: None,
+            result_status: NONE.to_owned(),
+            result: None,
+        })
+    }
+
+    pub(super) fn add_outcome(&mut self, index: u64, record: &[u8]) -> Option<()> {
+        let outcome: RowOutcome = parse(record)?;
+        self.outcome = Some(outcome.status);
+        self.outcome_index = Some(index);
+        self.cause = outcome.cause;
+        self.late = outcome.late;
+        self.duration_us = outcome.duration_us.value();
+        self.bytes = outcome.bytes.value();
+        self.inspected = outcome.inspected;
+        let is_empty = self.bytes == Some(0);
+        self.result_status = status(outcome.payload, outcome.payload_missing, is_empty);
+        Some(())
+    }
+
+    /// Adds an approval or an intent that names this call's request.
+    pub(super) fn add_of_request(&mut self, index: u64, record: &[u8]) -> Option<()> {
+        if RecordKind::Approval.is_of(record) {
+            let approval = CallApproval {
+                index,
+                ..parse(record)?
+            };
+            self.approvals.get_or_insert_default().push(approval);
+        } else if self.decision == "deny" {
+            let other: RowIntent = parse(record)?;
+            if other.verdict == "allow" {
+                self.approved_call = Some(other.call);
+            }
+        }
+        Some(())
+    }
+
+    /// Whether a later record may still change the outcome.
+    pub(super) fn awaits_outcome(&self) -> bool {
+        !self.late && (self.outcome.as_deref()).is_some_and(|status| !is_final(status))
+    }
+
+    /// The tool, or the method of a call that has none.
+    #[must_use]
+    pub fn tool_or_method(&self) -> &str {
+        self.tool.as_deref().unwrap_or(&self.method)
+    }
+}
+
+/// A payload as JSON on one line. In JSON, a line break can only be white space. A response that is
+/// not JSON becomes a string.
+pub(super) fn embedded(text: &str) -> Option<Box<RawValue>> {
+    let json = match serde_json::from_str::<IgnoredAny>(text) {
+        Ok(_) => text.replace(['\n', '\r', '\t'], " "),
+        Err(_) => serde_json::to_string(text).ok()?,
+    };
+    RawValue::from_string(json).ok()
+}

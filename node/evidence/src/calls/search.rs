@@ -1,0 +1,335 @@
+//! Runs a search: selects candidates by the summaries, reads them, and joins their outcomes.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::{Range, RangeInclusive};
+
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::argument::ArgumentTest;
+use super::blocks::{BlockAt, CallLog, OnProgress};
+use super::error::CallsError;
+use super::query::{CallFilter, CallQuery};
+use super::row::{CallLine, CallRow, PayloadLine, PayloadSource, STORED, SearchEnd, embedded};
+use super::summary::{IndexedRecord, SummaryHeader, SummaryReader};
+use super::{id, unknown};
+
+/// How far apart the records of one approval request can be: longer than a request lives.
+const REQUEST_SPAN_US: u64 = 15 * 24 * 3600 * 1_000_000;
+
+/// Gives `emit` the matching calls in the order of their intents, and then [`CallLine::End`].
+///
+/// `source` is needed if [`CallQuery::reads_payloads`].
+pub fn search(
+    log: &mut CallLog,
+    query: &CallQuery,
+    mut source: Option<&mut dyn PayloadSource>,
+    emit: &mut dyn FnMut(CallLine) -> io::Result<()>,
+) -> Result<(), CallsError> {
+    query.check()?;
+    if query.reads_payloads() && source.is_none() {
+        let text = "arguments and results cannot be read without the keys that decrypt them";
+        return Err(CallsError::Query(text.to_owned()));
+    }
+    let tests = query.argument_tests()?;
+    let mut end = SearchEnd {
+        first_record: log.first_record(),
+        ..SearchEnd::default()
+    };
+    let mut scan = CallScan::new(log, &query.filter)?;
+    'blocks: while let Some(calls) = scan.next(log, &mut |at| emit(CallLine::Progress(at)))? {
+        let reached = calls.last().map(|call| call.row.index);
+        for mut call in calls {
+            if let Some(source) = source.as_deref_mut()
+                && !call.add_payloads(query, &tests, source, &mut end.not_compared)
+            {
+                continue;
+            }
+            if query.approvals {
+                add_approvals(log, &mut call.row, &mut |at| emit(CallLine::Progress(at)))?;
+            }
+            emit(CallLine::Call(call.row)).map_err(CallsError::Output)?;
+            end.calls += 1;
+            if query.limit == Some(end.calls) {
+                break 'blocks;
+            }
+        }
+        if let Some(reached) = reached.filter(|_| !tests.is_empty()) {
+            emit(CallLine::Progress(reached)).map_err(CallsError::Output)?;
+        }
+    }
+    if end.calls == 0 && query.filter.call.is_none() {
+        let progress = &mut |at| emit(CallLine::Progress(at));
+        end.unknown = unknown::values(log, &query.filter, progress, has_any)?;
+    }
+    emit(CallLine::End(end)).map_err(CallsError::Output)
+}
+
+/// Gives `emit` the payloads of the matching calls in the order of their intents: first a call's
+/// arguments, then its result. During slow work, `emit` gets `None`.
+pub fn payloads(
+    log: &mut CallLog,
+    filter: &CallFilter,
+    source: &mut dyn PayloadSource,
+    emit: &mut dyn FnMut(Option<PayloadLine>) -> io::Result<()>,
+) -> Result<(), CallsError> {
+    let mut scan = CallScan::new(log, filter)?;
+    while let Some(calls) = scan.next(log, &mut |_| emit(None))? {
+        for (index, record) in calls.iter().flat_map(|call| &call.records) {
+            if let Some(line) = source.read(*index, record) {
+                emit(Some(line)).map_err(CallsError::Output)?;
+            }
+        }
+        emit(None).map_err(CallsError::Output)?;
+    }
+    Ok(())
+}
+
+fn has_any(
+    log: &mut CallLog,
+    filter: &CallFilter,
+    progress: OnProgress<'_>,
+) -> Result<bool, CallsError> {
+    Ok(CallScan::new(log, filter)?.next(log, progress)?.is_some())
+}
+
+/// A call with its records: the intent, then its outcomes.
+struct FoundCall {
+    row: Box<CallRow>,
+    records: Vec<IndexedRecord>,
+}
+
+impl FoundCall {
+    fn add_outcome(&mut self, (index, record): IndexedRecord) -> Result<(), CallsError> {
+        let added = self.row.add_outcome(index, &record);
+        self.records.push((index, record));
+        added.ok_or(CallsError::Damaged { record: index })
+    }
+
+    /// Reads what the query needs. Returns whether the arguments pass its tests.
+    fn add_payloads(
+        &mut self,
+        query: &CallQuery,
+        tests: &[ArgumentTest],
+        source: &mut dyn PayloadSource,
+        not_compared: &mut u64,
+    ) -> bool {
+        let row = &mut *self.row;
+        if query.arguments || !tests.is_empty() {
+            row.arguments = read(source, self.records.first(), &mut row.arguments_status);
+        }
+        if !tests.is_empty() {
+            let text = row.arguments.as_deref().map(RawValue::get);
+            let Some(value) = text.and_then(|text| serde_json::from_str::<Value>(text).ok()) else {
+                *not_compared += u64::from(row.arguments_status != "none");
+                return false;
+            };
+            if !tests.iter().all(|test| test.holds(&value)) {
+                return false;
+            }
+            row.arguments.take_if(|_| !query.arguments);
+        }
+        if query.results {
+            row.result = read(source, self.records.last(), &mut row.result_status);
+        }
+        true
+    }
+}
+
+/// Reads a stored payload, or changes its status to the reason why it cannot be read.
+fn read(
+    source: &mut dyn PayloadSource,
+    record: Option<&IndexedRecord>,
+    status: &mut String,
+) -> Option<Box<RawValue>> {
+    let (index, record) = record.filter(|_| *status == STORED)?;
+    let line = source.read(*index, record).unwrap_or_default();
+    let value = line.value.as_deref().and_then(embedded);
+    if value.is_none() {
+        *status = line.missing.unwrap_or_else(|| "unreadable".to_owned());
+    }
+    value
+}
+
+/// Walks through the blocks that can have matching calls.
+struct CallScan<'f> {
+    filter: &'f CallFilter,
+    ids: Option<RangeInclusive<u128>>,
+    /// The segments and the blocks that are still to be read, the next one last.
+    segments: Vec<usize>,
+    blocks: Vec<BlockAt>,
+    current: Option<usize>,
+}
+
+impl<'f> CallScan<'f> {
+    fn new(log: &CallLog, filter: &'f CallFilter) -> Result<Self, CallsError> {
+        let segments = log.segments_of(&filter.indexes(), &filter.times())?;
+        let mut scan = Self {
+            filter,
+            ids: filter.ids()?,
+            segments: segments.rev().collect(),
+            blocks: Vec::new(),
+            current: None,
+        };
+        if let Some(key) = scan.only_id() {
+            // The ID's own time is only a hint, since the node's clock may have been wrong.
+            let likely = log.begun_before(id::made_at(key))?.saturating_sub(1);
+            (scan.segments).sort_by_key(|at| std::cmp::Reverse(at.abs_diff(likely)));
+        }
+        Ok(scan)
+    }
+
+    fn only_id(&self) -> Option<u128> {
+        let ids = self.ids.as_ref().filter(|ids| ids.start() == ids.end());
+        ids.map(|ids| *ids.start())
+    }
+
+    /// The matching calls of the next block that has any.
+    fn next(
+        &mut self,
+        log: &mut CallLog,
+        progress: OnProgress<'_>,
+    ) -> Result<Option<Vec<FoundCall>>, CallsError> {
+        loop {
+            while let Some(block) = self.blocks.pop() {
+                let calls = self.calls_of(log, block, progress)?;
+                if calls.is_empty() {
+                    continue;
+                }
+                if self.only_id().is_some() {
+                    (self.segments, self.blocks) = (Vec::new(), Vec::new());
+                }
+                return Ok(Some(calls));
+            }
+            let Some(segment) = self.segments.pop() else {
+                return Ok(None);
+            };
+            if let Some(done) = self.current.replace(segment) {
+                log.release(done);
+            }
+            self.blocks = log.blocks(segment, progress, |header| self.may_match(header))?;
+            self.blocks.reverse();
+        }
+    }
+
+    fn may_match(&self, header: &SummaryHeader) -> bool {
+        let indexes = (header.start.index, header.end.index.saturating_sub(1));
+        header.ids.is_some_and(|(low, high)| {
+            (self.ids.as_ref()).is_none_or(|ids| *ids.start() <= high && low <= *ids.end())
+        }) && overlaps(&self.filter.times(), header.times)
+            && overlaps(&self.filter.indexes(), indexes)
+    }
+
+    fn calls_of(
+        &self,
+        log: &mut CallLog,
+        block: BlockAt,
+        progress: OnProgress<'_>,
+    ) -> Result<Vec<FoundCall>, CallsError> {
+        let candidates: Vec<_> = log.read(block, |summary| {
+            let numbers = self.candidates(summary)?.into_iter();
+            numbers.map(|number| summary.call(number)).collect()
+        })?;
+        let mut calls = Vec::with_capacity(candidates.len());
+        for ((index, intent), outcome) in candidates {
+            let row = CallRow::of_intent(index, &intent);
+            let row = row.ok_or(CallsError::Damaged { record: index })?;
+            if self.filter.matches_intent(&row) {
+                let (row, records) = (Box::new(row), vec![(index, intent)]);
+                let mut call = FoundCall { row, records };
+                outcome.map_or(Ok(()), |outcome| call.add_outcome(outcome))?;
+                calls.push(call);
+            }
+        }
+        add_strays(log, block, &mut calls, progress)?;
+        let outcome = &self.filter.outcome;
+        calls.retain(|call| outcome.is_none() || *outcome == call.row.outcome);
+        Ok(calls)
+    }
+
+    /// The numbers of the calls that the summary does not rule out.
+    fn candidates(&self, summary: &mut SummaryReader<'_>) -> Option<Vec<usize>> {
+        let count = summary.header.calls;
+        let mut numbers = self.ids.as_ref().map(|ids| summary.with_ids(ids));
+        for (columns, values) in self.filter.column_tests() {
+            let mut marks = vec![false; count];
+            for column in columns {
+                let hashes: Vec<u16> = values.iter().map(|value| column.hash(value)).collect();
+                summary.mark(*column, &hashes, &mut marks)?;
+            }
+            let is_marked = |number: &usize| marks.get(*number) == Some(&true);
+            numbers = Some(Some(match numbers {
+                Some(numbers) => numbers?.into_iter().filter(is_marked).collect(),
+                None => (0..count).filter(is_marked).collect(),
+            }));
+        }
+        numbers.unwrap_or_else(|| Some((0..count).collect()))
+    }
+}
+
+const fn overlaps(range: &Range<u64>, (first, last): (u64, u64)) -> bool {
+    range.start <= last && first < range.end
+}
+
+/// Adds the outcomes that are late or in a later block. For a call that has none, this goes to the
+/// end of the log.
+fn add_strays(
+    log: &mut CallLog,
+    from: BlockAt,
+    calls: &mut [FoundCall],
+    progress: OnProgress<'_>,
+) -> Result<(), CallsError> {
+    let waiting = calls.iter_mut().filter(|call| call.row.awaits_outcome());
+    let mut waiting: BTreeMap<u128, &mut FoundCall> = waiting
+        .map(|call| (id::key(&call.row.call), call))
+        .collect();
+    for segment in from.0..log.segment_count() {
+        if waiting.is_empty() {
+            break;
+        }
+        let has_one = |header: &SummaryHeader| {
+            let ids = header.stray_ids.filter(|(low, high)| low <= high);
+            ids.is_some_and(|(low, high)| waiting.range(low..=high).next().is_some())
+        };
+        for block in log.blocks(segment, progress, has_one)? {
+            if block < from || waiting.is_empty() {
+                continue;
+            }
+            let is_waiting = |key| waiting.contains_key(&key);
+            for (key, outcome) in log.read(block, |summary| summary.strays(is_waiting))? {
+                if let Some(call) = waiting.remove(&key) {
+                    if outcome.0 > call.row.index {
+                        call.add_outcome(outcome)?;
+                    }
+                    if call.row.awaits_outcome() {
+                        waiting.insert(key, call);
+                    }
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn add_approvals(
+    log: &mut CallLog,
+    row: &mut CallRow,
+    progress: OnProgress<'_>,
+) -> Result<(), CallsError> {
+    row.approvals = Some(Vec::new());
+    let Some(request) = &row.request else {
+        return Ok(());
+    };
+    let key = id::request_key(&row.grant_id, request);
+    let times = row.t.saturating_sub(REQUEST_SPAN_US)..row.t.saturating_add(REQUEST_SPAN_US);
+    for segment in log.segments_of(&(0..u64::MAX), &times)? {
+        for block in log.blocks(segment, progress, |header| header.requests > 0)? {
+            for (_, (index, record)) in log.read(block, |summary| summary.of_request(key))? {
+                let added = row.add_of_request(index, &record);
+                added.ok_or(CallsError::Damaged { record: index })?;
+            }
+        }
+    }
+    Ok(())
+}

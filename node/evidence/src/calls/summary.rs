@@ -1,0 +1,513 @@
+//! The summary of one block of frames: how it is built, laid out and read.
+//!
+//! ```text
+//! header    its length (u32), then `SummaryHeader` as JSON
+//! columns   for each `SummaryColumn`, a 16-bit hash of each call's value
+//! calls     for each call, the places of its intent and of its first outcome in this block
+//! ids       (call ID, number of the call), ascending
+//! strays    (call ID, place) of late outcomes, and of those whose intent is in an earlier block
+//! requests  (request, place) of approvals, and of intents that name an approval request
+//! names     JSON: a sample of each column's values, to suggest a spelling
+//! ```
+//!
+//! The layout is private: a summary with another `FORMAT` is built again.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::fs::File;
+use std::ops::RangeInclusive;
+use std::os::unix::fs::FileExt as _;
+
+use serde::{Deserialize, Serialize};
+
+use tollbook_audit::FrameView;
+use tollbook_audit::frame::HEADER_BYTES;
+use tollbook_audit::read::RecordKind;
+use tollbook_state::UserKey;
+
+use super::id;
+use super::pages::{PageReader, paged};
+use super::row::is_final;
+
+const FORMAT: u32 = 1;
+const PLACE_BYTES: usize = 16;
+const ID_BYTES: usize = 16 + 4;
+const LINK_BYTES: usize = 16 + PLACE_BYTES;
+/// Values of one column in `names`.
+const NAMES_MAX: usize = 2048;
+/// In a column: the block does not tell, so the call may match anything.
+pub(super) const UNDECIDED: u16 = 0;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SummaryColumn {
+    User,
+    Grant,
+    GrantId,
+    Server,
+    ServerId,
+    Tool,
+    Rule,
+    Decision,
+    Outcome,
+}
+
+const COLUMNS: usize = SummaryColumn::Outcome as usize + 1;
+
+impl SummaryColumn {
+    /// Never [`UNDECIDED`].
+    pub(super) fn hash(self, value: &str) -> u16 {
+        let fnv = |text: &str| {
+            let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+            text.bytes().fold(0x811c_9dc5, step)
+        };
+        let hash = if self == Self::User {
+            fnv(&String::from(UserKey::of(value)))
+        } else {
+            fnv(value)
+        };
+        let [a, b, c, d] = hash.to_le_bytes();
+        u16::from_le_bytes([a ^ c, b ^ d]).max(1)
+    }
+}
+
+/// Where a block begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct BlockEdge {
+    /// In the segment's file.
+    pub(super) offset: u64,
+    /// Of the record that follows.
+    pub(super) index: u64,
+    /// Of the frame before; none at the beginning of a segment.
+    pub(super) frame_hash: Option<[u8; 32]>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SummaryHeader {
+    format: u32,
+    /// Inode and creation time of the segment's file. A copy has others, so a summary that came
+    /// along with a copy is never used.
+    pub(super) file: (u64, u128),
+    pub(super) start: BlockEdge,
+    pub(super) end: BlockEdge,
+    /// Of the first and the last frame.
+    pub(super) times: (u64, u64),
+    /// The lowest and the highest ID among the intents, and among the strays.
+    pub(super) ids: Option<(u128, u128)>,
+    pub(super) stray_ids: Option<(u128, u128)>,
+    pub(super) calls: usize,
+    strays: usize,
+    pub(super) requests: usize,
+    names_bytes: usize,
+}
+
+/// Where a record is, relative to the block's start, with the record's checksum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct RecordPlace {
+    offset: u32,
+    index: u32,
+    /// 0: no record.
+    length: u32,
+    checksum: u32,
+}
+
+impl RecordPlace {
+    fn write(self, out: &mut Vec<u8>) {
+        for number in [self.offset, self.index, self.length, self.checksum] {
+            out.extend_from_slice(&number.to_le_bytes());
+        }
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let [offset, index, length, checksum] = *bytes.as_chunks().0.first_chunk()?;
+        Some(Self {
+            offset: u32::from_le_bytes(offset),
+            index: u32::from_le_bytes(index),
+            length: u32::from_le_bytes(length),
+            checksum: u32::from_le_bytes(checksum),
+        })
+    }
+}
+
+/// A string that borrows from the record even inside an `Option`.
+#[derive(Deserialize)]
+struct BorrowedText<'r>(#[serde(borrow)] Cow<'r, str>);
+
+/// The fields of an intent, an outcome or an approval that a summary needs.
+#[derive(Deserialize)]
+#[serde(bound(deserialize = "'de: 'r"))]
+struct SummaryFields<'r> {
+    call: BorrowedText<'r>,
+    grant: BorrowedText<'r>,
+    label: Option<BorrowedText<'r>>,
+    owner: Option<BorrowedText<'r>>,
+    server: Option<BorrowedText<'r>>,
+    server_name: Option<BorrowedText<'r>>,
+    method: Option<BorrowedText<'r>>,
+    tool: Option<BorrowedText<'r>>,
+    verdict: Option<BorrowedText<'r>>,
+    rule: Option<BorrowedText<'r>>,
+    request: Option<BorrowedText<'r>>,
+    status: Option<BorrowedText<'r>>,
+}
+
+fn text<'t>(field: Option<&'t BorrowedText<'_>>) -> &'t str {
+    field.map_or("", |text| &text.0)
+}
+
+/// Collects the frames of one block.
+pub(super) struct SummaryBuilder {
+    header: SummaryHeader,
+    columns: Vec<[u16; COLUMNS]>,
+    places: Vec<[RecordPlace; 2]>,
+    ids: Vec<(u128, u32)>,
+    /// The numbers of the allowed calls that have no outcome yet.
+    open: HashMap<u128, usize>,
+    strays: Vec<(u128, RecordPlace)>,
+    requests: Vec<(u128, RecordPlace)>,
+    names: [Vec<String>; COLUMNS],
+    /// The columns, as bits, in which each hash has occurred.
+    seen: Vec<u16>,
+}
+
+impl SummaryBuilder {
+    pub(super) fn new(file: (u64, u128), start: BlockEdge) -> Self {
+        Self {
+            header: SummaryHeader {
+                format: FORMAT,
+                file,
+                start,
+                end: start,
+                times: (u64::MAX, 0),
+                ids: None,
+                stray_ids: None,
+                calls: 0,
+                strays: 0,
+                requests: 0,
+                names_bytes: 0,
+            },
+            columns: Vec::new(),
+            places: Vec::new(),
+            ids: Vec::new(),
+            open: HashMap::new(),
+            strays: Vec::new(),
+            requests: Vec::new(),
+            names: Default::default(),
+            seen: vec![0; 1 << 16],
+        }
+    }
+
+    pub(super) const fn end(&self) -> BlockEdge {
+        self.header.end
+    }
+
+    /// `None`: the frame does not follow the one before, or a record cannot be read.
+    pub(super) fn push(&mut self, frame: &FrameView<'_>) -> Option<()> {
+        let (start, end) = (self.header.start, self.header.end);
+        let is_chained = |hash| hash == frame.header.prev_frame_hash;
+        (frame.header.first_index == end.index && end.frame_hash.is_none_or(is_chained))
+            .then_some(())?;
+        let mut offset = u32::try_from(end.offset - start.offset + HEADER_BYTES as u64).ok()?;
+        let first = u32::try_from(end.index - start.index).ok()?;
+        for (index, record) in (first..).zip(frame.records()) {
+            let place = RecordPlace {
+                offset: offset + 2,
+                index,
+                length: u32::try_from(record.len()).ok()?,
+                checksum: crc32fast::hash(record),
+            };
+            offset = place.offset + place.length;
+            self.record(record, place)?;
+        }
+        let (times, time) = (self.header.times, frame.header.wall_us.0);
+        self.header.times = (times.0.min(time), times.1.max(time));
+        self.header.end = BlockEdge {
+            offset: end.offset + frame.bytes.len() as u64,
+            index: end.index.checked_add(frame.header.count.into())?,
+            frame_hash: Some(frame.hash),
+        };
+        Some(())
+    }
+
+    fn record(&mut self, record: &[u8], place: RecordPlace) -> Option<()> {
+        let kinds = [
+            RecordKind::Intent,
+            RecordKind::Outcome,
+            RecordKind::Approval,
+        ];
+        let Some(kind) = kinds.into_iter().find(|kind| kind.is_of(record)) else {
+            // A record in another form may be a call, which must not pass unnoticed.
+            let is_known = |form: &[u8; 12]| record.starts_with(form);
+            let forms = [br#"{"v":1,"k":""#, br#"{"v":2,"k":""#];
+            return forms.into_iter().any(is_known).then_some(());
+        };
+        let fields: SummaryFields<'_> = serde_json::from_str(str::from_utf8(record).ok()?).ok()?;
+        if let Some(request) = &fields.request {
+            let key = id::request_key(&fields.grant.0, &request.0);
+            self.requests.push((key, place));
+        }
+        if kind == RecordKind::Intent {
+            self.intent(&fields, place)?;
+        } else if kind == RecordKind::Outcome {
+            self.outcome(&fields, place)?;
+        }
+        Some(())
+    }
+
+    fn intent(&mut self, fields: &SummaryFields<'_>, place: RecordPlace) -> Option<()> {
+        let decision = text(fields.verdict.as_ref());
+        let tool = fields.tool.as_ref().or(fields.method.as_ref());
+        let values = [
+            (SummaryColumn::User, text(fields.owner.as_ref())),
+            (SummaryColumn::Grant, text(fields.label.as_ref())),
+            (SummaryColumn::GrantId, &fields.grant.0),
+            (SummaryColumn::Server, text(fields.server_name.as_ref())),
+            (SummaryColumn::ServerId, text(fields.server.as_ref())),
+            (SummaryColumn::Tool, text(tool)),
+            (SummaryColumn::Rule, text(fields.rule.as_ref())),
+            (SummaryColumn::Decision, decision),
+            (SummaryColumn::Outcome, ""),
+        ];
+        let mut hashes = values.map(|(column, value)| self.noted(column, value));
+        let (key, number) = (id::key(&fields.call.0), self.places.len());
+        if decision == "allow" {
+            *hashes.last_mut()? = UNDECIDED;
+            self.open.insert(key, number);
+        }
+        self.columns.push(hashes);
+        self.places.push([place, RecordPlace::default()]);
+        self.ids.push((key, u32::try_from(number).ok()?));
+        Some(())
+    }
+
+    fn outcome(&mut self, fields: &SummaryFields<'_>, place: RecordPlace) -> Option<()> {
+        let (key, status) = (id::key(&fields.call.0), text(fields.status.as_ref()));
+        let Some(number) = self.open.remove(&key) else {
+            self.strays.push((key, place));
+            return Some(());
+        };
+        *self.places.get_mut(number)?.last_mut()? = place;
+        if is_final(status) {
+            *self.columns.get_mut(number)?.last_mut()? = SummaryColumn::Outcome.hash(status);
+        }
+        Some(())
+    }
+
+    /// The hash of a value. The first value with each hash goes into `names`.
+    fn noted(&mut self, column: SummaryColumn, value: &str) -> u16 {
+        let (hash, bit) = (column.hash(value), 1 << column as u16);
+        let is_id = matches!(column, SummaryColumn::GrantId | SummaryColumn::ServerId);
+        if let Some(seen) = self.seen.get_mut(usize::from(hash))
+            && *seen & bit == 0
+            && let Some(names) = self.names.get_mut(column as usize)
+        {
+            *seen |= bit;
+            if !is_id && !value.is_empty() && names.len() < NAMES_MAX {
+                names.push(value.to_owned());
+            }
+        }
+        hash
+    }
+
+    /// The header, and the bytes of the summary's file.
+    pub(super) fn finish(mut self) -> Option<(SummaryHeader, Vec<u8>)> {
+        self.ids.sort_unstable();
+        let names = serde_json::to_vec(&self.names).ok()?;
+        let strays = || self.strays.iter().map(|(key, _)| *key);
+        let ends = self.ids.first().zip(self.ids.last());
+        let header = SummaryHeader {
+            ids: ends.map(|(first, last)| (first.0, last.0)),
+            stray_ids: strays().min().zip(strays().max()),
+            calls: self.places.len(),
+            strays: self.strays.len(),
+            requests: self.requests.len(),
+            names_bytes: names.len(),
+            ..self.header
+        };
+        let text = serde_json::to_vec(&header).ok()?;
+        let mut out = u32::try_from(text.len()).ok()?.to_le_bytes().to_vec();
+        out.extend(text);
+        for column in 0..COLUMNS {
+            let hashes = self.columns.iter().filter_map(|call| call.get(column));
+            out.extend(hashes.flat_map(|hash| hash.to_le_bytes()));
+        }
+        for place in self.places.iter().flatten() {
+            place.write(&mut out);
+        }
+        for (key, number) in self.ids {
+            out.extend(key.to_le_bytes());
+            out.extend(number.to_le_bytes());
+        }
+        for (key, place) in self.strays.into_iter().chain(self.requests) {
+            out.extend(key.to_le_bytes());
+            place.write(&mut out);
+        }
+        out.extend(names);
+        Some((header, paged(&out)))
+    }
+}
+
+/// A record's index and exact bytes.
+pub(super) type IndexedRecord = (u64, Vec<u8>);
+
+/// An open summary. Each method returns `None` if the summary is damaged or does not fit the
+/// segment.
+pub(super) struct SummaryReader<'f> {
+    pub(super) header: SummaryHeader,
+    pages: PageReader,
+    segment: &'f File,
+    /// Where the header ends.
+    body: usize,
+}
+
+impl<'f> SummaryReader<'f> {
+    pub(super) fn open(mut pages: PageReader, segment: &'f File) -> Option<Self> {
+        let length = u32::from_le_bytes(*pages.read(0, 4)?.first_chunk()?);
+        let length = usize::try_from(length).ok()?;
+        let header: SummaryHeader = serde_json::from_slice(&pages.read(4, length)?).ok()?;
+        let counts = [header.calls, header.strays, header.requests];
+        let are_sane = counts.into_iter().all(|count| count < 1 << 24);
+        (header.format == FORMAT && are_sane).then_some(Self {
+            header,
+            pages,
+            segment,
+            body: 4 + length,
+        })
+    }
+
+    /// Whether the block still ends with the same frame. By the hash chain, it then has the same
+    /// frames throughout.
+    pub(super) fn is_current(&self) -> bool {
+        let (end, mut hash) = (self.header.end, [0; 32]);
+        end.offset > self.header.start.offset
+            && (self.segment)
+                .read_exact_at(&mut hash, end.offset.saturating_sub(32))
+                .is_ok()
+            && end.frame_hash == Some(hash)
+    }
+
+    const fn calls_at(&self) -> usize {
+        self.body + COLUMNS * 2 * self.header.calls
+    }
+
+    const fn ids_at(&self) -> usize {
+        self.calls_at() + 2 * PLACE_BYTES * self.header.calls
+    }
+
+    const fn strays_at(&self) -> usize {
+        self.ids_at() + ID_BYTES * self.header.calls
+    }
+
+    const fn requests_at(&self) -> usize {
+        self.strays_at() + LINK_BYTES * self.header.strays
+    }
+
+    /// Marks the calls that may have one of these hashes in a column.
+    pub(super) fn mark(
+        &mut self,
+        column: SummaryColumn,
+        wanted: &[u16],
+        marks: &mut [bool],
+    ) -> Option<()> {
+        let bytes = 2 * self.header.calls;
+        let hashes = self
+            .pages
+            .read(self.body + column as usize * bytes, bytes)?;
+        for wanted in wanted {
+            for (mark, hash) in marks.iter_mut().zip(hashes.as_chunks().0) {
+                let hash = u16::from_le_bytes(*hash);
+                *mark |= (hash == *wanted) | (hash == UNDECIDED);
+            }
+        }
+        Some(())
+    }
+
+    /// The numbers of the calls whose IDs are in a range, ascending.
+    pub(super) fn with_ids(&mut self, keys: &RangeInclusive<u128>) -> Option<Vec<usize>> {
+        let (mut low, mut high) = (0, self.header.calls);
+        while low < high {
+            let middle = usize::midpoint(low, high);
+            if self.id(middle)?.0 < *keys.start() {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        let mut numbers = Vec::new();
+        for at in low..self.header.calls {
+            let (key, number) = self.id(at)?;
+            if !keys.contains(&key) {
+                break;
+            }
+            numbers.push(number);
+        }
+        numbers.sort_unstable();
+        Some(numbers)
+    }
+
+    fn id(&mut self, at: usize) -> Option<(u128, usize)> {
+        let bytes = self.pages.read(self.ids_at() + at * ID_BYTES, ID_BYTES)?;
+        let number = u32::from_le_bytes(*bytes.last_chunk()?);
+        let key = u128::from_le_bytes(*bytes.first_chunk()?);
+        Some((key, usize::try_from(number).ok()?))
+    }
+
+    /// The intent of a call, and its first outcome if that is in this block.
+    pub(super) fn call(&mut self, number: usize) -> Option<(IndexedRecord, Option<IndexedRecord>)> {
+        let at = self.calls_at() + number * 2 * PLACE_BYTES;
+        let bytes = self.pages.read(at, 2 * PLACE_BYTES)?;
+        let outcome = RecordPlace::parse(bytes.get(PLACE_BYTES..)?)?;
+        let outcome = match outcome.length {
+            0 => None,
+            _ => Some(self.record(outcome)?),
+        };
+        Some((self.record(RecordPlace::parse(&bytes)?)?, outcome))
+    }
+
+    /// The stray outcomes of the wanted calls, in the order of the log.
+    pub(super) fn strays(
+        &mut self,
+        is_wanted: impl Fn(u128) -> bool,
+    ) -> Option<Vec<(u128, IndexedRecord)>> {
+        self.links(self.strays_at(), self.header.strays, is_wanted)
+    }
+
+    /// The approvals and intents of one request, in the order of the log.
+    pub(super) fn of_request(&mut self, request: u128) -> Option<Vec<(u128, IndexedRecord)>> {
+        self.links(self.requests_at(), self.header.requests, |key| {
+            key == request
+        })
+    }
+
+    fn links(
+        &mut self,
+        at: usize,
+        count: usize,
+        is_wanted: impl Fn(u128) -> bool,
+    ) -> Option<Vec<(u128, IndexedRecord)>> {
+        let mut found = Vec::new();
+        for link in self.pages.read(at, count * LINK_BYTES)?.chunks(LINK_BYTES) {
+            let (key, place) = link.split_first_chunk()?;
+            let key = u128::from_le_bytes(*key);
+            if is_wanted(key) {
+                found.push((key, self.record(RecordPlace::parse(place)?)?));
+            }
+        }
+        Some(found)
+    }
+
+    pub(super) fn names(&mut self, column: SummaryColumn) -> Option<Vec<String>> {
+        let at = self.requests_at() + LINK_BYTES * self.header.requests;
+        let text = self.pages.read(at, self.header.names_bytes)?;
+        let names: Vec<Vec<String>> = serde_json::from_slice(&text).ok()?;
+        names.into_iter().nth(column as usize)
+    }
+
+    fn record(&self, place: RecordPlace) -> Option<IndexedRecord> {
+        let start = self.header.start;
+        let mut bytes = vec![0; u16::try_from(place.length).ok()?.into()];
+        let offset = start.offset.checked_add(place.offset.into())?;
+        self.segment.read_exact_at(&mut bytes, offset).ok()?;
+        let index = start.index.checked_add(place.index.into())?;
+        (crc32fast::hash(&bytes) == place.checksum).then_some((index, bytes))
+    }
+}
