@@ -261,6 +261,9 @@ class Log(Tree):
 def verify(folder, trust, known=None):
     """The check that failed, and the verification result."""
     fault = "trust", "unreadable"
+    places = (folder, folder / "partial", folder.parent / "partial")
+    if not (folder / "seg").is_dir() and any((at / "selection.json").exists() for at in places):
+        return "unsupported: this is a partial export; verify it with tollbook-verify", "unreadable"
     try:
         trust = read_trust(read_lines(trust))
         origins = {name for (name, _), (_, member) in trust[0].items() if not member}

@@ -38,6 +38,11 @@ const logFile = (source, path = source.name) => ({ path, size: source.size, sour
 function filesOnDisk(chosen) {
   const all = chosen.map((file) => logFile(file, file.webkitRelativePath.replace(/^[^/]*\//, "")));
   const folder = all.some(({ path }) => path.startsWith("seg/")) ? "" : "log/";
+  const isPartial = all.some(({ path }) => /^(partial\/)?selection\.json$/.test(path));
+  if (isPartial && !all.some(({ path }) => path.startsWith(`${folder}seg/`)))
+    throw new Error(
+      "This folder is a partial export, which this page cannot verify. Use tollbook-verify.",
+    );
   const files = all
     .filter(({ path }) => path.startsWith(folder))
     .map((file) => ({ ...file, path: file.path.slice(folder.length) }));

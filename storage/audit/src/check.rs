@@ -9,6 +9,8 @@ use crate::trust::TrustError;
 
 const OUTDATED: &str = "newer checkpoints do not meet this trust file's quorum, and the \
                         cluster's members have changed since: get the newest trust file";
+const KNOWN_UNPROVEN: &str = "the partial export has no proof for your checkpoint; ask for an \
+                              export made with --known, or for a consistency proof";
 
 /// Every check that can fail. Alphabetical; [`Check::name`] is part of the report's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,8 +32,16 @@ pub enum Check {
     CheckpointSeal,
     /// `config_epoch` went back, or went on by more than one.
     ConfigEpoch,
+    /// A line of a partial export is not an index with a record.
+    ExportLine,
+    /// The indices of a partial export do not ascend, or exceed its checkpoint.
+    ExportOrder,
+    /// The proof of a partial export has too few or too many hashes.
+    ExportProof,
     /// `first_index` is not the number of records before.
     FirstIndex,
+    /// A record of a partial export does not belong to its selection.
+    Foreign,
     /// The frame itself.
     Frame(FrameError),
     /// `frame_no` is not the number of frames before.
@@ -47,6 +57,8 @@ pub enum Check {
     },
     /// A `key` record does not follow on the key in force.
     KeyFormer,
+    /// A partial export has no proof for the auditor's own checkpoint.
+    KnownUnproven,
     /// `log_id` is not that of origin and genesis record: frames of another log.
     LogId,
     /// `log_index` went back.
@@ -103,6 +115,8 @@ pub enum Check {
     SeenLater,
     /// A segment's name is not the index of its first record.
     SegmentName,
+    /// The selection of a partial export is malformed.
+    Selection,
     /// Fewer records than a checkpoint says.
     Short {
         /// The checkpoint's size.
@@ -132,12 +146,17 @@ impl Check {
             Self::CheckpointName { .. } => "checkpoint_name",
             Self::CheckpointSeal => "checkpoint_seal",
             Self::ConfigEpoch => "config_epoch",
+            Self::ExportLine => "export_line",
+            Self::ExportOrder => "export_order",
+            Self::ExportProof => "export_proof",
             Self::FirstIndex => "first_index",
+            Self::Foreign => "foreign",
             Self::Frame(_) => "frame",
             Self::FrameNumber => "frame_number",
             Self::Genesis => "genesis",
             Self::GrantSequence { .. } => "grant_sequence",
             Self::KeyFormer => "key_former",
+            Self::KnownUnproven => "known_unproven",
             Self::LogId => "log_id",
             Self::LogIndex => "log_index",
             Self::NoCheckpoint => "no_checkpoint",
@@ -164,6 +183,7 @@ impl Check {
             Self::Seen => "seen",
             Self::SeenLater => "seen_later",
             Self::SegmentName => "segment_name",
+            Self::Selection => "selection",
             Self::Short { .. } => "short",
             Self::Term => "term",
             Self::Torn => "torn",
@@ -186,7 +206,11 @@ impl fmt::Display for Check {
             }
             Self::CheckpointSeal => "a checkpoint whose last record is not a seal",
             Self::ConfigEpoch => "the epoch went back or skipped a number",
+            Self::ExportLine => "a line is not an index with a record",
+            Self::ExportOrder => "the record is out of order, repeated or beyond the checkpoint",
+            Self::ExportProof => "the proof does not fit the records: one was removed or added",
             Self::FirstIndex => "the first index does not match the number of preceding records",
+            Self::Foreign => "the record does not belong to the exported grants and period",
             Self::Frame(error) => return error.fmt(f),
             Self::FrameNumber => "the frame number does not match the number of preceding frames",
             Self::Genesis => "the first record, and no other, must be the genesis record",
@@ -194,6 +218,7 @@ impl fmt::Display for Check {
                 return write!(f, "the grant's sequence number is {found}, not {expected}");
             }
             Self::KeyFormer => "a key change that does not start from the active log key",
+            Self::KnownUnproven => KNOWN_UNPROVEN,
             Self::LogId => "the frame belongs to another log",
             Self::LogIndex => "the Raft index went back",
             Self::NoCheckpoint => "there is no signed checkpoint, so no record is authenticated",
@@ -222,6 +247,7 @@ impl fmt::Display for Check {
             Self::Seen => "the record is not in the frame that was reported to the client",
             Self::SeenLater => "the log ends before the client's record; ask for a newer copy",
             Self::SegmentName => "the segment's name is not its first index",
+            Self::Selection => "it is not the selection of a partial export",
             Self::Short { size } => {
                 return write!(f, "records are missing: a signed checkpoint covers {size}");
             }

@@ -4,6 +4,7 @@ mod boundary_hashes;
 mod check_proof;
 mod cleanup;
 mod durable;
+mod partial;
 mod progress;
 mod prove;
 mod prune;
@@ -48,7 +49,10 @@ use self::tiles::Tiles;
 pub use check_proof::{CheckError, CheckedProof, check_disclosure, check_proof};
 pub use cleanup::{remove_lowest_tiles, thin_notes};
 pub use durable::{sync_parents, sync_tree, sync_tree_and_files};
+pub(crate) use partial::PartialRecords;
+pub use partial::is_partial;
 pub use progress::{CheckedBytes, shown_on_terminal};
+pub(crate) use prove::read_checkpoint;
 pub use prove::{ProveError, RecordToProve, prove, prove_growth, prove_growth_from};
 pub use prune::{DeletedFiles, Edge, PruneError, begins_at, edge, prune, time_at};
 pub use records::{Records, RecordsError, segments};
@@ -98,8 +102,12 @@ impl VerifyOptions {
 
 /// Verifies the log in `dir`: a node's directory or the log directory in it. A directory that a
 /// node is writing to may be verified; what is above its newest checkpoint is then an exception.
+/// A partial export is verified as such, and its report has [`Report::partial`].
 #[must_use]
 pub fn verify(dir: &Path, options: &VerifyOptions) -> Report {
+    if is_partial(dir) {
+        return partial::verify(dir, options);
+    }
     let by = |skipped| match VerifyInputs::find(dir, options, skipped) {
         Ok(sources) => sources.verify(options),
         Err(stop) => Report::of_stop(options.depth, stop),

@@ -15,12 +15,14 @@ mod fields;
 mod html;
 mod json;
 mod order;
+mod partial;
 mod row;
 mod scope;
 mod show;
+mod signed;
+mod summary;
 mod tally;
 mod text;
-mod time;
 mod time_input;
 
 use core::fmt;
@@ -33,25 +35,30 @@ use std::string::{String, ToString};
 use self::scope::EvidenceScope;
 use self::tally::EvidenceTotals;
 use crate::check::Check;
-use crate::dir::{self, Records, VerifyOptions};
+use crate::dir::{self, PartialRecords, Records, VerifyOptions};
 use crate::layout::SEGMENTS;
+use crate::partial::PartialSelection;
 use crate::read::RecordView;
 use crate::record::Micros;
 use crate::report::{BookVerdict, Covered, Report};
+use crate::time;
 use crate::tree::{Hash, leaf_hash};
 use crate::verify::{Depth, Stop};
 
-pub use export::{ExportError, export};
-pub use time::day_of;
+pub use crate::time::day_of;
+pub use export::{ExportError, PAYLOADS_FILE, StagedExport, export, stage_export};
+pub(crate) use partial::{PartialChecks, parse_selection};
+pub use signed::SignedRecords;
 pub use time_input::{When, WhenError, span};
 
 /// What a reading ends with that sees something else than the one before.
 const CHANGED: &str = "the log changed while it was read";
 
-/// What a report is about: one grant or all, and from when until when.
+/// What a report is about: one grant, one user or all, and from when until when.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EvidenceQuery {
     grant: Option<String>,
+    user: Option<String>,
     /// The first instant that counts.
     pub from: Option<Micros>,
     /// The first instant that does not any more.
@@ -95,9 +102,33 @@ impl EvidenceQuery {
         }
         Ok(Self {
             grant: grant.map(ToOwned::to_owned),
+            user: None,
             from,
             until,
         })
+    }
+
+    /// Only the grants that this user owns. Letter case does not matter.
+    #[must_use]
+    pub fn of_user(self, user: Option<&str>) -> Self {
+        let user = user.map(ToOwned::to_owned);
+        Self { user, ..self }
+    }
+
+    /// Whether it leaves out some grants.
+    #[must_use]
+    pub const fn is_filtered(&self) -> bool {
+        self.grant.is_some() || self.user.is_some()
+    }
+
+    /// A report on a partial export covers no more than the export does.
+    fn within(&self, selection: &PartialSelection) -> Self {
+        Self {
+            grant: self.grant.clone().or_else(|| selection.grant.clone()),
+            user: self.user.clone().or_else(|| selection.user.clone()),
+            from: self.from.max(selection.from),
+            until: self.until.into_iter().chain(selection.until).min(),
+        }
     }
 }
 
@@ -149,7 +180,8 @@ pub struct Evidence {
     tally: EvidenceTotals,
 }
 
-/// Verifies the log in `dir`, a node's directory or a log directory, and sums up what is wanted.
+/// Verifies the log in `dir`, a node's directory, a log directory or an export, and sums up what
+/// is wanted.
 #[must_use]
 pub fn report(dir: &Path, wanted: &EvidenceQuery, options: &VerifyOptions) -> Evidence {
     let mut report = dir::verify(dir, options);
@@ -162,22 +194,38 @@ pub fn report(dir: &Path, wanted: &EvidenceQuery, options: &VerifyOptions) -> Ev
     // all is shown that can be read.
     let is_sound = report.finding.is_none();
     let end = if is_sound { report.records } else { u64::MAX };
-    let scope = EvidenceScope::find(dir, wanted, end);
+    let selection = report.partial.as_ref().map(|partial| &partial.selection);
+    let covered = selection.map_or_else(|| wanted.clone(), |selection| wanted.within(selection));
+    // All records of a partial export are those of its own grants, so they need no filter.
+    let filter = EvidenceQuery {
+        from: covered.from,
+        until: covered.until,
+        ..wanted.clone()
+    };
+    let scope = EvidenceScope::find(dir, &filter, end);
     let (mut signed, root) = signed(&report);
     let mut tally = EvidenceTotals::new(signed);
-    // The tree of what was pruned is what the verification began with.
-    let mut tree = dir::tree_before(dir, report.first_record).unwrap_or_default();
-    let read = each(dir, 0..end, |index, record| {
-        if tree.size() < signed {
-            tree.push(leaf_hash(record));
-        }
+    let mut add = |index, record: &[u8]| {
         if let Some((text, view)) = parse(record) {
             tally.add(&scope, index, text, &view);
         }
         Ok(())
-    });
+    };
+    let (read, read_root) = if report.partial.is_some() {
+        each_of_partial(dir, 0..end, add)
+    } else {
+        // The tree of what was pruned is what the verification began with.
+        let mut tree = dir::tree_before(dir, report.first_record).unwrap_or_default();
+        let read = each(dir, 0..end, |index, record| {
+            if tree.size() < signed {
+                tree.push(leaf_hash(record));
+            }
+            add(index, record)
+        });
+        (read, tree.root())
+    };
     tally.finish();
-    let is_same = signed == 0 || tree.root() == root;
+    let is_same = signed == 0 || read_root == root;
     if !is_same {
         signed = 0;
     }
@@ -192,7 +240,7 @@ pub fn report(dir: &Path, wanted: &EvidenceQuery, options: &VerifyOptions) -> Ev
     }
     Evidence {
         dir: dir.into(),
-        wanted: wanted.clone(),
+        wanted: covered,
         report,
         signed,
         scope,
@@ -234,18 +282,27 @@ impl Evidence {
     /// The verdict in a sentence for who does not know the word.
     fn verdict(&self) -> &'static str {
         let check = self.report.finding.as_ref().map(|finding| finding.check);
+        let is_partial = self.report.partial.is_some();
         match self.report.verdict {
+            BookVerdict::Valid | BookVerdict::Exceptions if is_partial => {
+                "These records are an extract of a signed audit log. None was changed since it was \
+                 signed, and the calls of each grant are numbered without a gap."
+            }
+            BookVerdict::Tampered if is_partial => {
+                "VERIFICATION FAILED. A record of this extract was changed, removed, moved or \
+                 added. Do not rely on it."
+            }
             BookVerdict::Diverged => {
                 "VERIFICATION FAILED. The audit log contradicts a signed checkpoint that was \
                  stored separately."
             }
             BookVerdict::Exceptions => {
                 "The audit log is valid, with warnings: nothing was changed since it was signed. \
-                 Review the exceptions below."
+                 Review the warnings below."
             }
             BookVerdict::Incomplete if matches!(self.report.covered, Covered::To { .. }) => {
                 "PARTLY VERIFIED. Trusted signatures cover only part of the audit log; the \
-                 reason is given above."
+                 reason is given below."
             }
             BookVerdict::Incomplete => {
                 "NOT PROVEN. No trusted signature covers the records, so anyone could have \
@@ -267,15 +324,17 @@ impl Evidence {
 
     /// Whom and when the report is about.
     fn subject(&self) -> (String, String) {
-        let grant = self.wanted.grant.as_deref();
-        let whom = grant.map_or_else(
-            || "all grants".to_owned(),
-            |grant| show::clean(grant).into(),
-        );
+        let names = [&self.wanted.grant, &self.wanted.user];
+        let whom = match names.map(|name| name.as_deref().map(show::clean)) {
+            [None, None] => "all grants".to_owned(),
+            [Some(grant), None] => grant.into(),
+            [None, Some(user)] => std::format!("the grants of {user}"),
+            [Some(grant), Some(user)] => std::format!("{grant} of {user}"),
+        };
         let from = self.wanted.from.map(time::short);
         let until = self.wanted.until.map(time::short);
         let when = match (from, until) {
-            (None, None) => "the whole log".to_owned(),
+            (None, None) => "all time".to_owned(),
             (Some(from), None) => std::format!("from {from}"),
             (None, Some(until)) => std::format!("before {until}"),
             (Some(from), Some(until)) => std::format!("from {from}, before {until}"),
@@ -285,9 +344,10 @@ impl Evidence {
 
     /// What must not be taken for an empty report.
     fn warning(&self) -> Option<&'static str> {
-        self.scope
-            .is_nobody()
-            .then_some("No record in this audit log names that grant. Check its spelling.")
+        self.scope.is_nobody().then_some(match self.wanted.user {
+            None => "No record in this audit log names that grant. Check its spelling.",
+            Some(_) => "No record in this audit log names such a grant of that user.",
+        })
     }
 }
 
@@ -297,6 +357,9 @@ fn each(
     range: Range<u64>,
     mut see: impl FnMut(u64, &[u8]) -> io::Result<()>,
 ) -> io::Result<u64> {
+    if dir::is_partial(dir) {
+        return each_of_partial(dir, range, see).0;
+    }
     let mut next = range.start;
     let mut records = Records::open(dir, next)?;
     while next < range.end {
@@ -306,6 +369,28 @@ fn each(
         see(index, &record)?;
     }
     Ok(next)
+}
+
+/// As [`each`], with the root of the tree up to the last record that was read.
+fn each_of_partial(
+    dir: &Path,
+    range: Range<u64>,
+    mut see: impl FnMut(u64, &[u8]) -> io::Result<()>,
+) -> (io::Result<u64>, Hash) {
+    let mut root = [0; 32];
+    let mut read = || {
+        let mut records = PartialRecords::open(dir, u64::MAX).map_err(signed::io_error)?;
+        while records.tree().size() < range.end
+            && let Some((index, record)) = records.read().map_err(signed::io_error)?
+        {
+            if range.contains(&index) {
+                see(index, record)?;
+            }
+        }
+        root = records.tree().root();
+        Ok(records.tree().size())
+    };
+    (read(), root)
 }
 
 /// What is no record is passed over: the verification has named the first.

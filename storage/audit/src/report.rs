@@ -15,6 +15,7 @@ use crate::frame::FrameHeader;
 use crate::hex;
 use crate::limits::OPEN_NAMED_MAX;
 use crate::note::Checkpoint;
+use crate::partial::PartialFacts;
 use crate::payload::PayloadReport;
 use crate::read::RecordKind;
 use crate::record::Micros;
@@ -244,6 +245,8 @@ pub struct Report {
     pub payload_references: u64,
     /// The state of those payloads, if they were checked. It never changes the verdict.
     pub payloads: Option<PayloadReport>,
+    /// What was found in a partial export. `records` is then the size of its checkpoint.
+    pub partial: Option<PartialFacts>,
 }
 
 impl Report {
@@ -290,6 +293,7 @@ impl Report {
             newer_records: 0,
             payload_references: 0,
             payloads: None,
+            partial: None,
         }
     }
 
@@ -369,6 +373,7 @@ impl Report {
         if self.finding.is_some() {
             return lines;
         }
+        lines.extend(self.partial.iter().flat_map(PartialFacts::exceptions));
         if self.first_record > 0 {
             let verb = if self.first_record == 1 { "is" } else { "are" };
             let records = counted(self.first_record, "record");
@@ -408,7 +413,8 @@ impl Report {
     /// What this verification did not cover, and how to cover it, one line each.
     #[must_use]
     pub fn not_checked(&self) -> Vec<String> {
-        let mut lines = Vec::new();
+        let partial = self.partial.as_ref();
+        let mut lines = partial.map_or_else(Vec::new, |of| of.not_checked(self.finding.is_none()));
         if self.newer_members + self.newer_records > 0 {
             lines.push(format!(
                 "data from a newer version: {} and {} of unknown kinds were skipped; use a newer \
@@ -508,6 +514,9 @@ impl Report {
         json.integer("newer_members", self.newer_members);
         json.integer("newer_records", self.newer_records);
         json.integer("clock_records", self.clock_records);
+        if let Some(partial) = &self.partial {
+            json.raw("partial", &partial.to_json(self.finding.is_none()));
+        }
         if let Some(payloads) = &self.payloads {
             json.raw("payloads", &payloads.to_json());
         }
@@ -521,6 +530,22 @@ impl Report {
         });
         json.raw("open", &format!("[{}]", open.collect::<Vec<_>>().join(",")));
         json.finish()
+    }
+}
+
+impl Report {
+    fn write_extent(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(partial) = &self.partial {
+            return partial.write(self.finding.is_none(), f);
+        }
+        let frames = counted(self.frames, "frame");
+        let segments = counted(self.segments, "segment");
+        let records = counted(self.records - self.first_record, "record");
+        write!(f, "  checked: {records}")?;
+        if self.first_record > 0 {
+            write!(f, " from record {} on", self.first_record)?;
+        }
+        writeln!(f, " in {frames}, {segments}")
     }
 }
 
@@ -542,14 +567,7 @@ impl fmt::Display for Report {
         if let Some(origin) = &self.origin {
             writeln!(f, "  origin: {}", shown(origin))?;
         }
-        let frames = counted(self.frames, "frame");
-        let segments = counted(self.segments, "segment");
-        let records = counted(self.records - self.first_record, "record");
-        write!(f, "  checked: {records}")?;
-        if self.first_record > 0 {
-            write!(f, " from record {} on", self.first_record)?;
-        }
-        writeln!(f, " in {frames}, {segments}")?;
+        self.write_extent(f)?;
         let kinds = self.kinds.iter().filter(|(_, count)| *count > 0);
         let kinds: Vec<String> = kinds
             .map(|(kind, count)| format!("{count} {}", kind.name()))

@@ -14,7 +14,7 @@ use lexopt::{Arg::Long, Arg::Short, Arg::Value, Parser, ValueExt as _};
 use tollbook_audit::dir::{
     self, CheckError, CheckedProof, ProveError, VerifyOptions, shown_on_terminal,
 };
-use tollbook_audit::evidence::{self, EvidenceQuery, Format};
+use tollbook_audit::evidence::{self, EvidenceQuery, ExportError, Format};
 use tollbook_audit::payload::verify_with_payloads;
 use tollbook_audit::report::Strictness;
 use tollbook_audit::verify::Depth;
@@ -26,9 +26,9 @@ Verify a Tollbook audit log offline.
 
 Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--strict] [--json]
                        [--jobs N] [--from INDEX] [--to INDEX] [--seen LOG:INDEX:FRAME]
-       tollbook-verify report DIR [--grant G] [--from T] [--to T] [--format F] [--trust FILE]
-                       [--known CHECKPOINT]
-       tollbook-verify export DIR OUT [--grant G] [--from T] [--to T] [--trust FILE]
+       tollbook-verify report DIR [--grant G] [--user U] [--from T] [--to T] [--format F]
+                       [--trust FILE] [--known CHECKPOINT]
+       tollbook-verify export DIR OUT [--grant G] [--user U] [--from T] [--to T] [--trust FILE]
                        [--known CHECKPOINT]
        tollbook-verify prove DIR --call ID | --index N
        tollbook-verify consistency DIR [CHECKPOINT]
@@ -38,7 +38,7 @@ Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--stri
        tollbook-verify witness --new NAME --key FILE
        tollbook-verify attach DIR CHECKPOINT [--trust FILE]
 
-  DIR           a node's data directory or its log/, or a copy; only `attach` writes to it
+  DIR           a node's data directory or its log/, a copy, or an export; only `attach` writes
   --trust FILE  the trusted keys (C2SP tlog-policy); default: DIR/trust.policy
   --known CHECKPOINT
                 a signed checkpoint that you saved earlier; the log must extend it
@@ -55,11 +55,13 @@ Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--stri
 
 report: print the verification result and who did what. To verify a directory named `report`,
 write `./report`.
-export: create the directory OUT with the whole log, the report and instructions to verify them.
---grant, --from and --to filter only the report: OUT still contains the records of all grants.
-  --grant G     report on one grant, by ID or label
-  --from T      start of the report: a duration such as 30d, a date, or 2026-04-01T12:00:00+02:00
-  --to T        end of the report, in the same forms; a date includes the whole day
+export: create the directory OUT with the log, the report and instructions to verify them. With
+--grant or --user, OUT has only those grants' records in the period, and a proof for them.
+Otherwise it has the whole log, and the period applies to the report.
+  --grant G     only this grant, by name or ID
+  --user U      only the grants that this user owns, in any letter case
+  --from T      start of the period: a duration such as 30d, a date, or 2026-04-01T12:00:00+02:00
+  --to T        end of the period, in the same forms; a date includes the whole day
   --format F    text, csv, json or html; default: text
 
 prove: print an inclusion proof for one record: the intent of a call, or the record at an index.
@@ -169,6 +171,9 @@ fn answer(asked: Task) -> ExitCode {
             Ok(evidence) => {
                 let report = evidence.verification();
                 print(&report.to_string(), report.exit_code(Strictness::Lenient))
+            }
+            Err(ref error @ ExportError::NotVerified(ref report)) => {
+                failed(error, report.exit_code(Strictness::Lenient))
             }
             Err(error) => failed(&error, 4),
         },
@@ -469,7 +474,7 @@ fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
 fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Error> {
     let mut options = VerifyOptions::default();
     let (mut dir, mut out) = (None::<PathBuf>, None::<PathBuf>);
-    let [mut grant, mut from, mut to, mut format] = [const { None::<String> }; 4];
+    let [mut grant, mut user, mut from, mut to, mut format] = [const { None::<String> }; 5];
     while let Some(arg) = args.next()? {
         match arg {
             Short('h') | Long("help") => return Ok(Task::Help),
@@ -479,6 +484,7 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
             Long("known") => once(&mut options.known, args.value()?)?,
             Long("to") => once(&mut to, args.value()?.string()?)?,
             Long("trust") => once(&mut options.trust, args.value()?)?,
+            Long("user") => once(&mut user, args.value()?.string()?)?,
             Value(value) if dir.is_none() => once(&mut dir, value)?,
             Value(value) if !is_report => once(&mut out, value)?,
             Short(_) | Long(_) | Value(_) => return Err(arg.unexpected()),
@@ -486,6 +492,7 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
     }
     let wanted = EvidenceQuery::new(grant.as_deref(), from.as_deref(), to.as_deref());
     let wanted = wanted.map_err(|error| error.to_string())?;
+    let wanted = wanted.of_user(user.as_deref());
     let format = Format::parse(format.as_deref().unwrap_or("text"));
     let format = format.ok_or("`--format` must be text, csv, json or html")?;
     match (dir, out) {

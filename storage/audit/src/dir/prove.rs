@@ -156,7 +156,7 @@ pub(super) fn newest(dir: &Path) -> Result<(String, Checkpoint), ProveError> {
 }
 
 /// A note and what it says, which nobody has vouched for.
-fn read_checkpoint(path: &Path) -> Result<(String, Checkpoint), ProveError> {
+pub(crate) fn read_checkpoint(path: &Path) -> Result<(String, Checkpoint), ProveError> {
     let text = match read_lines(path, NOTE_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(ProveError::Checkpoint),
         text => text.map_err(ProveError::Io),

@@ -14,13 +14,16 @@ use crate::report::{Covered, Report, TrustOrigin};
 /// Names and texts, in the order of reading.
 pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     let origin = report.origin.as_deref();
-    let checked = format!(
-        "{} in {}, from {} to {}",
-        plural(report.records, "record"),
-        plural(report.segments, "file"),
-        time::shown(report.first_us),
-        time::shown(report.last_us)
-    );
+    let extent = match &report.partial {
+        Some(partial) => format!("{} of a partial export", plural(partial.records, "record")),
+        None => format!(
+            "{} in {}",
+            plural(report.records, "record"),
+            plural(report.segments, "file")
+        ),
+    };
+    let (first, last) = (time::shown(report.first_us), time::shown(report.last_us));
+    let checked = format!("{extent}, from {first} to {last}");
     let newest = match report.covered {
         Covered::To { size, root } => format!("{}, root {}", plural(size, "record"), hex(&root)),
         Covered::NoQuorum | Covered::Nothing => "none that the trust file accepts".to_owned(),
@@ -30,6 +33,12 @@ pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
         ("Checked", checked),
         ("Newest signed checkpoint", newest),
     ];
+    let partial = report.partial.iter().filter(|_| report.finding.is_none());
+    for (id, run) in partial.flat_map(|partial| &partial.grants) {
+        let until = run.complete_until.map(time::shown);
+        let until = until.as_deref().unwrap_or("not checked");
+        facts.push(("Complete until", format!("{until}, for grant {id}")));
+    }
     if let Some(trust) = &report.trust {
         let origin = match trust.origin {
             TrustOrigin::BesideLog => "found next to the audit log",

@@ -1,27 +1,40 @@
-//! The evidence export: a directory with everything needed to verify the audit log elsewhere, and
-//! instructions.
+//! The evidence export: a directory with everything needed to verify the audit log elsewhere, or
+//! the records of some grants, and instructions.
 
 use core::fmt;
 use std::borrow::ToOwned;
-use std::collections::BTreeMap;
+use std::boxed::Box;
+use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::string::String;
 use std::vec;
+use std::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
+use super::partial::{PartialPlan, checkpoint_of, select};
+use super::show::clean;
 use super::{Evidence, EvidenceQuery, Format, report};
 use crate::dir::{self, VerifyOptions, list, log_dir, open_file, trust_path};
 use crate::hex;
 use crate::layout::{
     CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, parse_note_name, segment_name,
 };
-use crate::report::shown;
+use crate::partial::{PARTIAL, PROOF, PartialSelection, RECORDS, SELECTION};
+use crate::report::{Report, shown};
+
+/// The file of an export that holds the calls' payloads, encrypted to the auditor.
+pub const PAYLOADS_FILE: &str = "payloads.jsonl.age";
 
 const README: &str = include_str!("pack.txt");
+const PARTIAL_README: &str = include_str!("partial.txt");
+const PAYLOADS_README: &str = include_str!("payloads.txt");
+/// Grants that an error lists.
+const GRANTS_NAMED_MAX: usize = 10;
+const WRITE_BYTES: usize = 256 * 1024;
 /// Folder of the log in a pack, as in a node's directory.
 const LOG: &str = "log";
 /// Folder of hash tiles, which others can make anew.
@@ -29,7 +42,7 @@ const TILES: &str = "tile";
 /// Folders of tiles in each other: `tile/<level>/x001/…/<number>.p/<width>` has fewer.
 const TILES_DEPTH_MAX: usize = 12;
 
-/// Why there is no pack, or a part of one.
+/// Why there is no export.
 #[derive(Debug)]
 pub enum ExportError {
     /// It would lie in the log's own folder, which is only read.
@@ -43,6 +56,24 @@ pub enum ExportError {
     },
     /// Something is there already.
     NotEmpty,
+    /// A partial export needs a log that verifies, and this one does not.
+    NotVerified(Box<Report>),
+    /// The source is a partial export itself.
+    Partial,
+    /// Grants of different users have had this name.
+    Reused {
+        /// The name.
+        name: String,
+        /// ID and owner of each grant.
+        grants: Vec<(String, Option<String>)>,
+    },
+    /// No record names such a grant.
+    Unknown {
+        /// The name or ID that was asked for.
+        grant: Option<String>,
+        /// The user who was asked for.
+        user: Option<String>,
+    },
 }
 
 impl fmt::Display for ExportError {
@@ -57,6 +88,45 @@ impl fmt::Display for ExportError {
                 shown(&path.to_string_lossy())
             ),
             Self::NotEmpty => f.write_str("the output directory is not empty; choose another"),
+            Self::NotVerified(report) => {
+                let verdict = report.verdict.name();
+                write!(
+                    f,
+                    "nothing was exported, because the audit log is `{verdict}`"
+                )?;
+                if let Some(finding) = &report.finding {
+                    write!(f, ": {finding}")?;
+                }
+                f.write_str("; an export without --grant and --user copies the log as it is")
+            }
+            Self::Partial => f.write_str(
+                "this folder is a partial export; export from the audit log, or copy the folder",
+            ),
+            Self::Reused { name, grants } => {
+                write!(
+                    f,
+                    "grants of different users have had the name `{}`:",
+                    clean(name)
+                )?;
+                for (id, owner) in grants.iter().take(GRANTS_NAMED_MAX) {
+                    let owner = clean(owner.as_deref().unwrap_or("no known owner"));
+                    write!(f, " `{}` ({owner}),", clean(id))?;
+                }
+                if grants.len() > GRANTS_NAMED_MAX {
+                    write!(f, " and {} more,", grants.len() - GRANTS_NAMED_MAX)?;
+                }
+                f.write_str(" so give one ID with --grant, or add --user")
+            }
+            Self::Unknown { grant, user } => {
+                f.write_str("the audit log has no record of a grant")?;
+                if let Some(grant) = grant {
+                    write!(f, " `{}`", clean(grant))?;
+                }
+                if let Some(user) = user {
+                    write!(f, " of the user `{}`", clean(user))?;
+                }
+                f.write_str("; give the whole name as `tollbook grant list` shows it")
+            }
         }
     }
 }
@@ -65,14 +135,20 @@ impl core::error::Error for ExportError {
     fn source(&self) -> Option<&(dyn core::error::Error + 'static)> {
         match self {
             Self::Io { source, .. } => Some(source),
-            Self::Inside | Self::NotEmpty => None,
+            Self::Inside
+            | Self::NotEmpty
+            | Self::NotVerified(_)
+            | Self::Partial
+            | Self::Reused { .. }
+            | Self::Unknown { .. } => None,
         }
     }
 }
 
-/// Copies the log in `dir` into the new or empty folder `out`, with a report of what is wanted. The
-/// copy is verified, not the original, so the report is about what is handed over. All files are on
-/// the disk when it returns. A node may go on writing meanwhile.
+/// Exports the log in `dir` into the new or empty folder `out`, with a report of what is wanted.
+/// With a grant or a user it is a partial export, else a copy of the whole log. The copy is
+/// verified, so the report is about what is handed over. All files are on the disk when it returns.
+/// A node may go on writing meanwhile.
 ///
 /// The file `SHA256SUMS` is written last: a folder without it was not finished, and can be deleted.
 pub fn export(
@@ -81,52 +157,129 @@ pub fn export(
     wanted: &EvidenceQuery,
     options: &VerifyOptions,
 ) -> Result<Evidence, ExportError> {
+    stage_export(dir, out, wanted, options, &mut |_| ())?.finish()
+}
+
+/// The first step of [`export`]: copies and verifies the records. For a partial export, `selected`
+/// is called before the checkpoint is chosen, so that it can ask a node for a census.
+pub fn stage_export(
+    dir: &Path,
+    out: &Path,
+    wanted: &EvidenceQuery,
+    options: &VerifyOptions,
+    selected: &mut dyn FnMut(&PartialSelection),
+) -> Result<StagedExport, ExportError> {
+    if dir::is_partial(dir) {
+        return Err(ExportError::Partial);
+    }
     let mut pack = Pack::begin(dir, out)?;
-    let log = log_dir(dir);
-    let (trust, _) = trust_path(dir, &log, options);
+    let (trust, _) = trust_path(dir, &log_dir(dir), options);
     // A link to the auditor's own is fine here, as nowhere in the log.
     let trust = fs::canonicalize(&trust).unwrap_or(trust);
     pack.copy(&trust, TRUST)?;
-    // In the verifier's order, so that records reach as far as the checkpoints say.
-    pack.copy(&log.join(CHECKPOINT), &format!("{LOG}/{CHECKPOINT}"))?;
-    let notes = log.join(CHECKPOINTS);
-    for size in list(&notes, parse_note_name).map_err(|source| at(&notes, source))? {
-        let name = note_name(size);
-        pack.copy(&notes.join(&name), &format!("{LOG}/{CHECKPOINTS}/{name}"))?;
-    }
-    let segments = log.join(SEGMENTS);
-    for first_index in dir::segments(dir).map_err(|source| at(&segments, source))? {
-        let name = segment_name(first_index);
-        pack.copy(&segments.join(&name), &format!("{LOG}/{SEGMENTS}/{name}"))?;
-    }
-    pack.tiles(&log)?;
-    let evidence = report(out, wanted, options);
-    for (name, format) in [("report.html", Format::Html), ("report.csv", Format::Csv)] {
-        pack.write(name, |out| evidence.write(format, out))?;
-    }
-    pack.write("README.txt", |out| {
-        out.write_all(readme(&evidence).as_bytes())
-    })?;
-    pack.finish()?;
-    Ok(evidence)
+    let evidence = if wanted.is_filtered() {
+        pack.partial(dir, wanted, options, selected)?;
+        report(out, &EvidenceQuery::default(), options)
+    } else {
+        pack.whole(dir)?;
+        report(out, wanted, options)
+    };
+    Ok(StagedExport { pack, evidence })
 }
 
-fn readme(evidence: &Evidence) -> String {
+/// An export whose records are copied and verified. If it is dropped before [`Self::finish`], its
+/// files are deleted.
+#[derive(Debug)]
+pub struct StagedExport {
+    pack: Pack,
+    evidence: Evidence,
+}
+
+impl StagedExport {
+    /// The export's folder.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        &self.pack.out
+    }
+
+    /// The verification of the exported records.
+    #[must_use]
+    pub const fn verification(&self) -> &Report {
+        &self.evidence.report
+    }
+
+    /// The grants and the period that the report covers.
+    #[must_use]
+    pub const fn query(&self) -> &EvidenceQuery {
+        &self.evidence.wanted
+    }
+
+    /// Adds [`PAYLOADS_FILE`] with the bytes that `fill` writes, and returns its result.
+    pub fn add_payloads<T>(
+        &mut self,
+        fill: impl FnOnce(&mut dyn Write) -> T,
+    ) -> Result<T, ExportError> {
+        let mut file = self.pack.create(PAYLOADS_FILE)?;
+        let filled = fill(&mut file);
+        self.pack.close(PAYLOADS_FILE, file)?;
+        Ok(filled)
+    }
+
+    /// Writes the report, the instructions and the checksums.
+    pub fn finish(self) -> Result<Evidence, ExportError> {
+        let Self { mut pack, evidence } = self;
+        for (name, format) in [("report.html", Format::Html), ("report.csv", Format::Csv)] {
+            pack.write(name, |out| evidence.write(format, out))?;
+        }
+        let readme = readme(&evidence, pack.sums.contains_key(PAYLOADS_FILE));
+        pack.write("README.txt", |out| out.write_all(readme.as_bytes()))?;
+        pack.finish()?;
+        Ok(evidence)
+    }
+}
+
+fn readme(evidence: &Evidence, has_payloads: bool) -> String {
     let report = &evidence.report;
     let (whom, when) = evidence.subject();
     let origin = report.origin.as_deref().map(shown);
+    let text = report.partial.as_ref().map_or(README, |_| PARTIAL_README);
     // The verdict first: nothing that a log says can then stand for it.
-    README
-        .replace("{verdict}", report.verdict.name())
-        .replace("{origin}", &origin.unwrap_or_else(|| "unknown".to_owned()))
-        .replace("{subject}", &format!("{whom}, {when}"))
+    text.replace(
+        "{payloads}",
+        if has_payloads { PAYLOADS_README } else { "" },
+    )
+    .replace("{verdict}", report.verdict.name())
+    .replace("{origin}", &origin.unwrap_or_else(|| "unknown".to_owned()))
+    .replace("{subject}", &format!("{whom}, {when}"))
 }
 
 /// The folder while it is filled.
+#[derive(Debug)]
 struct Pack {
     out: PathBuf,
+    /// The folder did not exist before.
+    is_new: bool,
+    /// The files and folders directly in it that this export has created, until it is finished.
+    unfinished: BTreeSet<String>,
     /// Hex SHA-256 of each file by its name, with `/` between folders.
     sums: BTreeMap<String, String>,
+}
+
+/// A failed export leaves nothing that could be taken for evidence, or that blocks the next try.
+impl Drop for Pack {
+    fn drop(&mut self) {
+        for name in &self.unfinished {
+            let path = self.out.join(name);
+            // The error that ended the export is the one to report.
+            fs::remove_file(&path)
+                .or_else(|_| fs::remove_dir_all(&path))
+                .ok();
+        }
+        if self.is_new {
+            // Only an empty folder is removed.
+            fs::remove_dir(&self.out).ok();
+        }
+    }
 }
 
 impl Pack {
@@ -139,17 +292,74 @@ impl Pack {
         if existing.is_some_and(|path| path.starts_with(&source)) {
             return Err(ExportError::Inside);
         }
+        let is_new = !out.exists();
         fs::create_dir_all(out).map_err(|source| at(out, source))?;
         let mut entries = fs::read_dir(out).map_err(|source| at(out, source))?;
         if entries.next().is_some() {
             return Err(ExportError::NotEmpty);
         }
-        let (out, sums) = (out.to_owned(), BTreeMap::new());
-        let pack = Self { out, sums };
+        Ok(Self {
+            out: out.to_owned(),
+            is_new,
+            unfinished: BTreeSet::new(),
+            sums: BTreeMap::new(),
+        })
+    }
+
+    /// Copies checkpoints, segments and tiles, and nothing else that is stored beside them.
+    fn whole(&mut self, dir: &Path) -> Result<(), ExportError> {
         // The verifier wants the folder of segments, also of a log that has none yet.
-        let segments = pack.out.join(LOG).join(SEGMENTS);
-        fs::create_dir_all(&segments).map_err(|source| at(&segments, source))?;
-        Ok(pack)
+        let copies = self.out.join(LOG).join(SEGMENTS);
+        self.unfinished.insert(LOG.to_owned());
+        fs::create_dir_all(&copies).map_err(|source| at(&copies, source))?;
+        // In the verifier's order, so that records reach as far as the checkpoints say.
+        let log = log_dir(dir);
+        self.copy(&log.join(CHECKPOINT), &format!("{LOG}/{CHECKPOINT}"))?;
+        let notes = log.join(CHECKPOINTS);
+        for size in list(&notes, parse_note_name).map_err(|source| at(&notes, source))? {
+            let name = note_name(size);
+            self.copy(&notes.join(&name), &format!("{LOG}/{CHECKPOINTS}/{name}"))?;
+        }
+        let segments = log.join(SEGMENTS);
+        for first_index in dir::segments(dir).map_err(|source| at(&segments, source))? {
+            let name = segment_name(first_index);
+            self.copy(&segments.join(&name), &format!("{LOG}/{SEGMENTS}/{name}"))?;
+        }
+        self.tiles(&log)
+    }
+
+    fn partial(
+        &mut self,
+        dir: &Path,
+        wanted: &EvidenceQuery,
+        options: &VerifyOptions,
+        selected: &mut dyn FnMut(&PartialSelection),
+    ) -> Result<(), ExportError> {
+        let selection = select(dir, wanted);
+        if let Ok(Ok(selection)) = &selection {
+            selected(selection);
+        }
+        // A log that cannot be read is the better explanation for a grant that was not found.
+        let source = dir::verify(dir, options);
+        if source.finding.is_some() {
+            return Err(ExportError::NotVerified(Box::new(source)));
+        }
+        let failed = |error| at(dir, error);
+        let selection = selection.map_err(failed)??;
+        let checkpoint = checkpoint_of(dir, &source, options).map_err(failed)?;
+        let plan = PartialPlan::new(dir, &selection, &source, options).map_err(failed)?;
+        let name = |file| format!("{PARTIAL}/{file}");
+        self.write(&name(CHECKPOINT), |out| {
+            out.write_all(checkpoint.as_bytes())
+        })?;
+        self.write(&name(SELECTION), |out| {
+            writeln!(out, "{}", selection.to_json())
+        })?;
+        let mut proof = self.create(&name(PROOF))?;
+        self.write(&name(RECORDS), |out| {
+            plan.write(dir, &source, out, &mut proof)
+        })?;
+        self.close(&name(PROOF), proof)
     }
 
     /// What is not there is not copied: old checkpoints may be thinned out meanwhile, and what is
@@ -165,21 +375,28 @@ impl Pack {
     fn write(
         &mut self,
         name: &str,
-        fill: impl FnOnce(&mut Summed) -> io::Result<()>,
+        fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<(), ExportError> {
+        let mut file = self.create(name)?;
+        fill(&mut file).map_err(|source| at(&self.out.join(name), source))?;
+        self.close(name, file)
+    }
+
+    fn create(&mut self, name: &str) -> Result<BufWriter<Summed>, ExportError> {
         let path = self.out.join(name);
-        let written = || {
-            if let Some(folder) = path.parent() {
-                fs::create_dir_all(folder)?;
-            }
-            let (file, sum) = (File::create_new(&path)?, Sha256::new());
-            let mut summed = Summed { file, sum };
-            fill(&mut summed)?;
-            summed.file.sync_all()?;
-            Ok(hex(&summed.sum.finalize()))
-        };
-        let sum = written().map_err(|source| at(&path, source))?;
-        self.sums.insert(name.to_owned(), sum);
+        let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
+        let file = folder.and_then(|()| File::create_new(&path));
+        let (file, sum) = (file.map_err(|source| at(&path, source))?, Sha256::new());
+        self.unfinished
+            .extend(name.split('/').next().map(ToOwned::to_owned));
+        Ok(BufWriter::with_capacity(WRITE_BYTES, Summed { file, sum }))
+    }
+
+    fn close(&mut self, name: &str, file: BufWriter<Summed>) -> Result<(), ExportError> {
+        let summed = file.into_inner().map_err(io::IntoInnerError::into_error);
+        let synced = summed.and_then(|summed| summed.file.sync_all().map(|()| summed.sum));
+        let sum = synced.map_err(|source| at(&self.out.join(name), source))?;
+        self.sums.insert(name.to_owned(), hex(&sum.finalize()));
         Ok(())
     }
 
@@ -218,7 +435,9 @@ impl Pack {
         let lines: String = lines.collect();
         self.write("SHA256SUMS", |out| out.write_all(lines.as_bytes()))?;
         let synced = dir::sync_tree(&self.out).and_then(|()| dir::sync_parents(&self.out));
-        synced.map_err(|source| at(&self.out, source))
+        synced.map_err(|source| at(&self.out, source))?;
+        self.unfinished.clear();
+        Ok(())
     }
 }
 

@@ -49,6 +49,12 @@ impl<'a> Fields<'a> {
         crate::record::summarize_fields(&all.collect::<Vec<_>>())
     }
 
+    /// The texts of each item of a list of lists.
+    pub(super) fn rows(&self, name: &str) -> impl Iterator<Item = Vec<RecordText<'a>>> + use<'a> {
+        let rows = items(inside(self.value(name).unwrap_or(""), '[', ']'));
+        rows.map(|row| items(inside(row, '[', ']')).filter_map(text).collect())
+    }
+
     fn value(&self, name: &str) -> Option<&'a str> {
         let field = self.0.iter().find(|(found, _)| *found == name);
         field.map(|(_, value)| *value)

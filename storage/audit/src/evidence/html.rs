@@ -2,22 +2,23 @@
 //! summary that an auditor signs precedes the entries, which may be many.
 
 mod chart;
+mod summary;
 
 use std::format;
 use std::io::{self, Write};
-use std::string::{String, ToString};
+use std::string::String;
 
 use super::row::{EvidenceRow, IntentFields, What};
 use super::show::{clean, count, plural, span};
 use super::{Evidence, basis, order, time};
 use crate::read::RecordText;
-use crate::report::BookVerdict;
 
 const STYLE: &str = include_str!("page.css");
 
 pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     head(evidence, out)?;
-    figures(evidence, out)?;
+    summary::write(evidence, out)?;
+    out.write_all(b"<h1 class=\"details\">Details</h1>\n")?;
     chart::timeline(out, &evidence.tally.timeline)?;
     grants(evidence, out)?;
     out.write_all(b"<div class=\"names\">\n")?;
@@ -26,7 +27,6 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     chart::names(out, "Allowed calls by outcome", &evidence.tally.ends)?;
     out.write_all(b"</div>\n")?;
     facts(evidence, out)?;
-    out.write_all(SIGN.as_bytes())?;
     entries(evidence, out)?;
     let rows = plural(evidence.tally.rows, "line");
     writeln!(
@@ -55,53 +55,16 @@ fn esc(text: &str) -> String {
 fn head(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let (whom, when) = evidence.subject();
     let (whom, when) = (esc(&whom), esc(&when));
-    let report = &evidence.report;
-    let verdict = report.verdict.name();
-    let class = match report.verdict {
-        BookVerdict::Valid => "good",
-        BookVerdict::Exceptions => "look",
-        BookVerdict::Diverged
-        | BookVerdict::Incomplete
-        | BookVerdict::Tampered
-        | BookVerdict::Unreadable => "bad",
-    };
+    let verdict = evidence.report.verdict.name();
     write!(
         out,
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta http-equiv=\"Content-Security-Policy\" \
          content=\"default-src 'none'; style-src 'unsafe-inline'\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>Evidence: {whom}, {when} ({verdict})</title>\n<style>\n{STYLE}</style>\n</head>\n\
-         <body>\n<h1>Evidence: {whom}</h1>\n\
-         <p class=\"soft\">From a Tollbook audit log. Time: {when}</p>\n\
-         <div class=\"verdict {class}\">\n<p><strong>{verdict}</strong></p>\n\
-         <p>{}</p>\n",
-        esc(evidence.verdict())
-    )?;
-    if let Some(finding) = &report.finding {
-        writeln!(out, "<p><code>{}</code></p>", esc(&finding.to_string()))?;
-    }
-    for exception in report.exceptions() {
-        writeln!(out, "<p>Exception: {}</p>", esc(&exception))?;
-    }
-    if let Some(warning) = evidence.warning() {
-        writeln!(out, "<p><b>{}</b></p>", esc(warning))?;
-    }
-    out.write_all(b"</div>\n")
-}
-
-fn figures(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
-    let calls = evidence.tally.calls();
-    out.write_all(b"<dl class=\"figures\">\n")?;
-    for (name, number) in [
-        ("Calls", calls.total()),
-        ("Allowed", calls.allowed),
-        ("Denied", calls.denied),
-        ("Without an outcome", evidence.tally.open()),
-    ] {
-        writeln!(out, "<div><dt>{name}</dt><dd>{}</dd></div>", count(number))?;
-    }
-    out.write_all(b"</dl>\n")
+         <title>Audit report: {whom}, {when} ({verdict})</title>\n<style>\n{STYLE}</style>\n</head>\n\
+         <body>\n"
+    )
 }
 
 fn grants(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
@@ -151,26 +114,18 @@ fn grants(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
 }
 
 fn facts(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
-    out.write_all(b"<h2>What the verdict rests on</h2>\n<dl class=\"facts\">\n")?;
+    out.write_all(b"<h2>What the result rests on</h2>\n<dl class=\"facts\">\n")?;
     for (name, text) in basis::facts(&evidence.report) {
         writeln!(out, "<dt>{name}</dt><dd>{}</dd>", esc(&text))?;
     }
     out.write_all(b"</dl>\n")
 }
 
-const SIGN: &str = "\
-<h2>Signed off</h2>
-<div class=\"sign\">
-<p>Name</p><p>Organisation</p><p>Date</p>
-<p>Signature</p><p>Trust file received from</p><p>Remarks</p>
-</div>
-";
-
 fn entries(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     out.write_all(
         b"<section class=\"entries\">\n<h2>Who did what</h2>\n<div class=\"scroll\">\
           <table class=\"log\">\n<thead><tr><th>Time (UTC)</th><th>Who</th><th>Call</th>\
-          <th>Verdict</th><th>Outcome</th><th class=\"n\">Records</th></tr></thead>\n<tbody>\n",
+          <th>Decision</th><th>Outcome</th><th class=\"n\">Records</th></tr></thead>\n<tbody>\n",
     )?;
     order::rows(evidence, &mut |line| row(out, line))?;
     out.write_all(b"</tbody>\n</table></div>\n</section>\n")

@@ -6,6 +6,7 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use super::row::{Cell, EvidenceRow};
+use super::summary::OversightTotals;
 use super::tally::{CallsByName, GrantTotals, VerdictCounts};
 use super::{Evidence, order, time};
 use crate::read::RecordText;
@@ -19,11 +20,14 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     head.raw("verification", &evidence.report.to_json());
     head.optional("warning", evidence.warning());
     head.optional("grant", wanted.grant.as_deref());
+    head.optional("user", wanted.user.as_deref());
     head.optional("from", wanted.from.map(time::shown).as_deref());
     head.optional("before", wanted.until.map(time::shown).as_deref());
     head.integer("signed_records", evidence.signed);
     let grants = tally.grants.iter().map(|(id, ledger)| grant(id, ledger));
     head.raw("grants", &list(grants));
+    head.raw("servers", &names(&tally.servers));
+    head.raw("oversight", &oversight(&tally.oversight));
     head.raw("tools", &names(&tally.tools));
     head.raw("rules", &names(&tally.rules));
     head.raw("outcomes", &names(&tally.ends));
@@ -38,6 +42,17 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
         Ok(())
     })?;
     out.write_all(b"\n]}\n")
+}
+
+fn oversight(totals: &OversightTotals) -> String {
+    let mut json = ReportJson::default();
+    json.integer("changes", totals.changes());
+    json.integer("calls_approved", totals.calls.approved);
+    json.integer("calls_rejected", totals.calls.rejected);
+    json.integer("changes_approved", totals.policy_changes.approved);
+    json.integer("changes_rejected", totals.policy_changes.rejected);
+    json.integer("break_glass", totals.break_glass);
+    json.finish()
 }
 
 fn grant(id: &str, ledger: &GrantTotals) -> String {

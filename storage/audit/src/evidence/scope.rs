@@ -7,9 +7,9 @@ use std::string::String;
 use super::{EvidenceQuery, each, parse};
 use crate::read::{RecordKind, RecordText, RecordView};
 use crate::record::Micros;
-use crate::report::shown;
 
 use super::fields::Fields;
+use super::partial::links::{GrantNames, names_user};
 
 /// Texts are as records spell them, so that equal ones are equal bytes.
 #[derive(Clone, Debug)]
@@ -19,28 +19,31 @@ pub(super) struct EvidenceScope {
     /// Policies that decided for them, and servers that they called.
     policies: BTreeSet<String>,
     servers: BTreeSet<String>,
+    /// The user whose own roles and sign-ins are shown too.
+    user: Option<String>,
     from: Micros,
     until: Micros,
 }
 
 impl EvidenceScope {
-    /// Looks through the whole log for the grants of this id or label, since a label may change and
-    /// most records name the id alone.
+    /// Looks through the whole log for the wanted grants, since a name may be used again and most
+    /// records have only the ID.
     pub(super) fn find(dir: &Path, wanted: &EvidenceQuery, end: u64) -> Self {
         let mut scope = Self {
             grants: None,
             policies: BTreeSet::new(),
             servers: BTreeSet::new(),
+            user: wanted.user.clone().filter(|_| wanted.grant.is_none()),
             from: wanted.from.unwrap_or(Micros(0)),
             until: wanted.until.unwrap_or(Micros(u64::MAX)),
         };
-        let Some(name) = wanted.grant.as_deref().map(shown) else {
+        if !wanted.is_filtered() {
             return scope;
-        };
+        }
         let mut grants = BTreeSet::new();
         let read = each(dir, 0..end, |_, record| {
             if let Some((text, view)) = parse(record) {
-                scope.look(&name, &mut grants, &view, &Fields::of(text));
+                scope.look(wanted, &mut grants, &view, &Fields::of(text));
             }
             Ok(())
         });
@@ -52,22 +55,20 @@ impl EvidenceScope {
 
     fn look(
         &mut self,
-        name: &str,
+        wanted: &EvidenceQuery,
         grants: &mut BTreeSet<String>,
         view: &RecordView<'_>,
         fields: &Fields<'_>,
     ) {
-        let is_name = |text: Option<RecordText<'_>>| text.is_some_and(|text| text.raw() == name);
-        let id = if view.kind == RecordKind::Admin {
-            fields.text("target").filter(|_| acts_on(fields, "grant_"))
-        } else {
-            view.grant
+        let Some(names) = GrantNames::of(view, fields) else {
+            return;
         };
-        let Some(id) = id else { return };
-        if id.raw() == name || is_name(fields.text("label")) || is_name(fields.text("name")) {
-            grants.insert(id.raw().into());
+        let id = view.grant.or_else(|| fields.text("target"));
+        let id = id.map_or("", RecordText::raw);
+        if names.matches(wanted.grant.as_deref(), wanted.user.as_deref()) {
+            grants.insert(id.into());
         }
-        if view.kind == RecordKind::Intent && grants.contains(id.raw()) {
+        if view.kind == RecordKind::Intent && grants.contains(id) {
             let policy = fields.object("policy").and_then(|of| of.text("name"));
             self.policies.extend(policy.map(|text| text.raw().into()));
             let server = fields.text("server");
@@ -109,7 +110,9 @@ impl EvidenceScope {
                     ("server_", &self.servers),
                 ];
                 let mut changed = changed.into_iter();
+                let is_users = |user: &String| names_user(user, view, &fields);
                 changed.any(|(action, ids)| acts_on(&fields, action) && ids.contains(target))
+                    || self.user.as_ref().is_some_and(is_users)
             }),
             RecordKind::Access
             | RecordKind::Baseline

@@ -13,6 +13,7 @@ use super::fields::Fields;
 use super::row::OutcomeFields;
 use super::scope::EvidenceScope;
 use super::show::{count, plural};
+use super::summary::OversightTotals;
 use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
 use crate::record::Micros;
 
@@ -52,10 +53,12 @@ pub(super) struct GrantTotals {
 pub(super) struct EvidenceTotals {
     /// By id, as records spell it.
     pub(super) grants: BTreeMap<String, GrantTotals>,
+    pub(super) servers: CallsByName,
     pub(super) tools: CallsByName,
     pub(super) rules: CallsByName,
     pub(super) ends: CallsByName,
     pub(super) timeline: Timeline,
+    pub(super) oversight: OversightTotals,
     /// Lines of the report.
     pub(super) rows: u64,
     /// Records that hold all that the report shows.
@@ -176,6 +179,7 @@ impl EvidenceTotals {
         }
         self.sum.update(record.as_bytes());
         self.rows += 1;
+        self.oversight.add(view, record);
         if view.kind == RecordKind::Intent {
             self.intent(index, record, view);
         }
@@ -260,6 +264,7 @@ impl EvidenceTotals {
         let what = text("tool").or_else(|| text("method")).unwrap_or_default();
         let server = text("server_name").unwrap_or_default();
         self.tools.add(format!("{server}: {what}"), verdict);
+        self.servers.add(server.into_owned(), verdict);
         self.timeline.add(view.t, verdict);
         match verdict {
             IntentDecision::Deny => self

@@ -5,6 +5,7 @@ use std::vec::Vec;
 
 use super::row::{EvidenceRow, IntentFields, What};
 use super::show::{clean, count, plural};
+use super::summary::{SERVERS_MAX, SummaryPage, short_name};
 use super::tally::CallsByName;
 use super::{Evidence, order, time};
 use crate::read::{IntentDecision, RecordText};
@@ -15,21 +16,9 @@ const NAMED_MAX: usize = 20;
 pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let (whom, when) = evidence.subject();
     let tally = &evidence.tally;
-    write!(out, "{}", evidence.report)?;
-    writeln!(out, "\n{}", evidence.verdict())?;
+    summary(evidence, out)?;
+    write!(out, "\nVerification: {}", evidence.report)?;
     writeln!(out, "\nEvidence: {whom}, {when}")?;
-    if let Some(warning) = evidence.warning() {
-        writeln!(out, "{warning}")?;
-    }
-    let calls = tally.calls();
-    writeln!(
-        out,
-        "{}: {} allowed, {} denied; {} without an outcome",
-        plural(calls.total(), "call"),
-        count(calls.allowed),
-        count(calls.denied),
-        count(tally.open())
-    )?;
     for (grant, ledger) in &tally.grants {
         let label = clean(ledger.label.as_deref().unwrap_or("-"));
         let grant = RecordText(grant).decode();
@@ -38,12 +27,55 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     names(out, "calls by tool", &tally.tools)?;
     names(out, "denied by rule", &tally.rules)?;
     names(out, "allowed by outcome", &tally.ends)?;
-    writeln!(
-        out,
-        "\nSigned off: ____________________  Date: ____________\n"
-    )?;
+    writeln!(out)?;
     order::rows(evidence, &mut |line| row(out, line))?;
     writeln!(out, "\nEnd: {}", plural(tally.rows, "line"))
+}
+
+/// The first page of the HTML report, as text. Scripts read the result from the first line.
+fn summary(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+    let (summary, report) = (SummaryPage::of(evidence), &evidence.report);
+    writeln!(out, "{}\n\nAudit report", report.verdict.name())?;
+    writeln!(
+        out,
+        "Covers: {}\nPeriod: {}",
+        summary.covers, summary.period
+    )?;
+    writeln!(out, "Result: {}\n  {}", summary.result, evidence.verdict())?;
+    if let Some(finding) = &report.finding {
+        writeln!(out, "  {finding}")?;
+    }
+    for exception in report.exceptions() {
+        writeln!(out, "  Warning: {exception}")?;
+    }
+    if let Some(warning) = evidence.warning() {
+        writeln!(out, "  {warning}")?;
+    }
+    let calls = evidence.tally.calls();
+    writeln!(
+        out,
+        "\n{}: {} allowed, {} denied; {} without an outcome",
+        plural(calls.total(), "call"),
+        count(calls.allowed),
+        count(calls.denied),
+        count(evidence.tally.open())
+    )?;
+    let (servers, others) = evidence.tally.servers.top(SERVERS_MAX);
+    let others = (others.total() > 0).then_some(("all other servers", others));
+    for (name, calls) in servers.into_iter().chain(others) {
+        let (allowed, denied) = (count(calls.allowed), count(calls.denied));
+        let name = short_name(name);
+        writeln!(out, "  {name}: {allowed} allowed, {denied} denied")?;
+    }
+    for (heading, lines) in &summary.oversight {
+        writeln!(out, "{heading}\n  {}", lines.join("\n  "))?;
+    }
+    let not_checked = summary.not_checked.join("\n  ");
+    writeln!(out, "What was not checked\n  {not_checked}")?;
+    writeln!(
+        out,
+        "\nSigned off: ____________________  Date: ____________"
+    )
 }
 
 fn names(out: &mut dyn Write, title: &str, names: &CallsByName) -> io::Result<()> {

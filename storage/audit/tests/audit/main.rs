@@ -25,6 +25,8 @@ mod newer;
 #[cfg(test)]
 mod notes;
 #[cfg(test)]
+mod partial;
+#[cfg(test)]
 mod payloads;
 #[cfg(test)]
 mod proofs;

@@ -1,10 +1,11 @@
 //! Bars as inline SVG. The figures stand beside them as text, so nothing is lost without them.
 
+use std::format;
 use std::io::{self, Write};
 
 use super::esc;
 use crate::evidence::show::{count, plural};
-use crate::evidence::tally::{CallsByName, Timeline};
+use crate::evidence::tally::{CallsByName, Timeline, VerdictCounts};
 use crate::evidence::time;
 
 /// Names of a list that are shown.
@@ -15,7 +16,17 @@ const BARS_MIN: u64 = 4;
 const WIDE: u64 = 1000;
 
 pub(super) fn names(out: &mut dyn Write, title: &str, names: &CallsByName) -> io::Result<()> {
-    let (named, others) = names.top(NAMED_MAX);
+    most(out, title, names, NAMED_MAX)
+}
+
+/// One bar for each of the `limit` most frequent names, and one for all others.
+pub(super) fn most(
+    out: &mut dyn Write,
+    title: &str,
+    names: &CallsByName,
+    limit: usize,
+) -> io::Result<()> {
+    let (named, others) = names.top(limit);
     let most = named.iter().map(|(_, calls)| calls.total()).max();
     let Some(most) = most.map(|most| most.max(others.total())) else {
         return Ok(());
@@ -44,6 +55,34 @@ pub(super) fn names(out: &mut dyn Write, title: &str, names: &CallsByName) -> io
         out.write_all(b"</svg></td></tr>\n")?;
     }
     out.write_all(b"</tbody>\n</table>\n")
+}
+
+/// A ring of allowed and denied calls.
+pub(super) fn decisions(out: &mut dyn Write, calls: VerdictCounts) -> io::Result<()> {
+    if calls.total() == 0 {
+        return Ok(());
+    }
+    let ring = format!("<circle cx=\"21\" cy=\"21\" r=\"16\" pathLength=\"{WIDE}\"");
+    let share = |number: u64| {
+        // Rounding must not hide a single denial, or claim that all calls were allowed.
+        let halves = number.saturating_mul(2000) / calls.total();
+        match halves.div_ceil(2) {
+            0 if number > 0 => "under 0.1".into(),
+            1000 if number < calls.total() => "over 99.9".into(),
+            tenths => format!("{}.{}", tenths / 10, tenths % 10),
+        }
+    };
+    write!(
+        out,
+        "<figure><figcaption>Calls by decision</figcaption>\n\
+         <svg class=\"ring\" viewBox=\"0 0 42 42\" aria-hidden=\"true\">{ring} class=\"a\"/>\
+         {ring} class=\"d\" stroke-dasharray=\"{} {WIDE}\"/></svg>\n\
+         <p><span class=\"key\">{}% allowed</span><span class=\"key no\">{}% denied</span></p>\n\
+         </figure>\n",
+        part(calls.denied, calls.total()),
+        share(calls.allowed),
+        share(calls.denied),
+    )
 }
 
 /// Seen even where it is next to nothing.

@@ -1,7 +1,7 @@
 //! Formats times as RFC 3339 in UTC.
 
-use std::format;
-use std::string::String;
+use alloc::format;
+use alloc::string::String;
 
 use crate::record::Micros;
 
@@ -12,7 +12,7 @@ const EPOCH_DAYS: u64 = 719_468;
 const ERA_DAYS: u64 = 146_097;
 
 /// To the microsecond, as the record has it.
-pub(super) fn shown(t: Micros) -> String {
+pub(crate) fn shown(t: Micros) -> String {
     let (days, us) = (t.0 / DAY_US, t.0 % DAY_US);
     let (year, month, day) = date(days);
     let (seconds, us) = (us / 1_000_000, us % 1_000_000);
@@ -21,7 +21,7 @@ pub(super) fn shown(t: Micros) -> String {
 }
 
 /// To the second where there is no more to say.
-pub(super) fn short(t: Micros) -> String {
+pub(crate) fn short(t: Micros) -> String {
     shown(t).replace(".000000Z", "Z")
 }
 
@@ -50,7 +50,7 @@ const fn date(days: u64) -> (u64, u64, u64) {
 }
 
 /// The day since the epoch; `None` for a date that no calendar has.
-pub(super) fn days(year: u64, month: u64, day: u64) -> Option<u64> {
+pub(crate) fn days(year: u64, month: u64, day: u64) -> Option<u64> {
     let since_march = (month + 9) % 12;
     let year_of = if month <= 2 { year - 1 } else { year };
     let (era, of_era) = (year_of / 400, year_of % 400);

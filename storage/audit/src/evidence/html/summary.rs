@@ -1,0 +1,96 @@
+//! The first page of the HTML report, which an auditor prints and signs.
+
+use std::io::{self, Write};
+use std::string::ToString;
+
+use super::{chart, esc};
+use crate::evidence::Evidence;
+use crate::evidence::show::count;
+use crate::evidence::summary::{SERVERS_MAX, SummaryPage};
+use crate::report::BookVerdict;
+
+const SIGN: &str = "\
+<div class=\"sign\">
+<p>Name</p><p>Organisation</p><p>Trust file received from</p>
+<p>Date</p><p>Signature</p><p>Remarks</p>
+</div>
+";
+
+pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+    let summary = SummaryPage::of(evidence);
+    let origin = evidence.report.origin.as_deref().unwrap_or("unknown");
+    write!(
+        out,
+        "<section class=\"summary\">\n<h1>Audit report</h1>\n\
+         <p class=\"soft\">Tool calls that AI agents made through a Tollbook gateway</p>\n\
+         <dl class=\"facts\">\n<dt>Covers</dt><dd>{}</dd>\n<dt>Period</dt><dd>{}</dd>\n\
+         <dt>Audit log</dt><dd>{}</dd>\n</dl>\n",
+        esc(&summary.covers),
+        esc(&summary.period),
+        esc(origin)
+    )?;
+    result(evidence, &summary, out)?;
+    calls(evidence, out)?;
+    out.write_all(b"<dl class=\"facts oversight\">\n")?;
+    for (heading, lines) in &summary.oversight {
+        write!(out, "<dt>{heading}</dt><dd>")?;
+        for line in lines {
+            write!(out, "<p>{}</p>", esc(line))?;
+        }
+        out.write_all(b"</dd>\n")?;
+    }
+    out.write_all(b"</dl>\n<h2>What was not checked</h2>\n<ul>\n")?;
+    for line in &summary.not_checked {
+        let line = esc(line).replacen('`', "<code>", 1);
+        writeln!(out, "<li>{}</li>", line.replacen('`', "</code>", 1))?;
+    }
+    write!(out, "</ul>\n{SIGN}</section>\n")
+}
+
+fn result(evidence: &Evidence, summary: &SummaryPage, out: &mut dyn Write) -> io::Result<()> {
+    let report = &evidence.report;
+    let class = match report.verdict {
+        BookVerdict::Valid => "good",
+        BookVerdict::Exceptions => "look",
+        BookVerdict::Diverged
+        | BookVerdict::Incomplete
+        | BookVerdict::Tampered
+        | BookVerdict::Unreadable => "bad",
+    };
+    write!(
+        out,
+        "<div class=\"verdict {class}\">\n\
+         <p><strong>{}</strong> <span class=\"soft\">result: {}</span></p>\n<p>{}</p>\n",
+        summary.result,
+        report.verdict.name(),
+        esc(evidence.verdict())
+    )?;
+    if let Some(finding) = &report.finding {
+        writeln!(out, "<p><code>{}</code></p>", esc(&finding.to_string()))?;
+    }
+    let exceptions = report.exceptions();
+    if !exceptions.is_empty() {
+        writeln!(out, "<p>Warnings: {}.</p>", esc(&exceptions.join("; ")))?;
+    }
+    if let Some(warning) = evidence.warning() {
+        writeln!(out, "<p><b>{}</b></p>", esc(warning))?;
+    }
+    out.write_all(b"</div>\n")
+}
+
+fn calls(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+    let calls = evidence.tally.calls();
+    out.write_all(b"<dl class=\"figures\">\n")?;
+    for (name, number) in [
+        ("Calls", calls.total()),
+        ("Allowed", calls.allowed),
+        ("Denied", calls.denied),
+        ("Without an outcome", evidence.tally.open()),
+    ] {
+        writeln!(out, "<div><dt>{name}</dt><dd>{}</dd></div>", count(number))?;
+    }
+    out.write_all(b"</dl>\n<div class=\"charts\">\n")?;
+    chart::decisions(out, calls)?;
+    chart::most(out, "Calls by server", &evidence.tally.servers, SERVERS_MAX)?;
+    out.write_all(b"</div>\n")
+}

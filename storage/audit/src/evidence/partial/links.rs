@@ -1,0 +1,219 @@
+//! How a record is related to a grant. The export and its verifier both use these rules.
+
+use std::borrow::Cow;
+use std::string::String;
+
+use crate::evidence::fields::Fields;
+use crate::partial::PartialSelection;
+use crate::read::{RecordKind, RecordText, RecordView};
+
+/// Something that a call refers to, and that other records describe. Texts are spelt as in records.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Referent {
+    /// A tool definition or a policy text.
+    Digest(String),
+    /// The grant's owner, without letter case.
+    Owner(String),
+    Policy(String),
+    /// A request for approval.
+    Request(String),
+    Server(String),
+    SignIn(String),
+}
+
+/// Why a record may be in a partial export.
+#[derive(Debug)]
+pub(super) enum RecordLink<'a> {
+    /// It counts the records of some grants.
+    Census,
+    /// It belongs to the grant with this ID.
+    Grant(Cow<'a, str>),
+    /// It is about the log, and names no grant.
+    Log,
+    /// It never belongs to a grant.
+    Other,
+    /// It belongs to every grant whose calls refer to this.
+    Referent(Referent),
+}
+
+impl<'a> RecordLink<'a> {
+    pub(super) fn of(view: &RecordView<'a>, fields: &Fields<'a>) -> Self {
+        if let Some(grant) = view.grant {
+            return Self::Grant(grant.decode());
+        }
+        let raw = |name| String::from(fields.text(name).map_or("", RecordText::raw));
+        let one = Self::Referent;
+        match view.kind.name() {
+            "admin" | "baseline" => {}
+            "census" => return Self::Census,
+            "genesis" | "prune" | "seal" => return Self::Log,
+            "manifest" => return one(Referent::Server(raw("server"))),
+            "text" => return one(Referent::Digest(raw("digest"))),
+            _ => return Self::Other,
+        }
+        let target = fields.text("target").map(RecordText::decode);
+        let target = target.unwrap_or_default();
+        match (subject(fields), action(fields)) {
+            ("grant", _) | (_, "labels_add") => Self::Grant(target),
+            ("policy", _) => one(Referent::Policy(raw("target"))),
+            ("pinning" | "server" | "tool" | "tools", _) => one(Referent::Server(raw("target"))),
+            (_, "owner_review") => one(Referent::Owner(folded(&target))),
+            ("capture" | "version", _) => Self::Log,
+            (_, action) if is_sign_in(action) => one(Referent::SignIn(raw("target"))),
+            (_, _) => Self::Other,
+        }
+    }
+}
+
+fn action<'a>(fields: &Fields<'a>) -> &'a str {
+    fields.text("action").map_or("", RecordText::raw)
+}
+
+/// What an `admin` or `baseline` record is about, such as `grant`.
+fn subject<'a>(fields: &Fields<'a>) -> &'a str {
+    let of_action = || action(fields).split('_').next().unwrap_or("");
+    fields
+        .text("object")
+        .map_or_else(of_action, RecordText::raw)
+}
+
+fn is_sign_in(action: &str) -> bool {
+    action.starts_with("sign_in") && action != "sign_in_rules"
+}
+
+/// What a call, a list or an approval refers to.
+pub(super) fn referents(
+    view: &RecordView<'_>,
+    fields: &Fields<'_>,
+) -> impl Iterator<Item = Referent> + use<> {
+    let raw = |name| fields.text(name).map(|text| String::from(text.raw()));
+    let policy = view.under.and_then(|under| under.policy);
+    let is_call = view.kind == RecordKind::Intent;
+    let owner = fields.text("owner").filter(|_| is_call);
+    [
+        view.under
+            .map(|under| Referent::Server(under.server.raw().into())),
+        policy.map(|policy| Referent::Policy(policy.name.raw().into())),
+        policy.map(|policy| Referent::Digest(policy.digest.raw().into())),
+        raw("tool_definition")
+            .filter(|_| is_call)
+            .map(Referent::Digest),
+        raw("request").map(Referent::Request),
+        raw("sign_in").map(Referent::SignIn),
+        owner.map(|owner| Referent::Owner(folded(&owner.decode()))),
+    ]
+    .into_iter()
+    .flatten()
+}
+
+/// Whether a record explains earlier records, so that an export needs it even if it was written
+/// after the period.
+pub(super) fn is_timeless(view: &RecordView<'_>) -> bool {
+    matches!(view.kind.name(), "baseline" | "erase" | "text")
+}
+
+/// Whether a record is about the user's own account, in an export of all that user's grants.
+pub(super) fn is_about_user(
+    selection: &PartialSelection,
+    view: &RecordView<'_>,
+    fields: &Fields<'_>,
+) -> bool {
+    let user = selection.user.as_deref();
+    let user = user.filter(|_| selection.grant.is_none());
+    user.is_some_and(|user| names_user(user, view, fields))
+}
+
+/// Whether a record changes this user's role, credentials or sign-ins.
+pub(in crate::evidence) fn names_user(
+    user: &str,
+    view: &RecordView<'_>,
+    fields: &Fields<'_>,
+) -> bool {
+    if !matches!(view.kind.name(), "admin" | "baseline") {
+        return false;
+    }
+    let field = match (subject(fields), action(fields)) {
+        ("credential" | "role", _) | (_, "owner_review") => "target",
+        (_, "owner_allow" | "owner_remove") => "name",
+        (_, action) if is_sign_in(action) => "name",
+        (_, _) => return false,
+    };
+    let named = fields.text(field);
+    named.is_some_and(|named| is_same_user(&named.decode(), user))
+}
+
+/// What one record says about whose grant it is.
+#[derive(Debug)]
+pub(in crate::evidence) struct GrantNames<'a> {
+    pub(super) id: Cow<'a, str>,
+    pub(super) label: Option<Cow<'a, str>>,
+    pub(super) owner: Option<Cow<'a, str>>,
+    /// The record would name the owner if the grant had one.
+    tells_owner: bool,
+}
+
+impl<'a> GrantNames<'a> {
+    /// `None` for a record that belongs to no grant.
+    pub(in crate::evidence) fn of(view: &RecordView<'a>, fields: &Fields<'a>) -> Option<Self> {
+        let text = |name| fields.text(name).map(RecordText::decode);
+        if let Some(id) = view.grant {
+            let tells_owner = view.kind == RecordKind::Intent;
+            return Some(Self {
+                id: id.decode(),
+                label: text("label").filter(|_| tells_owner),
+                owner: text("owner").filter(|_| tells_owner),
+                tells_owner,
+            });
+        }
+        if !matches!(view.kind.name(), "admin" | "baseline") || subject(fields) != "grant" {
+            return None;
+        }
+        // A field is `[name, before, after]` in a change, and the newest value is last.
+        let mut rows = fields.rows("fields");
+        let row = rows.find(|row| row.first().is_some_and(|name| name.raw() == "owner"));
+        let values = row.into_iter().flatten().skip(1);
+        let owner = values.filter(|value| !value.raw().is_empty()).last();
+        Some(Self {
+            id: text("target")?,
+            label: text("name").filter(|name| !name.is_empty()),
+            owner: owner.map(RecordText::decode),
+            tells_owner: owner.is_some(),
+        })
+    }
+
+    /// Whether the record shows that the grant has this name or ID, and this owner.
+    pub(in crate::evidence) fn matches(&self, grant: Option<&str>, user: Option<&str>) -> bool {
+        let owner = self.owner.as_deref();
+        grant.is_none_or(|grant| self.id == grant || self.label.as_deref() == Some(grant))
+            && user.is_none_or(|user| owner.is_some_and(|owner| is_same_user(owner, user)))
+    }
+
+    /// Whether the record shows that the grant has another name or another owner.
+    pub(super) fn contradicts(&self, grant: Option<&str>, user: Option<&str>) -> bool {
+        let grant = grant.filter(|_| self.label.is_some());
+        !self.matches(grant, user.filter(|_| self.tells_owner))
+    }
+}
+
+/// Compares users without letter case, as the cluster does.
+pub(super) fn is_same_user(one: &str, other: &str) -> bool {
+    one.chars().map(fold).eq(other.chars().map(fold))
+}
+
+fn folded(user: &str) -> String {
+    user.chars().map(fold).collect()
+}
+
+/// Folds only true pairs of letters. The lower case of the Kelvin sign is `k`, but an account that
+/// uses that sign is not `kim`.
+fn fold(letter: char) -> char {
+    match letter {
+        _ if letter.is_ascii() => letter.to_ascii_lowercase(),
+        'ς' => 'σ',
+        _ => {
+            let lower = letter.to_lowercase().next();
+            let paired = lower.filter(|lower| lower.to_uppercase().eq([letter]));
+            paired.unwrap_or(letter)
+        }
+    }
+}
