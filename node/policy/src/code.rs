@@ -31,6 +31,8 @@ pub(crate) const CHARGED_TWICE: &str = "TB-POL-045";
 pub(crate) const METHOD: &str = "TB-POL-050";
 pub(crate) const METHOD_PASSES: &str = "TB-POL-051";
 pub(crate) const AUDIT_LEVEL: &str = "TB-POL-060";
+pub(crate) const CAPTURE: &str = "TB-POL-061";
+pub(crate) const CAPTURE_CONFLICT: &str = "TB-POL-062";
 pub(crate) const TOOLS_LIMIT: &str = "TB-POL-070";
 pub(crate) const RULES_LIMIT: &str = "TB-POL-071";
 pub(crate) const CONDITIONS_LIMIT: &str = "TB-POL-072";
@@ -128,6 +130,14 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     (
         AUDIT_LEVEL,
         "`audit.level` is not `keys`, `commit` or `sealed`",
+    ),
+    (
+        CAPTURE,
+        "`audit.capture` is not `none`, `arguments` or `all`",
+    ),
+    (
+        CAPTURE_CONFLICT,
+        "capture is requested where it is turned off",
     ),
     (TOOLS_LIMIT, "too many tools"),
     (RULES_LIMIT, "too many rules"),

@@ -7,12 +7,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
+use crate::audit::{AuditFields, AuditLevel, AuditSection, Capture, CaptureRule};
 use crate::finding::{Finding, push_token};
 use crate::json::Value;
 use crate::methods::MethodVerdict;
 use crate::model::{
-    Amount, Ask, AuditLevel, AuditSection, Condition, DefaultAction, Document, Limit, Methods,
-    ResultRule, Rule, SchemaMode, Scope, ToolRules, Window,
+    Amount, Ask, Condition, DefaultAction, Document, Limit, Methods, ResultRule, Rule, SchemaMode,
+    Scope, ToolRules, Window,
 };
 use crate::path::{Found, read};
 
@@ -153,12 +154,26 @@ impl Policy {
 
     /// What the log keeps of the arguments of a tool's calls.
     pub fn audit_level(&self, tool: &str) -> AuditLevel {
-        let at = self
-            .audit
-            .tools
-            .binary_search_by(|(name, _)| (**name).cmp(tool));
-        let own = at.ok().and_then(|at| self.audit.tools.get(at));
-        own.map_or(self.audit.level, |(_, level)| *level)
+        self.audit.of_tool(tool).level_under(self.audit.fields)
+    }
+
+    /// What is captured of a tool's calls; without a tool, of the other methods.
+    pub fn capture(&self, tool: Option<&str>) -> CaptureRule {
+        let own = tool.map(|tool| self.audit.of_tool(tool));
+        own.unwrap_or_default().rule_under(self.audit.fields)
+    }
+
+    /// Whether it has any calls captured, whatever the cluster's setting is.
+    pub fn captures(&self) -> bool {
+        let rule = |fields: AuditFields| fields.rule_under(self.audit.fields);
+        let mut rules = self.audit.all_fields().map(rule);
+        rules.any(|rule| rule.required || rule.capture > Some(Capture::None))
+    }
+
+    /// Whether it has `capture` or `required`, which earlier releases cannot load.
+    pub fn names_capture(&self) -> bool {
+        let mut all = self.audit.all_fields();
+        all.any(|fields| fields.capture.is_some() || fields.required.is_some())
     }
 
     /// Paths of arguments whose values may stand in the log, as written.

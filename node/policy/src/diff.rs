@@ -13,13 +13,14 @@ use crate::digest::{DocumentPart, digest_of};
 use crate::finding::{push_index, push_token};
 use crate::json::Value;
 
+mod capture;
 mod control;
 mod rules;
 
 /// What a change does to verdicts, all else and the counters being equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Direction {
-    /// It can turn denials into permissions, and nothing else.
+    /// It can turn denials into permissions or capture fewer payloads, and nothing else.
     Loosens,
     /// It can turn permissions into denials, and nothing else.
     Tightens,
@@ -85,6 +86,7 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
     changes.tools(old, new);
     changes.names(old, new, &METHODS_ALLOW);
     changes.names(old, new, &METHODS_DENY);
+    changes.capture(old, new);
     for (name, part, text) in [
         (
             "audit",

@@ -42,8 +42,8 @@ impl ValueLayout {
     /// Members in the order of the documentation. Others there are none: the text was checked.
     fn order(self) -> &'static [&'static str] {
         match self {
-            Self::Audit => &["level", "clear", "tools"],
-            Self::AuditTool => &["level"],
+            Self::Audit => &["level", "capture", "required", "clear", "tools"],
+            Self::AuditTool => &["level", "capture", "required"],
             Self::Condition => &["path", "op", "value"],
             Self::Document => &[
                 "$schema",

@@ -7,6 +7,7 @@
 
 extern crate alloc;
 
+mod audit;
 mod check;
 mod code;
 mod compile;
@@ -37,6 +38,7 @@ mod subschemas;
 mod trace;
 mod verdict;
 
+pub use self::audit::{AuditLevel, Capture, CaptureRule};
 pub use self::check::{check, check_among, is_label, load};
 pub use self::compile::{LimitRow, Policy, RuleRow};
 pub use self::counters::Counters;
@@ -50,7 +52,7 @@ pub use self::finding::{Finding, Severity, codes, pointer_of};
 pub use self::fold::{folded, folds_to};
 pub use self::layout::layout;
 pub use self::methods::{MethodVerdict, method_without_policy};
-pub use self::model::{Ask, AuditLevel, DefaultAction, Scope, Window};
+pub use self::model::{Ask, DefaultAction, Scope, Window};
 pub use self::results::{
     Delivery, Examined, Inspection, LABELS_KEY, LabelsPlace, ResultReader, write_labels,
 };

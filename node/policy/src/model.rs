@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::audit::AuditSection;
 use crate::constant::{Constant, ScalarSet};
 use crate::detect::Detector;
 use crate::goregex::{Finder, GoRegex};
@@ -303,38 +304,4 @@ impl Scope {
             Self::Owner => "owner",
         }
     }
-}
-
-/// What the log keeps of a call's arguments.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum AuditLevel {
-    /// Only the names of arguments.
-    Keys,
-    /// A salted commitment to each argument.
-    #[default]
-    Commit,
-    /// The values, encrypted to the auditor's key.
-    Sealed,
-}
-
-impl AuditLevel {
-    pub(crate) const ALL: [Self; 3] = [Self::Keys, Self::Commit, Self::Sealed];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Keys => "keys",
-            Self::Commit => "commit",
-            Self::Sealed => "sealed",
-        }
-    }
-}
-
-/// The section `audit`.
-#[derive(Debug, Default)]
-pub(crate) struct AuditSection {
-    pub(crate) level: AuditLevel,
-    /// Paths whose values may stand in the log.
-    pub(crate) clear: Vec<Path>,
-    /// Sorted by tool.
-    pub(crate) tools: Vec<(Box<str>, AuditLevel)>,
 }

@@ -9,9 +9,7 @@ use crate::finding::{Severity, code, nearest};
 use crate::json::{Kind, Value};
 use crate::limits;
 use crate::methods::{self, PatternFault};
-use crate::model::{
-    AuditLevel, AuditSection, DefaultAction, Document, Methods, Pattern, ToolRules,
-};
+use crate::model::{DefaultAction, Document, Methods, Pattern, ToolRules};
 
 impl<'d> Checker<'d> {
     /// The whole document. What is wrong is left out and found.
@@ -168,56 +166,5 @@ impl<'d> Checker<'d> {
             }
         }
         patterns
-    }
-
-    fn audit(&mut self, value: Value<'d>) -> AuditSection {
-        let known = ["level", "clear", "tools"];
-        let Some([level, clear, tools]) = self.fields(value, "`audit`", known) else {
-            return AuditSection::default();
-        };
-        let level = level
-            .and_then(|level| self.audit_level(level))
-            .unwrap_or_default();
-        let clear = clear
-            .map(|clear| self.list(clear, "`audit.clear`"))
-            .unwrap_or_default();
-        let clear = clear
-            .into_iter()
-            .filter_map(|path| self.path(path))
-            .collect();
-        let tools = tools
-            .map(|tools| self.audit_tools(tools))
-            .unwrap_or_default();
-        AuditSection {
-            level,
-            clear,
-            tools,
-        }
-    }
-
-    fn audit_tools(&mut self, value: Value<'d>) -> Vec<(Box<str>, AuditLevel)> {
-        if value.kind() != Kind::Object {
-            self.wrong_type(value, "`audit.tools`", "an object of tool names");
-            return Vec::new();
-        }
-        let mut tools = Vec::new();
-        for (key, entry) in value.entries() {
-            let name = self.name(key, "a tool's name", limits::NAME_BYTES);
-            let what = "an entry of `audit.tools`";
-            let Some([level]) = self.fields(entry, what, ["level"]) else {
-                continue;
-            };
-            if level.is_none() && entry.get("level").is_none() {
-                self.missing(entry, what, "level");
-            }
-            let level = level.and_then(|level| self.audit_level(level));
-            tools.extend(name.map(Into::into).zip(level));
-        }
-        tools
-    }
-
-    fn audit_level(&mut self, value: Value<'d>) -> Option<AuditLevel> {
-        let words = AuditLevel::ALL.map(|level| (level.name(), level));
-        self.word(value, "an audit level", code::AUDIT_LEVEL, &words)
     }
 }

@@ -1,0 +1,120 @@
+//! A policy's `audit` section: what the audit log records and captures of each call.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use crate::path::Path;
+
+/// What the audit log records of a call's arguments and response.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum AuditLevel {
+    /// Only the names of arguments.
+    Keys,
+    /// A salted commitment to each argument, and to the response.
+    #[default]
+    Commit,
+    /// Also the arguments and the response themselves, encrypted.
+    Sealed,
+}
+
+impl AuditLevel {
+    pub(crate) const ALL: [Self; 3] = [Self::Keys, Self::Commit, Self::Sealed];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Keys => "keys",
+            Self::Commit => "commit",
+            Self::Sealed => "sealed",
+        }
+    }
+}
+
+/// Which payloads of a call are stored. Each value includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Capture {
+    /// Nothing.
+    None,
+    /// The arguments.
+    Arguments,
+    /// The arguments and the result.
+    All,
+}
+
+impl Capture {
+    pub(crate) const ALL: [Self; 3] = [Self::None, Self::Arguments, Self::All];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Arguments => "arguments",
+            Self::All => "all",
+        }
+    }
+}
+
+/// What a policy says about capturing the calls of one tool.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CaptureRule {
+    /// `None` leaves it to the cluster's setting.
+    pub capture: Option<Capture>,
+    /// The arguments are captured whatever that setting is, or else the call is denied.
+    pub required: bool,
+}
+
+/// The fields that `audit` and each entry of `audit.tools` have in common, as written.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct AuditFields {
+    pub(crate) level: Option<AuditLevel>,
+    pub(crate) capture: Option<Capture>,
+    pub(crate) required: Option<bool>,
+}
+
+impl AuditFields {
+    pub(crate) fn level_under(self, section: Self) -> AuditLevel {
+        self.level.or(section.level).unwrap_or_default()
+    }
+
+    /// A tool's own fields come before the section's, and in each `capture` before `level`.
+    pub(crate) fn rule_under(self, section: Self) -> CaptureRule {
+        let level = self.level_under(section);
+        let sealed = |level| (level == Some(AuditLevel::Sealed)).then_some(Capture::All);
+        let capture = match level {
+            // Without a commitment, nothing would bind a payload to its record.
+            AuditLevel::Keys => Some(Capture::None),
+            AuditLevel::Commit | AuditLevel::Sealed => {
+                let (own, inherited) = (sealed(self.level), sealed(Some(level)));
+                self.capture.or(own).or(section.capture).or(inherited)
+            }
+        };
+        let required = self.required.or(section.required) == Some(true);
+        CaptureRule {
+            capture,
+            required: required && capture != Some(Capture::None),
+        }
+    }
+}
+
+/// The section `audit`.
+#[derive(Debug, Default)]
+pub(crate) struct AuditSection {
+    pub(crate) fields: AuditFields,
+    /// Paths whose values may stand in the log.
+    pub(crate) clear: Vec<Path>,
+    /// Sorted by tool.
+    pub(crate) tools: Vec<(Box<str>, AuditFields)>,
+}
+
+impl AuditSection {
+    /// The tool's entry; an empty one if it has none.
+    pub(crate) fn of_tool(&self, tool: &str) -> AuditFields {
+        let at = self.tools.binary_search_by(|(name, _)| (**name).cmp(tool));
+        let own = at.ok().and_then(|at| self.tools.get(at));
+        own.map(|(_, fields)| *fields).unwrap_or_default()
+    }
+
+    /// The section's own fields, and those of each tool.
+    pub(crate) fn all_fields(&self) -> impl Iterator<Item = AuditFields> {
+        let tools = self.tools.iter().map(|(_, fields)| *fields);
+        tools.chain([self.fields])
+    }
+}

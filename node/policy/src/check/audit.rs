@@ -1,0 +1,98 @@
+//! Validates a policy's `audit` section.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use super::fields::Checker;
+use crate::audit::{AuditFields, AuditLevel, AuditSection, Capture};
+use crate::finding::code;
+use crate::json::{Kind, Value};
+use crate::limits;
+
+impl<'d> Checker<'d> {
+    pub(super) fn audit(&mut self, value: Value<'d>) -> AuditSection {
+        let known = ["level", "capture", "required", "clear", "tools"];
+        let Some([level, capture, required, clear, tools]) = self.fields(value, "`audit`", known)
+        else {
+            return AuditSection::default();
+        };
+        let fields = self.audit_fields([level, capture, required], AuditFields::default());
+        let clear = clear.map(|clear| self.list(clear, "`audit.clear`"));
+        let clear = clear.unwrap_or_default().into_iter();
+        let clear = clear.filter_map(|path| self.path(path)).collect();
+        let tools = tools.map(|tools| self.audit_tools(tools, fields));
+        AuditSection {
+            fields,
+            clear,
+            tools: tools.unwrap_or_default(),
+        }
+    }
+
+    fn audit_tools(
+        &mut self,
+        value: Value<'d>,
+        section: AuditFields,
+    ) -> Vec<(Box<str>, AuditFields)> {
+        if value.kind() != Kind::Object {
+            self.wrong_type(value, "`audit.tools`", "an object of tool names");
+            return Vec::new();
+        }
+        let mut tools = Vec::new();
+        for (key, entry) in value.entries() {
+            let name = self.name(key, "a tool's name", limits::NAME_BYTES);
+            let (what, known) = (
+                "an entry of `audit.tools`",
+                ["level", "capture", "required"],
+            );
+            let Some(values) = self.fields(entry, what, known) else {
+                continue;
+            };
+            if known.iter().all(|name| entry.get(name).is_none()) {
+                self.missing(entry, what, "level");
+            }
+            let fields = self.audit_fields(values, section);
+            tools.extend(name.map(|name| (name.into(), fields)));
+        }
+        tools
+    }
+
+    fn audit_fields(
+        &mut self,
+        [level, capture, required]: [Option<Value<'d>>; 3],
+        section: AuditFields,
+    ) -> AuditFields {
+        let levels = AuditLevel::ALL.map(|level| (level.name(), level));
+        let captures = Capture::ALL.map(|capture| (capture.name(), capture));
+        let fields = AuditFields {
+            level: level.and_then(|it| self.word(it, "an audit level", code::AUDIT_LEVEL, &levels)),
+            capture: capture.and_then(|it| self.word(it, "`capture`", code::CAPTURE, &captures)),
+            required: required.and_then(Value::as_bool),
+        };
+        if let Some(required) = required.filter(|_| fields.required.is_none()) {
+            self.wrong_type(required, "`required`", "`true` or `false`");
+        }
+        let capture = capture.filter(|_| fields.capture > Some(Capture::None));
+        let required = required.filter(|_| fields.required == Some(true));
+        if let Some(place) = capture.or(required)
+            && fields.rule_under(section).capture == Some(Capture::None)
+        {
+            let (message, help) = match fields.level_under(section) {
+                AuditLevel::Keys => (
+                    "nothing can be captured at the audit level `keys`",
+                    "set `\"level\": \"commit\"` here, or remove this field",
+                ),
+                AuditLevel::Commit | AuditLevel::Sealed => (
+                    "capture cannot be required while `capture` is `none`",
+                    "set `\"capture\": \"arguments\"` here, or remove this field",
+                ),
+            };
+            self.findings.error_with_help(
+                code::CAPTURE_CONFLICT,
+                place,
+                message.into(),
+                help.into(),
+            );
+        }
+        fields
+    }
+}

@@ -1,0 +1,72 @@
+//! Compares what two policies capture. Capturing less loosens a policy, because evidence is lost.
+
+use alloc::borrow::Cow;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+
+use super::{Changes, Direction};
+use crate::audit::{AuditFields, AuditLevel, Capture, CaptureRule};
+use crate::finding::push_token;
+use crate::json::Value;
+
+impl Changes {
+    pub(super) fn capture(&mut self, old: Value<'_>, new: Value<'_>) {
+        let sections = [old.get("audit"), new.get("audit")];
+        let named = sections.iter().flatten().filter_map(|it| it.get("tools"));
+        let named = named.flat_map(Value::entries);
+        let named: BTreeSet<Cow<'_, str>> = named.filter_map(|(name, _)| name.as_str()).collect();
+        for tool in [None].into_iter().chain(named.iter().map(|it| Some(&**it))) {
+            let [(before, old), (after, new)] = sections.map(|section| rule_of(section, tool));
+            if before.capture != after.capture {
+                let [from, to] = [before, after].map(|rule| described(rule.capture));
+                let text = format!("capture changes from {from} to {to}");
+                let places = (old.clone(), new.clone());
+                self.add(direction(before.capture, after.capture), tool, places, text);
+            }
+            let (direction, text) = match (before.required, after.required) {
+                (false, true) => (Direction::Tightens, "capture becomes required"),
+                (true, false) => (Direction::Loosens, "capture is no longer required"),
+                (false, false) | (true, true) => continue,
+            };
+            self.add(direction, tool, (old, new), text.into());
+        }
+    }
+}
+
+/// The rule for a tool, or for all others, and the pointer to where it is written.
+fn rule_of(section: Option<Value<'_>>, tool: Option<&str>) -> (CaptureRule, Option<String>) {
+    let own = section.and_then(|section| section.get("tools")?.get(tool?));
+    let mut pointer = section.map(|_| String::from("/audit"));
+    if let (Some(pointer), Some(tool), Some(_)) = (&mut pointer, tool, own) {
+        push_token(pointer, "tools");
+        push_token(pointer, tool);
+    }
+    (fields(own).rule_under(fields(section)), pointer)
+}
+
+fn fields(object: Option<Value<'_>>) -> AuditFields {
+    let field = |name| object.and_then(|object| object.get(name));
+    let is = |name, word| field(name).is_some_and(|value| value.is_str(word));
+    AuditFields {
+        level: AuditLevel::ALL
+            .into_iter()
+            .find(|it| is("level", it.name())),
+        capture: Capture::ALL.into_iter().find(|it| is("capture", it.name())),
+        required: field("required").and_then(Value::as_bool),
+    }
+}
+
+/// Of two different values. The cluster's setting, `None`, can be anything.
+fn direction(before: Option<Capture>, after: Option<Capture>) -> Direction {
+    match (before, after) {
+        (Some(Capture::None), _) | (_, Some(Capture::All)) => Direction::Neutral,
+        (Some(Capture::All), _) | (_, Some(Capture::None)) => Direction::Loosens,
+        (Some(Capture::Arguments) | None, Some(Capture::Arguments) | None) => Direction::Changes,
+    }
+}
+
+fn described(capture: Option<Capture>) -> String {
+    let named = capture.map(|capture| format!("`{}`", capture.name()));
+    named.unwrap_or_else(|| "the cluster's setting".into())
+}
