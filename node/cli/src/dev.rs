@@ -1,7 +1,6 @@
 //! `tollbook dev`: a development node in front of the built-in sample server.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -17,9 +16,6 @@ use crate::serve::StopSignal;
 /// The policy of the grant that is made, and its name.
 const POLICY: &str = include_str!("../../../deploy/policies/refund-over-100.json");
 const NAME: &str = "refund-over-100";
-
-/// How long a new directory keeps arguments for rehearsals.
-const ARGUMENTS_KEPT_FOR: Duration = Duration::from_hours(7 * 24);
 
 /// The file in the directory that holds [`LastStart`].
 const LAST_START: &str = "dev.json";
@@ -64,8 +60,8 @@ pub async fn run(
     let last = read_secret(&file).ok();
     let last: Option<LastStart> = last.and_then(|text| serde_json::from_str(&text).ok());
     let last = last.unwrap_or_default();
-    let (start, keep) = (StartOptions::default(), Some(ARGUMENTS_KEPT_FOR));
-    let trial = Trial::start_with(&home.path(), (port, last.ports), start, keep).await?;
+    let start = StartOptions::default();
+    let trial = Trial::start_with(&home.path(), (port, last.ports), start).await?;
     trial.apply(NAME, POLICY).await?;
     if let Err(reason) = survey(&trial.running.node.gate, trial.server).await {
         tracing::warn!(reason, "the sample server did not list its tools");

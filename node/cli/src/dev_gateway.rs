@@ -87,23 +87,20 @@ pub enum TrialError {
 impl Trial {
     /// Starts both. The directory is made where it does not exist or is empty.
     pub async fn start(dir: &Path, port: u16, start: StartOptions) -> Result<Self, TrialError> {
-        Self::start_with(dir, (port, TrialPorts::default()), start, None).await
+        Self::start_with(dir, (port, TrialPorts::default()), start).await
     }
 
-    /// The same; arguments are kept so long for rehearsals, unless the directory says otherwise. A
-    /// `port` other than 0 goes before the directory's setting, and that before the `former` one.
+    /// The same. A `port` other than 0 goes before the directory's setting, and that before the
+    /// `former` one.
     pub async fn start_with(
         dir: &Path,
         (port, former): (u16, TrialPorts),
         start: StartOptions,
-        keep: Option<std::time::Duration>,
     ) -> Result<Self, TrialError> {
         // Only what is not there yet is made: a directory with something wrong must say so.
         let is_new = std::fs::read_dir(dir).map_or(true, |mut found| found.next().is_none());
         let dir = if is_new {
-            let mut config = config(port);
-            config.rehearsal.keep = keep;
-            Dir::init(dir, &config)?
+            Dir::init(dir, &config(port))?
         } else {
             Dir::open(dir)?
         };

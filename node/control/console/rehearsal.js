@@ -64,7 +64,7 @@ const numbers = ({ denied, passed, unknown, unchanged, ...found }) => [
   }),
   unknown.count > 0 &&
     !found.keeps_arguments &&
-    box("faint", "This node does not retain arguments. To retain them, set replay.retention."),
+    box("faint", "Arguments are not captured. Run: tollbook audit capture arguments"),
   found.silent_nodes.map((node) => box("unsure", `◆ Node ${node} is not responding.`)),
   !found.is_complete &&
     box(

@@ -41,6 +41,7 @@ mod approvals;
 mod audit;
 mod audit_files;
 mod backup;
+mod capture;
 mod changes;
 mod cluster;
 mod console;
@@ -268,6 +269,7 @@ fn api() -> Router<Arc<Plane>> {
         .route("/cluster/transfer", post(cluster::transfer))
         .route("/cluster/drain", post(cluster::drain))
         .route("/cluster/authority", post(cluster::renew_authority))
+        .route("/audit/capture", get(capture::show).put(capture::change))
         .route("/audit/records", get(audit::records))
         .route("/audit/openings", post(evidence::open))
         .route("/audit/erasures", post(evidence::erase))

@@ -17,6 +17,7 @@ pub mod names;
 pub mod node;
 pub mod oauth;
 pub mod offline;
+pub mod payload;
 pub mod process_log;
 pub mod reload;
 mod replay;

@@ -39,6 +39,7 @@ use crate::counts::{self, Counts};
 use crate::dir::{Dir, DirError, Lock, ServingAddresses, read_token};
 use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
+use crate::payload::setup::CaptureSetup;
 use crate::reload::Reloader;
 use crate::replay::arguments::{self, KeptArguments};
 use crate::vault::{self, Vault};
@@ -164,9 +165,9 @@ impl Running {
             .flat_map(address);
         let own_ports = own.map(|address| address.port()).collect();
         let kept = (&*identity, &vault, people);
-        let arguments = KeptArguments::new(cluster.replica().clone(), Arc::clone(&identity));
+        let arguments = KeptArguments::new(Arc::clone(&identity));
         let keys = (door, session_key, &certificates);
-        let (gate, broker) = gate(&cluster, kept, &stamps, keys, own_ports, &arguments);
+        let (gate, broker) = gate(&cluster, kept, &stamps, keys, own_ports);
         let reloader = Reloader::new(identity, gate, certificates, data_at);
         let node = Node::new((cluster, vault), reloader, asks, signed, arguments);
         let (node, background) = (Arc::new(node), TaskTracker::new());
@@ -174,8 +175,11 @@ impl Running {
         background.spawn(service.run(admin));
         node.begin(&start, started, &background).await?;
         let lane = take_calls(&node.gate, listeners, (&node.cluster, &start), &background)?;
+        let capture = CaptureSetup::new(&node.vault, &node.gate, &node.identity.config);
         node.look_after(&stamps, &background);
         watchers::raise_version(&node.gate).await;
+        capture.begin().await;
+        background.spawn(capture.watch());
         checkpoint::make(&node.book).await;
         node.tell_where(admin_at)?;
         Ok(Self {
@@ -338,7 +342,7 @@ impl Node {
         let at_least = self.identity.config.rehearsal.keep.unwrap_or_default();
         background.spawn(payload_expiry::delete_expired(book(), at_least));
         background.spawn(counts::keep_up(book(), Arc::clone(&self.counts)));
-        background.spawn(Arc::clone(&self.arguments).write_regularly(gate()));
+        background.spawn(Arc::clone(&self.arguments).expire(gate()));
         background.spawn(watchers::follow_clock(gate(), Arc::clone(stamps)));
         background.spawn(vault::watch(Arc::clone(&self.vault), gate()));
         background.spawn(vault::keep_sealed(Arc::clone(&self.vault), gate()));

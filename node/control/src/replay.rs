@@ -1,5 +1,5 @@
-//! Policy replay (a dry run on past calls). Reads the audit log, fetches each call's encrypted
-//! arguments from the node that evaluated it, and evaluates the call again with the gateway's code.
+//! Policy replay (a dry run on past calls). Reads the audit log, decrypts each call's captured
+//! arguments, and evaluates the call again with the gateway's code. No value leaves this module.
 //! Rate limits depend on all calls in order, so one node runs the whole replay.
 
 pub(crate) mod arguments;
@@ -17,11 +17,13 @@ use uuid::Uuid;
 
 use tollbook_audit::commitment::{ARGUMENTS, Openings, commit};
 use tollbook_audit::dir::Records;
-use tollbook_audit::{Head, Micros, hex};
+use tollbook_audit::payload::{PayloadFiles, reference_in};
+use tollbook_audit::record::PayloadRef;
+use tollbook_audit::{Head, Micros, hex, unhex};
 use tollbook_gate::commitments::day_of;
 use tollbook_gate::replay::{RecordedCall, Rehearser};
 use tollbook_policy::Policy;
-use tollbook_state::command::{CallId, DayKey, GrantId};
+use tollbook_state::command::{CallId, CaptureLevel, DayKey, GrantId};
 
 use self::arguments::KeptArguments;
 use self::report::Rehearsal;
@@ -29,6 +31,7 @@ use crate::audit_log::Book;
 use crate::background;
 use crate::cluster::rpc::marked;
 use crate::counts::is_of_call;
+use crate::payload::{Decryptor, PayloadOf};
 
 const CALLS_MAX: u64 = 1_000_000;
 /// Less than a command waits for its answer.
@@ -41,6 +44,7 @@ const TURN_RECORDS: usize = 1024;
 pub(crate) struct RehearsalJob {
     pub(crate) book: Arc<Book>,
     pub(crate) kept: Arc<KeptArguments>,
+    pub(crate) decryptor: Decryptor,
     pub(crate) runtime: Handle,
     /// Nobody waits for the result any more.
     pub(crate) abandoned: CancellationToken,
@@ -59,9 +63,10 @@ impl RehearsalJob {
         let mut report = Rehearsal {
             since: since.0,
             until: since.0,
-            keeps_arguments: identity.config.rehearsal.keep.is_some(),
+            keeps_arguments: self.captures(),
             ..Rehearsal::default()
         };
+        let mut files = PayloadFiles::open(&identity.dir.log());
         let records = Records::since(&identity.dir.log(), rehearser.begins(since))?;
         let mut records = records
             .take_while(|record| !matches!(record, Ok((index, _)) if *index >= size))
@@ -70,19 +75,20 @@ impl RehearsalJob {
             if self.abandoned.is_cancelled() || end <= identity.clock.moment() {
                 return Ok(report);
             }
-            let mut turn: Vec<(u64, RecordedCall)> = Vec::new();
+            let mut turn: Vec<(u64, RecordedCall, Option<PayloadRef>)> = Vec::new();
             for record in records.by_ref().take(TURN_RECORDS) {
                 let (index, bytes) = record.map_err(io::Error::other)?;
                 background::give_way(index);
                 if is_of_call(&bytes) {
-                    turn.push((index, serde_json::from_slice(&bytes)?));
+                    turn.push((index, serde_json::from_slice(&bytes)?, reference_in(&bytes)));
                 }
             }
-            let sealed = self.collect(
-                turn.iter().filter(|(_, call)| call.is_under(name)),
-                &mut report.silent_nodes,
-            );
-            for (index, call) in turn {
+            let uncaptured = turn.iter().filter(|(_, call, payload)| {
+                payload.is_none() && call.is_under(name) && !call.commitments.is_empty()
+            });
+            let uncaptured = uncaptured.map(|(index, call, _)| (*index, call.node));
+            let sealed = self.collect(uncaptured, &mut report.silent_nodes);
+            for (index, call, payload) in turn {
                 background::give_way(index);
                 if !call.is_under(name) {
                     rehearser.observe(&call);
@@ -91,12 +97,13 @@ impl RehearsalJob {
                 if report.calls() == CALLS_MAX {
                     return Ok(report);
                 }
-                let verdict = rehearser.judge(
-                    &call,
-                    sealed
+                let arguments = match payload {
+                    Some(payload) => self.captured(&mut files, (index, &call), payload),
+                    None => sealed
                         .get(&index)
-                        .and_then(|sealed| self.open(&call, sealed, &mut keys)),
-                );
+                        .and_then(|it| self.open(&call, it, &mut keys)),
+                };
+                let verdict = rehearser.judge(&call, arguments);
                 if call.t >= since.0 {
                     report.add(index, call, verdict);
                 }
@@ -108,15 +115,44 @@ impl RehearsalJob {
         })
     }
 
-    /// The sealed arguments of these calls, by index. A node that does not answer is not asked
-    /// again.
-    fn collect<'c>(
+    /// Whether this node captures arguments where a policy does not say otherwise.
+    fn captures(&self) -> bool {
+        let level = self.book.cluster.read(|state| state.capture().level);
+        level > CaptureLevel::None || self.book.identity.config.rehearsal.keep.is_some()
+    }
+
+    /// A damaged payload is repaired in the background, so a later replay has it.
+    fn captured(
         &self,
-        calls: impl Iterator<Item = &'c (u64, RecordedCall)>,
+        files: &mut PayloadFiles,
+        (index, call): (u64, &RecordedCall),
+        payload: PayloadRef,
+    ) -> Option<String> {
+        let read = files.read(index, &payload).inspect_err(|fault| {
+            if fault.is_damage() {
+                self.book.cluster.payloads().recheck(index);
+            }
+        });
+        let (path, commitment) = call.commitments.iter().find(|(it, _)| it == ARGUMENTS)?;
+        let of = PayloadOf {
+            grant: &call.grant,
+            call: &call.call,
+            path,
+            commitment: unhex(commitment)?,
+        };
+        let plaintext = self.decryptor.decrypt(&of, read.ok()?.to_vec()).ok()?;
+        String::from_utf8(plaintext.value).ok()
+    }
+
+    /// What the nodes' retired stores have for these calls (index and node), by index. A node that
+    /// does not answer is not asked again.
+    fn collect(
+        &self,
+        calls: impl Iterator<Item = (u64, u32)>,
         silent: &mut Vec<u32>,
     ) -> HashMap<u64, Vec<u8>> {
         let (mut by_node, mut sealed) = (BTreeMap::<u32, Vec<u64>>::new(), HashMap::new());
-        calls.for_each(|(index, call)| by_node.entry(call.node).or_default().push(*index));
+        calls.for_each(|(index, node)| by_node.entry(node).or_default().push(index));
         for (node, mut wanted) in by_node {
             while !wanted.is_empty() && !silent.contains(&node) {
                 let before = wanted.len();

@@ -23,12 +23,14 @@ use crate::config::SealConfig;
 use crate::dir::Dir;
 
 mod keys;
+mod payloads;
 mod plugin;
 mod proof;
 mod requests;
 mod rotate;
 
 pub(crate) use self::keys::by;
+pub(crate) use self::payloads::{VaultSecrets, read_secret};
 pub(crate) use self::proof::{ASK, hook};
 pub(crate) use self::rotate::{RotateError, keep_sealed, key_put, new_id, rotate};
 
@@ -48,6 +50,7 @@ pub(crate) struct Vault {
     data: RwLock<VecDeque<(Vec<u8>, DataKey)>>,
     /// Values that were opened, with their versions.
     values: Mutex<HashMap<CredentialId, (u64, SecretValue)>>,
+    payload_secrets: payloads::SecretCache,
 }
 
 impl std::fmt::Debug for Vault {
@@ -74,7 +77,13 @@ impl Vault {
             keys: SealKeys::new(dir, seal),
             data: RwLock::default(),
             values: Mutex::default(),
+            payload_secrets: payloads::SecretCache::default(),
         }
+    }
+
+    /// The state that holds the encrypted values.
+    pub(crate) const fn replica(&self) -> &Replica {
+        &self.replica
     }
 
     /// Whether this node can open what there is.

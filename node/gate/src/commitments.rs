@@ -1,20 +1,27 @@
 //! The call data that the audit log records besides the decision, as set by the policy's `audit`
-//! section: salted commitments to the arguments and the response, and values allowed in plain text.
+//! section and the capture setting: salted commitments to the arguments and the response, their
+//! encrypted values, and values allowed in plain text.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use uuid::Uuid;
 
-use tollbook_audit::commitment::{ARGUMENTS, DELIVERED, Openings, REPLY, commit};
+use tollbook_audit::commitment::{ARGUMENTS, DELIVERED, Openings, PARAMS, REPLY, commit};
 use tollbook_audit::fits;
 use tollbook_audit::limits::{ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CLEAR_BYTES_MAX, CLEAR_MAX};
-use tollbook_mcp::ToolCall;
-use tollbook_policy::{AuditLevel, Policy};
+use tollbook_mcp::{Message, ToolCall};
+use tollbook_policy::{AuditLevel, Capture, CaptureRule, Policy};
 use tollbook_raft::Replica;
-use tollbook_state::CommandResult;
-use tollbook_state::command::{CallId, Clear, Command, DayKey, EVIDENCE, GrantId};
+use tollbook_state::command::{
+    CallId, CaptureLevel, Captured, Clear, Command, DayKey, EVIDENCE, GrantId, NotCaptured,
+    PAYLOADS,
+};
+use tollbook_state::{CommandResult, State};
 
 use crate::answer::refusal::Refusal;
+use crate::call::Call;
+use crate::payload::{PayloadCipher, PayloadSecret, PayloadSecrets};
 
 /// Milliseconds of a day.
 const DAY_MS: u64 = 86_400_000;
@@ -22,33 +29,72 @@ const DAY_MS: u64 = 86_400_000;
 /// What the policy wants kept of one call.
 #[derive(Clone, Debug)]
 pub(crate) struct WantedEvidence {
+    /// Only of a tool call. Other methods get commitments where they are captured.
     commits: bool,
+    rule: CaptureRule,
     /// Path and JSON.
     shown: Vec<(String, String)>,
 }
 
-/// Commits to what one call says.
+/// Makes the [`Committer`] of each call.
 #[derive(Debug)]
-pub(crate) struct Committer(Openings);
+pub struct Committers {
+    /// Has the day keys and the capture setting.
+    pub replica: Replica,
+    /// Has the payload secret.
+    pub secrets: Arc<dyn PayloadSecrets>,
+    /// This node has `replay.retention`: it captures tools' arguments where it can, even if the
+    /// cluster's setting is `none`.
+    pub captures_for_replay: bool,
+}
 
-/// Commits to one call's reply, once it is there.
-#[derive(Clone)]
-pub(crate) struct ReplyKey(Openings);
+/// Commits to one call's arguments and reply, and encrypts those that are captured.
+#[derive(Clone, Debug)]
+pub(crate) struct Committer {
+    /// None if the grant has no key for the day.
+    openings: Option<Openings>,
+    /// None if nothing is captured, or a key is missing.
+    cipher: Option<PayloadCipher>,
+    plan: CapturePlan,
+}
 
-impl std::fmt::Debug for ReplyKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ReplyKey(..)")
-    }
+/// What is captured of one call.
+#[derive(Clone, Copy, Debug)]
+struct CapturePlan {
+    level: CaptureLevel,
+    limit_bytes: usize,
+    /// The policy denies the call if its arguments cannot be stored.
+    is_required: bool,
+    /// Only `replay.retention` asks for it, so the call goes ahead without the payload secret.
+    is_for_replay: bool,
+}
+
+/// What an intent carries about a call's arguments.
+#[derive(Debug, Default)]
+pub(crate) struct ArgumentEvidence {
+    pub(crate) commitments: Vec<(String, [u8; 32])>,
+    pub(crate) payload: Option<Captured>,
+    /// Why a capture that the policy requires failed.
+    pub(crate) denial: Option<NotCaptured>,
+}
+
+/// What an outcome carries about a reply.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ReplyEvidence {
+    pub(crate) commitment: Option<[u8; 32]>,
+    pub(crate) payload: Option<Captured>,
 }
 
 impl WantedEvidence {
     /// By the policy that decides; without one, as if it said nothing of it.
     pub(crate) fn by(policy: Option<&Policy>, tool: Option<&ToolCall<'_>>) -> Self {
+        let rule = policy.map(|policy| policy.capture(tool.map(|tool| &*tool.name)));
+        let rule = rule.unwrap_or_default();
         let Some(tool) = tool else {
-            let shown = Vec::new();
             return Self {
                 commits: false,
-                shown,
+                rule,
+                shown: Vec::new(),
             };
         };
         let level = policy.map_or(AuditLevel::Commit, |policy| policy.audit_level(&tool.name));
@@ -59,7 +105,7 @@ impl WantedEvidence {
         });
         let shown = short.map(|(path, value)| (path.to_owned(), value.raw().to_owned()));
         Self {
-            // Nobody's key is there to encrypt for: what cannot be sealed is committed to.
+            rule,
             commits: matches!(level, AuditLevel::Commit | AuditLevel::Sealed),
             shown: shown.take(CLEAR_MAX).collect(),
         }
@@ -72,74 +118,171 @@ impl WantedEvidence {
     }
 }
 
-impl Committer {
-    /// Of each call that wants one. Gives the grant its key of the day where it has none yet.
-    pub(crate) async fn of_calls(
-        replica: &Replica,
+impl Committers {
+    /// None if nothing is committed to. Creates the grant's key for the day if it has none yet.
+    pub(crate) async fn of_call(
+        &self,
         grant: GrantId,
-        calls: &[(CallId, &WantedEvidence)],
+        call: CallId,
+        wanted: &WantedEvidence,
         within: Duration,
-    ) -> Result<Vec<Option<Self>>, Refusal> {
-        let mut committers = Vec::with_capacity(calls.len());
-        for (call, kept) in calls {
-            let known = replica.read(|state| state.version() >= EVIDENCE);
-            if !kept.commits || !known {
-                committers.push(None);
-                continue;
-            }
-            let day = day_of(call);
-            let (mut day_key, is_new) = replica.read(|state| {
-                let key = state.day_key(&grant, day).copied();
-                (key, state.takes_day_key(&grant, day))
-            });
-            if is_new {
-                let made = tokio::time::timeout(within, make_day_key(replica, grant, day)).await;
-                day_key = made.map_err(|_late| Refusal::PastAdmit)??;
-            }
-            // None of an erased day, or where the state has no room for one: a call is recorded all
-            // the same.
-            let call = Uuid::from_bytes(call.0).to_string();
-            committers.push(day_key.map(|day_key| Self(Openings::new(&day_key.0, &call))));
-        }
-        Ok(committers)
-    }
-
-    /// To all arguments together, and to each of them that a record can name.
-    pub(crate) fn arguments(&self, tool: Option<&ToolCall<'_>>) -> Vec<(String, [u8; 32])> {
-        let Some(arguments) = tool.and_then(|tool| tool.arguments) else {
-            return Vec::new();
-        };
-        let of = |path: String, value: &str| {
-            let commitment = commit(&self.0.of(&path), value.as_bytes());
-            (path, commitment)
-        };
-        let each = arguments.entries().filter_map(|(key, value)| {
-            let path = format!("{ARGUMENTS}.{}", key.as_plain_str()?);
-            let is_named = path.len() <= ARGUMENT_KEY_BYTES_MAX && !path.contains(['"', '\\']);
-            is_named.then(|| of(path, value.raw()))
+    ) -> Result<Option<Committer>, Refusal> {
+        let day = day_of(&call);
+        let found = self.replica.read(|state| {
+            let plan = self.plan(state, wanted);
+            let commits = wanted.commits || plan.level > CaptureLevel::None;
+            (commits && state.version() >= EVIDENCE).then(|| {
+                let day_key = state.day_key(&grant, day).copied();
+                let is_new = day_key.is_none() && state.takes_day_key(&grant, day);
+                (plan, day_key, is_new, state.payload_generation())
+            })
         });
-        let all = of(ARGUMENTS.to_owned(), arguments.raw());
-        std::iter::once(all)
-            .chain(each)
-            .take(ARGUMENTS_MAX)
-            .collect()
+        let Some((plan, mut day_key, is_new, generation)) = found else {
+            return Ok(None);
+        };
+        if is_new {
+            let made = tokio::time::timeout(within, make_day_key(&self.replica, grant, day));
+            day_key = Box::pin(made).await.map_err(|_late| Refusal::PastAdmit)??;
+        }
+        // There is none for an erased day, or if the state has no room: the call is still recorded.
+        let mut committer = Committer {
+            openings: None,
+            cipher: None,
+            plan,
+        };
+        if let Some(day_key) = day_key {
+            let mut text = Uuid::encode_buffer();
+            let text = Uuid::from_bytes(call.0)
+                .as_hyphenated()
+                .encode_lower(&mut text);
+            committer.openings = Some(Openings::new(&day_key.0, text));
+            let secret = self.secret(plan, generation, within).await?;
+            committer.cipher = secret.map(|secret| PayloadCipher::new(&secret, &day_key, call));
+        }
+        Ok(Some(committer))
     }
 
-    /// What the reply will be committed to with.
-    pub(crate) fn reply_key(&self) -> ReplyKey {
-        ReplyKey(self.0.clone())
+    fn plan(&self, state: &State, wanted: &WantedEvidence) -> CapturePlan {
+        let (setting, rule) = (state.capture(), wanted.rule);
+        let is_known = state.version() >= PAYLOADS;
+        let level = match rule.capture {
+            _ if !is_known => CaptureLevel::None,
+            Some(Capture::None) => CaptureLevel::None,
+            Some(Capture::Arguments) => CaptureLevel::Arguments,
+            Some(Capture::All) => CaptureLevel::All,
+            None if rule.required => setting.level.max(CaptureLevel::Arguments),
+            None => setting.level,
+        };
+        let is_left_off = is_known && rule.capture.is_none() && level == CaptureLevel::None;
+        let is_for_replay = is_left_off && wanted.commits && self.captures_for_replay;
+        CapturePlan {
+            level: if is_for_replay {
+                CaptureLevel::Arguments
+            } else {
+                level
+            },
+            limit_bytes: usize::try_from(setting.limit_bytes).unwrap_or(usize::MAX),
+            is_required: rule.required,
+            is_for_replay,
+        }
+    }
+
+    /// Refuses a call that must be captured if this node cannot encrypt.
+    async fn secret(
+        &self,
+        plan: CapturePlan,
+        mut generation: Option<u32>,
+        within: Duration,
+    ) -> Result<Option<PayloadSecret>, Refusal> {
+        if plan.level == CaptureLevel::None {
+            return Ok(None);
+        }
+        if generation.is_none() && !plan.is_for_replay {
+            let created = Box::pin(tokio::time::timeout(within, self.secrets.create()));
+            generation = created.await.ok().flatten();
+        }
+        match generation.and_then(|generation| self.secrets.secret(generation)) {
+            None if !plan.is_for_replay => Err(Refusal::NoPayloadKey),
+            secret => Ok(secret),
+        }
     }
 }
 
-impl ReplyKey {
-    /// To the message that answers the call, byte for byte.
-    pub(crate) fn commit(&self, message: &[u8]) -> [u8; 32] {
-        commit(&self.0.of(REPLY), message)
+impl Committer {
+    /// Commits to all arguments together and to each that a record can name, or to the `params` of
+    /// another method. `room` is what the intent's payloads may still take.
+    pub(crate) fn arguments(&self, call: &Call, room: &mut usize) -> ArgumentEvidence {
+        let (path, value) = match call.tool() {
+            Some(tool) => (ARGUMENTS, tool.arguments),
+            None => (PARAMS, call.message().and_then(Message::params)),
+        };
+        let Some(value) = value else {
+            return ArgumentEvidence::default();
+        };
+        let whole = value.raw().as_bytes();
+        let commitment = self.commit(path, whole);
+        let payload = (self.plan.level >= CaptureLevel::Arguments)
+            .then(|| self.capture(path, commitment, whole, *room));
+        let mut denial = None;
+        match &payload {
+            Some(Captured::Stored(_)) => *room -= whole.len(),
+            Some(Captured::Missing(why)) if self.plan.is_required => denial = Some(*why),
+            Some(Captured::Missing(_)) | None => {}
+        }
+        let each = value.entries().take_while(|_| path == ARGUMENTS);
+        let each = each.filter_map(|(key, value)| {
+            let path = format!("{ARGUMENTS}.{}", key.as_plain_str()?);
+            if path.len() > ARGUMENT_KEY_BYTES_MAX || path.contains(['"', '\\']) {
+                return None;
+            }
+            let commitment = self.commit(&path, value.raw().as_bytes())?;
+            Some((path, commitment))
+        });
+        let all = commitment.map(|commitment| (path.to_owned(), commitment));
+        ArgumentEvidence {
+            commitments: all.into_iter().chain(each).take(ARGUMENTS_MAX).collect(),
+            payload,
+            denial,
+        }
     }
 
-    /// To what the client gets in its place.
-    pub(crate) fn commit_delivered(&self, message: &[u8]) -> [u8; 32] {
-        commit(&self.0.of(DELIVERED), message)
+    /// Commits to what the client gets in its place.
+    pub(crate) fn delivered(&self, message: &[u8]) -> Option<[u8; 32]> {
+        self.commit(DELIVERED, message)
+    }
+
+    fn commit(&self, path: &str, value: &[u8]) -> Option<[u8; 32]> {
+        Some(commit(&self.openings.as_ref()?.of(path), value))
+    }
+
+    fn capture(
+        &self,
+        path: &str,
+        commitment: Option<[u8; 32]>,
+        value: &[u8],
+        room: usize,
+    ) -> Captured {
+        let Some((cipher, commitment)) = self.cipher.as_ref().zip(commitment) else {
+            return Captured::Missing(NotCaptured::NoKey);
+        };
+        let fitting = Some(value).filter(|value| value.len() <= self.plan.limit_bytes.min(room));
+        let ciphertext = fitting.and_then(|value| cipher.encrypt(path, &commitment, value));
+        ciphertext.map_or(Captured::Missing(NotCaptured::TooLarge), Captured::Stored)
+    }
+}
+
+impl ReplyEvidence {
+    /// Of the message that answers a call, byte for byte.
+    pub(crate) fn of(committer: Option<&Committer>, message: &[u8]) -> Self {
+        let Some(committer) = committer else {
+            return Self::default();
+        };
+        let commitment = committer.commit(REPLY, message);
+        let capture = || committer.capture(REPLY, commitment, message, usize::MAX);
+        Self {
+            commitment,
+            payload: (committer.plan.level == CaptureLevel::All).then(capture),
+        }
     }
 }
 

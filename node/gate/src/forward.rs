@@ -86,7 +86,7 @@ pub(crate) async fn forward(
         Some(inspector) => exchange.inspector = Some(Arc::clone(inspector)),
         None => {
             exchange.position = admitted.position().map(Box::new);
-            exchange.reply_key = admitted.reply_key();
+            exchange.committer = admitted.committer();
         }
     }
     let came = exchange.send(call, admitted.send_by(), answer).await;
@@ -123,7 +123,7 @@ pub(crate) async fn forward(
         bytes,
         duration_us: gate.clock.moment().micros_since(began),
         handed: judged.handed,
-        commitment: judged.commitment,
+        evidence: judged.evidence,
         credentials: exchange.carried.lock().clone(),
     };
     gate.metrics.ended(outcome.status, outcome.duration_us);

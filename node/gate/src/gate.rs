@@ -17,6 +17,7 @@ use tollbook_upstream::routes::Servers;
 
 use crate::answer::refusal::Refusal;
 use crate::call::Call;
+use crate::commitments::Committers;
 use crate::decide::approvals::{Approvals, Sealer};
 use crate::decide::grants::Grant;
 use crate::decide::policies::Policies;
@@ -27,7 +28,6 @@ pub use crate::metrics::Build;
 use crate::metrics::Metrics;
 use crate::readers::Readers;
 use crate::record::ledger::{Admitted, Ledger, Unadmitted};
-use crate::replay::ArgumentKeeper;
 use crate::sessions::Sessions;
 
 /// Answers to servers' own requests on their way at once.
@@ -109,8 +109,8 @@ pub struct GateParts {
     pub told: Option<Arc<str>>,
     /// Seals the arguments of calls that wait for approval.
     pub sealer: Arc<dyn Sealer>,
-    /// Keeps arguments for rehearsals, where that is wanted.
-    pub keeper: Option<Arc<dyn ArgumentKeeper>>,
+    /// Commits to arguments and results, and encrypts them.
+    pub committers: Committers,
 }
 
 /// See `request.rs`.
@@ -179,14 +179,14 @@ impl Gate {
             tasks,
             told,
             sealer,
-            keeper,
+            committers,
         } = parts;
         let approvals = Approvals::new(replica.clone(), sealer, &sessions.key);
         let deadlines = SharedDeadlines::new(deadlines);
         let of_ledger = (deadlines.clone(), told, tasks.clone());
         Self {
             policies: Policies::new(replica.clone(), Arc::clone(&health), approvals),
-            ledger: Ledger::new(replica.clone(), clock, &limits, of_ledger, keeper),
+            ledger: Ledger::new(replica.clone(), clock, &limits, of_ledger, committers),
 
             readers: Readers::new(&limits),
             metrics: Metrics::new(build),
@@ -272,6 +272,11 @@ impl Gate {
     /// The labels that the policies in force give to results, but for the policy of this name.
     pub async fn labels_beside(&self, policy: &str) -> BTreeSet<String> {
         self.policies.labels_beside(policy).await
+    }
+
+    /// Whether an active policy has calls captured, whatever the cluster's setting is.
+    pub fn any_policy_captures(&self) -> bool {
+        self.policies.any_captures()
     }
 
     /// The text of `/metrics`.

@@ -18,6 +18,7 @@ pub mod limits;
 pub mod listen;
 pub mod maintenance;
 mod metrics;
+pub mod payload;
 mod read;
 mod readers;
 mod record;

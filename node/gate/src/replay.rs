@@ -4,7 +4,6 @@
 mod limits;
 
 use std::collections::HashMap;
-use std::fmt;
 
 use serde::Deserialize;
 
@@ -12,15 +11,9 @@ use tollbook_audit::hex;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{LimitCause, Pin, Policy, Schema, ToolDefinition, Verdict};
 use tollbook_raft::Replica;
-use tollbook_state::command::{CallId, GrantId, Micros, ServerId};
+use tollbook_state::command::{Micros, ServerId};
 
 use self::limits::{Recount, Room};
-
-/// Takes the arguments of calls whose intent is in the book. It must not wait.
-pub trait ArgumentKeeper: fmt::Debug + Send + Sync {
-    /// `index` is that of the intent.
-    fn keep(&self, index: u64, grant: GrantId, call: CallId, arguments: &str);
-}
 
 /// What a rehearsal reads of an intent or an outcome.
 #[derive(Debug, Default, Deserialize)]
@@ -46,6 +39,7 @@ pub struct RecordedCall {
     clear: Vec<(String, String)>,
     resumes: Option<String>,
     status: Option<String>,
+    payload_missing: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -131,6 +125,9 @@ impl<'p> Rehearser<'p> {
                 return DraftVerdict::Unknown(why);
             }
         };
+        if call.payload_missing.is_some() && draft.capture(Some(tool)).required {
+            return DraftVerdict::Denied("/audit/required".to_owned());
+        }
         let doubt = match self.recount.room(call, permit.charges()) {
             Room::None(limit) => {
                 return DraftVerdict::Denied(draft.explain_limit(limit, LimitCause::Spent).rule);

@@ -101,15 +101,19 @@ async fn run(
 ) -> Result<Reply, Refusal> {
     if call.kind() == CallKind::Listen {
         let opened = forward::open(gate, grant, admitted.send_by(), call, answer);
-        let opened = Box::pin(opened).await;
+        let mut opened = Box::pin(opened).await;
         // That it opened is its outcome: it may last for days.
-        let recorded = gate.ledger.record_outcome(grant, admitted, &opened.outcome);
+        let recorded = gate
+            .ledger
+            .record_outcome(grant, admitted, &mut opened.outcome);
         recorded.await?;
         return Box::pin(opened.follow(answer)).await;
     }
     let mut ended = forward::forward(gate, grant, &admitted, call, answer).await;
     ended.inspect(gate, &admitted, answer).await;
-    let recorded = gate.ledger.record_outcome(grant, admitted, &ended.outcome);
+    let recorded = gate
+        .ledger
+        .record_outcome(grant, admitted, &mut ended.outcome);
     let recorded = recorded.await;
     ended.release(recorded)
 }

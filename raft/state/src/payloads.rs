@@ -47,6 +47,12 @@ impl State {
         self.capture.unwrap_or(CaptureSetting::OFF)
     }
 
+    /// Whether the capture setting was ever changed.
+    #[must_use]
+    pub const fn has_capture_setting(&self) -> bool {
+        self.capture.is_some()
+    }
+
     /// The payload file that is being filled; none before the first payload.
     #[must_use]
     pub const fn payload_file(&self) -> Option<PayloadFile> {

@@ -15,6 +15,7 @@ use tollbook_audit::verify::{ClientReceipt, Depth};
 use super::{Exit, Failure, NodeArgs, Output, out};
 use crate::client::AdminClient;
 
+mod capture;
 mod disclosure;
 mod empty_search;
 mod evidence;
@@ -101,6 +102,14 @@ pub(super) enum AuditCommand {
     #[command(after_help = "Example:\n  \
         tollbook audit attach /var/lib/tollbook https://witness.example --trust witness.policy")]
     Attach(evidence::Attach),
+    /// Show or set which arguments and results are stored, and for how long
+    ///
+    /// Payloads are stored encrypted on every node. A policy's `audit` field overrides this
+    /// setting. Without arguments, the command changes nothing.
+    #[command(after_help = "Examples:\n  \
+        tollbook audit capture\n  \
+        tollbook audit capture all --limit 1MiB --retention 365d")]
+    Capture(capture::CaptureArgs),
     /// Delete old audit records
     ///
     /// Every node deletes whole segments. The rest of the audit log still verifies, and records the
@@ -111,7 +120,7 @@ pub(super) enum AuditCommand {
     Prune(prune::PruneArgs),
     /// Delete the key for one grant and day (crypto-shredding)
     ///
-    /// The audit records remain, but their argument values can no longer be verified. This cannot
+    /// The audit records remain, but their payloads can no longer be read or verified. This cannot
     /// be undone. Older backups still contain the key.
     #[command(after_help = "Example:\n  tollbook audit erase --grant ci-bot --day 2026-12-31")]
     Erase(disclosure::EraseArgs),
@@ -212,6 +221,7 @@ pub(super) struct AuditVerifyArgs {
 pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> {
     match audit {
         AuditCommand::Attach(attach) => evidence::attach(&attach),
+        AuditCommand::Capture(args) => capture::run(args, output),
         AuditCommand::CheckDisclosure(check) => disclosure::check(&check),
         AuditCommand::CheckProof(check) => proof::check(&check),
         AuditCommand::Consistency(consistency) => proof::consistency(&consistency),

@@ -44,8 +44,8 @@ pub(super) enum PolicyCommand {
     Propose(Apply),
     /// Dry-run a draft policy on recorded calls
     ///
-    /// Evaluating arguments requires `[replay] retention`. Exits with 4 if not all calls were
-    /// evaluated within 45 seconds.
+    /// Arguments can be evaluated only if they were captured; see `tollbook audit capture`. Exits
+    /// with 4 if not all calls were evaluated within 45 seconds.
     #[command(after_help = "Example:\n  tollbook policy replay refunds draft.json --since 1d")]
     #[command(alias = "rehearse")]
     Replay(replay::Rehearse),

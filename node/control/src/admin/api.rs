@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 mod audit_log;
+mod capture;
 mod cluster;
 mod console;
 mod credentials;
@@ -14,6 +15,7 @@ mod tools;
 pub use self::audit_log::{
     BookFile, BookFiles, CallCounts, CountRow, LiveCall, LiveCalls, RecordPage,
 };
+pub use self::capture::{CaptureChange, CaptureStatus};
 pub use self::cluster::{
     AuthorityRenewed, ClusterNode, ClusterRole, ClusterStatus, Drained, JoinTokenMade,
     MemberChanged, TransferTo, Transferred,

@@ -21,6 +21,7 @@ use super::problem::AdminRefusal;
 use super::respond::Queried;
 use super::{Plane, evidence, policies, respond};
 use crate::background;
+use crate::payload::Decryptor;
 use crate::replay::RehearsalJob;
 
 /// What a grant without a policy is held to.
@@ -178,6 +179,7 @@ async fn rehearse(
     let job = RehearsalJob {
         book: Arc::clone(&plane.book),
         kept: Arc::clone(&plane.console.arguments),
+        decryptor: Decryptor::live(Arc::clone(&plane.vault)),
         runtime: tokio::runtime::Handle::current(),
         abandoned,
     };

@@ -10,7 +10,9 @@ use http::StatusCode;
 use tollbook_audit::hex;
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_policy::check_among;
-use tollbook_state::command::{ChangeKind, Command, PolicyPut, ProposedChange, TOOL_CONTROL};
+use tollbook_state::command::{
+    ChangeKind, Command, PAYLOADS, PolicyPut, ProposedChange, TOOL_CONTROL,
+};
 use tollbook_state::{CommandResult, PastRevision, Policy};
 
 use super::api::{self, PolicyApplied};
@@ -95,6 +97,14 @@ async fn put(
     }
     if policy.names_secrets_v2() || policy.names_approvers() {
         check_version(&plane, NEWER_POLICY_WORDS)?;
+    }
+    if policy.names_capture() {
+        check_version(&plane, PAYLOADS)?;
+    }
+    // An older cluster accepts the level `sealed`, and captures from its upgrade on.
+    if policy.captures() && check_version(&plane, PAYLOADS).is_ok() {
+        let begun = plane.vault.begin_payloads(&plane.members, &change.actor.0);
+        begun.await.map_err(AdminRefusal::Vault)?;
     }
     if policy.asks() {
         begin_vault(&plane, &change.actor).await?;

@@ -37,6 +37,8 @@ pub(super) enum AdminRefusal {
     BackupTime(#[source] DirError),
     #[error("timed out waiting for the request body")]
     BodyLate,
+    #[error("the capture setting was not changed: {0}")]
+    Capture(&'static str),
     #[error("no credential is named `{name}`; see `tollbook credential list`")]
     CredentialUnknown { name: String },
     #[error("the credential was not stored")]
@@ -366,6 +368,7 @@ impl AdminRefusal {
             Self::Change(error) => change(error),
             Self::Commit(error) => commit(error),
             Self::Conflict { .. } => ("TB-ADMIN-CONFLICT", S::CONFLICT),
+            Self::Capture(_) => ("TB-ADMIN-CAPTURE", S::BAD_REQUEST),
             Self::Day => ("TB-ADMIN-DAY", S::BAD_REQUEST),
             Self::Expires { .. } => ("TB-ADMIN-EXPIRES", S::BAD_REQUEST),
             Self::Findings(_) => ("TB-ADMIN-POLICY", S::UNPROCESSABLE_ENTITY),

@@ -21,7 +21,7 @@ pub(super) fn least_role(method: &Method, path: &str) -> StaffRole {
         | ["config" | "doctor"]
         | ["counts" | "second-person" | "usage"]
         | ["policies", _, "revisions", _]
-        | ["audit", "live" | "pages" | "records" | "report"]
+        | ["audit", "capture" | "live" | "pages" | "records" | "report"]
         | ["audit", "log" | "proofs", ..]
         | ["backup", "segments", _]
             if reads =>

@@ -48,8 +48,12 @@ pub(super) async fn change(
 ) -> Result<Response, AdminRefusal> {
     check_version(&plane, VAULT)?;
     respond::catch_up(&plane).await?;
-    let changed = rotate(&plane.vault, &plane.members, admin.0, why.leaked).await;
+    let changed = rotate(&plane.vault, &plane.members, admin.0.clone(), why.leaked).await;
     changed.map_err(AdminRefusal::Vault)?;
+    if why.leaked {
+        let renewed = plane.vault.renew_payload_secret(&admin.0).await;
+        renewed.map_err(AdminRefusal::Vault)?;
+    }
     status(State(plane)).await
 }
 

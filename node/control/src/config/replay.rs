@@ -5,9 +5,9 @@ use std::time::Duration;
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RehearsalSettings {
-    /// How long they are kept; none keeps nothing.
+    /// If set, this node captures arguments, and retains payloads for at least so long.
     pub keep: Option<Duration>,
-    /// Their files together.
+    /// Limits the files of the node-local store that earlier releases wrote.
     pub bytes: usize,
 }
 

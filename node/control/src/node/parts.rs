@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
 use tollbook_audit::layout;
+use tollbook_gate::commitments::Committers;
 use tollbook_gate::gate::{Gate, GateParts};
 use tollbook_gate::health::Health;
 use tollbook_gate::ingress::Door;
@@ -36,8 +37,7 @@ use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
 use crate::oauth::fetch::Fetcher;
 use crate::oauth::store::TokenStore;
-use crate::replay::arguments::KeptArguments;
-use crate::vault::Vault;
+use crate::vault::{Vault, VaultSecrets};
 use crate::version::BUILD;
 
 /// Binds the address for peers. With port 0 it is another one at each start, and members are told.
@@ -173,6 +173,17 @@ fn connect_rules(config: &Config, own_ports: Vec<u16>, secrets: &Secrets) -> Con
     }
 }
 
+fn committers(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> Committers {
+    Committers {
+        replica: cluster.replica().clone(),
+        secrets: Arc::new(VaultSecrets {
+            vault: Arc::clone(vault),
+            members: cluster.members().clone(),
+        }),
+        captures_for_replay: config.rehearsal.keep.is_some(),
+    }
+}
+
 /// What judges and forwards calls, and what gets the tokens for them.
 pub(super) fn gate(
     cluster: &Cluster,
@@ -180,7 +191,6 @@ pub(super) fn gate(
     stamps: &Arc<Stamps>,
     (door, session_key, certificates): (Door, SessionKey, &Certificates),
     own_ports: Vec<u16>,
-    arguments: &Arc<KeptArguments>,
 ) -> (Arc<Gate>, Arc<TokenBroker>) {
     let Identity {
         config, dir, clock, ..
@@ -215,7 +225,7 @@ pub(super) fn gate(
     let gate = request::gate(GateParts {
         build: BUILD,
         sealer: Arc::clone(vault) as _,
-        keeper: config.rehearsal.keep.map(|_| Arc::clone(arguments) as _),
+        committers: committers(cluster, vault, config),
         replica,
         members,
         health: Arc::new(health),

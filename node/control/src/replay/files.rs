@@ -1,25 +1,22 @@
-//! The files of stored arguments, each named by its creation time. They are never synced: calls
-//! whose arguments are lost in a crash are inconclusive in a replay. A row is the index of an
-//! intent (u64) and a length (u32), both little endian, followed by the encrypted arguments.
+//! The files of the retired store of arguments, each named by its creation time. A row is the index
+//! of an intent (u64) and a length (u32), both little endian, followed by the encrypted arguments.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufReader, Read, Write as _};
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read};
 use std::ops::{Range, RangeInclusive};
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
 use crate::config::RehearsalSettings;
 
-/// Longer arguments are not kept.
-pub(super) const ARGUMENTS_BYTES_MAX: usize = 256 << 10;
+/// Longer arguments were not kept.
+const ARGUMENTS_BYTES_MAX: usize = 256 << 10;
 const HEAD_BYTES: u64 = 12;
 /// Rows are read in blocks of about this size.
 const BLOCK_BYTES: u64 = 64 << 10;
 /// An answer to another node ends after so many.
 const ANSWER_BYTES: usize = 1 << 20;
-/// A file takes one part in so many of the space, so that little is lost when the oldest goes.
-const PARTS: u64 = 16;
 const DAY_US: u64 = 86_400_000_000;
 
 /// Where some rows stand in a file, and between which indexes they lie.
@@ -35,11 +32,9 @@ pub(super) struct KeptFiles {
     keep_us: u64,
     bytes_max: u64,
     files: BTreeMap<u64, Vec<RowBlock>>,
-    /// The name of the one that is written to. After a start or an error a new one is begun.
-    open: Option<u64>,
 }
 
-pub(super) fn push_row(rows: &mut Vec<u8>, index: u64, sealed: &[u8]) {
+fn push_row(rows: &mut Vec<u8>, index: u64, sealed: &[u8]) {
     rows.extend(index.to_le_bytes());
     rows.extend(
         u32::try_from(sealed.len())
@@ -106,43 +101,16 @@ impl KeptFiles {
             keep_us,
             bytes_max: settings.bytes as u64,
             files,
-            open: None,
         }
     }
 
-    /// How long a file is written to.
+    /// How long a file was written to.
     fn open_us(&self) -> u64 {
         self.keep_us.min(DAY_US)
     }
 
-    pub(super) fn append(&mut self, rows: &[u8], now: u64) -> io::Result<()> {
-        let open = self.open.take().filter(|name| {
-            now < name + self.open_us()
-                && self
-                    .files
-                    .get(name)
-                    .is_some_and(|blocks| length(blocks) < self.bytes_max / PARTS)
-        });
-        let name = open.unwrap_or_else(|| {
-            self.files
-                .keys()
-                .next_back()
-                .map_or(now, |newest| now.max(newest.saturating_add(1)))
-        });
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.folder)?;
-        let mut file = File::options()
-            .create_new(open.is_none())
-            .append(true)
-            .mode(0o600)
-            .open(self.folder.join(name.to_string()))?;
-        let blocks = self.files.entry(name).or_default();
-        file.write_all(rows)?;
-        extend(blocks, rows);
-        self.open = Some(name);
-        Ok(())
+    pub(super) fn is_empty(&self) -> bool {
+        self.files.is_empty()
     }
 
     /// Deletes what is too old or too much.
@@ -156,6 +124,9 @@ impl KeptFiles {
             }
             self.files.remove(&name);
             fs::remove_file(self.folder.join(name.to_string()))?;
+            if self.files.is_empty() {
+                fs::remove_dir(&self.folder)?;
+            }
         }
         Ok(())
     }
@@ -200,25 +171,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_rows_go_by_space_and_by_age_and_the_others_outlast_a_start() {
+    fn rows_stay_readable_until_they_expire_and_then_the_folder_goes() {
         let home = tempfile::tempdir().unwrap();
+        let folder = home.path().join("rehearsal");
+        fs::create_dir(&folder).unwrap();
+        for index in 0..40 {
+            let mut row = Vec::new();
+            push_row(&mut row, index, &[7; 988]);
+            fs::write(folder.join(index.to_string()), row).unwrap();
+        }
         let settings = RehearsalSettings {
             keep: Some(std::time::Duration::from_hours(48)),
             bytes: 16_000,
         };
-        let mut files = KeptFiles::open(home.path().into(), &settings);
-        for index in 0..40 {
-            let mut row = Vec::new();
-            push_row(&mut row, index, &[7; 988]);
-            files.append(&row, index).unwrap();
-            files.trim(index).unwrap();
-        }
-        let mut files = KeptFiles::open(home.path().into(), &settings);
+        let mut files = KeptFiles::open(folder.clone(), &settings);
+        files.trim(40).unwrap();
         let lengths: Vec<_> = read_rows(&*files.find(&[23, 24, 39, 40]))
             .map(|(_, sealed)| sealed.len())
             .collect();
         assert_eq!(lengths, [0, 988, 988, 0]);
         files.trim(3 * DAY_US + 38).unwrap();
-        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+        files.trim(3 * DAY_US + 39).unwrap();
+        assert!(files.is_empty() && !folder.exists());
     }
 }

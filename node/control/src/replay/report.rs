@@ -17,7 +17,7 @@ pub struct Rehearsal {
     pub until: u64,
     /// False: it ended at its limit of calls or time, and newer calls were not judged.
     pub is_complete: bool,
-    /// Whether the node that was asked has `replay.retention` set.
+    /// Whether capture is on, or the node that was asked has `replay.retention` set.
     pub keeps_arguments: bool,
     /// Nodes that did not give the arguments of their calls.
     pub silent_nodes: Vec<u32>,

@@ -38,6 +38,11 @@ pub(crate) enum RotateError {
          before the current one there, restart the nodes one at a time, and run this again"
     )]
     KeyGiven,
+    #[error(
+        "cannot store the secret that encrypts payloads; if the credential store is full, remove a \
+         credential, then try again"
+    )]
+    PayloadSecret,
     #[error("`[seal] program` did not return a wrapped key")]
     Program(#[from] SealProgramError),
     #[error("node {node} cannot decrypt the new data key: {reason}")]

@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use tollbook_state::command::Cause;
+use tollbook_state::command::{Cause, NotCaptured};
 use tollbook_state::{Denial, DenialHint, DeniedBy, Micros};
 
 const DAY_US: u64 = 86_400_000_000;
@@ -18,6 +18,9 @@ pub(crate) fn told(denial: &Denial) -> String {
         .filter(|text| !text.trim().is_empty());
     let message = message.unwrap_or(&denial.rule);
     let more = match (denial.reason, &denial.request) {
+        _ if matches!(denial.by, DeniedBy::Policy(Cause::NotCaptured(_))) => {
+            " The arguments must be stored for auditing, and these cannot be."
+        }
         (Some("ask"), Some((id, until))) => {
             let until = clock_time(*until, denial.t);
             let other = match &denial.hint {
@@ -52,6 +55,10 @@ pub(crate) fn advice(denial: &Denial) -> String {
         }
         (Some("refused"), ..) => "Do not repeat this call. Tell the user, or find another way.",
         (Some("too_large"), ..) => "Send shorter arguments.",
+        (_, _, DeniedBy::Policy(Cause::NotCaptured(NotCaptured::NoKey))) => {
+            "This grant has no encryption key for today. Wait until 00:00 UTC, or ask the user \
+             for a new grant."
+        }
         (Some("batch"), ..) => "Send the call by itself.",
         (Some("too_many"), ..) => "Wait until the pending requests are decided, then call again.",
         (Some("amount"), ..) => "Give the amount that a quota counts, as a positive whole number.",

@@ -75,6 +75,8 @@ pub(crate) enum Refusal {
     MethodNotAllowed { allow: &'static str },
     /// A credential that the server needs is not kept, or does not open on this node.
     NoCredential,
+    /// The call must be captured, and this node cannot encrypt payloads.
+    NoPayloadKey,
     /// No quorum answered, or the ledger is full.
     NoQuorum,
     /// The server wants a token of an issuer, and there is none.
@@ -279,6 +281,7 @@ impl Refusal {
                     .with(ALLOW, HeaderValue::from_static(allow))
             }
             Self::NoCredential => later("the gateway is missing a credential for the server"),
+            Self::NoPayloadKey => later("this node lacks the key to record the call's arguments"),
             Self::NoQuorum => later("the call could not be recorded in the audit log"),
             Self::NoToken(why) => later(&why.0),
             Self::NotHanded => {
@@ -349,6 +352,7 @@ impl Refusal {
             Self::MethodDenied { .. } => "method_denied",
             Self::MethodNotAllowed { .. } => "method_not_allowed",
             Self::NoCredential => "no_credential",
+            Self::NoPayloadKey => "no_payload_key",
             Self::NoQuorum => "no_quorum",
             Self::NoToken(_) => "no_token",
             Self::NotHanded => "not_handed",

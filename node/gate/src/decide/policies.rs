@@ -180,6 +180,14 @@ impl Policies {
         })
     }
 
+    /// Whether an active policy has calls captured, whatever the cluster's setting is.
+    pub(crate) fn any_captures(&self) -> bool {
+        self.replica.read(|state| {
+            let mut compiled = state.policies().filter_map(|it| self.compiled(&it.digest));
+            compiled.any(|policy| policy.captures())
+        })
+    }
+
     /// The compiled policy that the grant's policy name means now. Compiling takes milliseconds,
     /// so it happens off the runtime's threads; the call waits.
     pub(crate) async fn in_force(

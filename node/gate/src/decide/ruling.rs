@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 use tollbook_policy::json::Value;
 use tollbook_policy::{self as policy, Permit, Policy, Verdict};
-use tollbook_state::command::{Cause, Charge, Controls, Decision, OpenRule};
+use tollbook_state::command::{Cause, Charge, Controls, Decision, NotCaptured, OpenRule};
 
 use super::tools::PinnedTool;
 
@@ -88,6 +88,14 @@ impl Ruled {
                 })
             }
         }))
+    }
+
+    /// The policy requires the arguments to be captured. An earlier denial keeps its rule.
+    pub(crate) fn deny_uncaptured(&mut self, why: NotCaptured) {
+        if self.allows() {
+            self.decision = Decision::Deny(Cause::NotCaptured(why));
+            self.controls = None;
+        }
     }
 
     fn new(decision: Decision) -> Self {

@@ -19,6 +19,7 @@ use crate::answer::refusal::Refusal;
 use crate::answer::reply::{JSON, Reply};
 use crate::answer::upstream_error::{self, Trouble};
 use crate::call::handle;
+use crate::commitments::ReplyEvidence;
 use crate::inspect::read_reply;
 use crate::record::ledger::Handed;
 
@@ -36,7 +37,7 @@ pub(super) struct JudgedReply {
     pub(super) bytes: u64,
     /// What the server gave the client to hand back.
     pub(super) handed: Handed,
-    pub(super) commitment: Option<[u8; 32]>,
+    pub(super) evidence: ReplyEvidence,
     pub(super) reply: Result<Reply, Refusal>,
     /// The reply is the server's own answer.
     pub(super) is_servers: bool,
@@ -50,7 +51,7 @@ impl JudgedReply {
             cause: None,
             bytes: 0,
             handed: Handed::default(),
-            commitment: None,
+            evidence: ReplyEvidence::default(),
             is_servers: false,
             reply,
         }
@@ -105,8 +106,8 @@ pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &[u8]) -> 
         ServerMessage::Response(response) if exchange.answers(&response) => {
             let told = exchange.position.as_ref().and_then(|at| at.tell(body));
             let body = told.unwrap_or_else(|| body.to_vec());
-            let commitment = exchange.commit(&body);
-            let judged = judge_ending(exchange.end(response, body, commitment));
+            let evidence = exchange.commit(&body);
+            let judged = judge_ending(exchange.end(response, body, evidence));
             return JudgedReply {
                 reply: judged.reply.map(|reply| form(exchange, head, reply.body)),
                 ..judged
@@ -153,8 +154,8 @@ fn judge_refused(exchange: &Exchange<'_>, id: &Id, head: Reply, body: &[u8]) -> 
             judged
         };
     };
-    let commitment = exchange.commit(&body);
-    let judged = judge_ending(exchange.end(answer, body, commitment));
+    let evidence = exchange.commit(&body);
+    let judged = judge_ending(exchange.end(answer, body, evidence));
     let head = Reply {
         status: shown,
         ..head
@@ -231,7 +232,7 @@ pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
         Ending::Final {
             answer,
             raw,
-            commitment,
+            evidence,
         } => {
             let status = match answer.class {
                 ResponseClass::InputRequired | ResponseClass::Ok => Status::Ok,
@@ -243,7 +244,7 @@ pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
                     handles: answer.handed.iter().map(|text| handle(text)).collect(),
                     asks: answer.class == ResponseClass::InputRequired,
                 },
-                commitment,
+                evidence,
                 is_servers: true,
                 ..JudgedReply::new(status, Ok(Reply::empty(StatusCode::OK).body(raw)))
             }

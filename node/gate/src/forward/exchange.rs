@@ -33,7 +33,7 @@ use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, JSON, Reply};
 use crate::answer::upstream_error::{self, Ran, Trouble};
 use crate::call::{Call, CallKind};
-use crate::commitments::ReplyKey;
+use crate::commitments::{Committer, ReplyEvidence};
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::inbound::SESSION_ID;
@@ -68,7 +68,7 @@ pub(super) struct Exchange<'a> {
     /// For an answer, whatever comes before it.
     pub(super) deadline_max: Moment,
     /// Commits to the answer of an admitted call.
-    pub(super) reply_key: Option<ReplyKey>,
+    pub(super) committer: Option<Committer>,
     /// What its client is told with the answer.
     pub(super) position: Option<Box<Position>>,
     /// The answer that its client may come back for.
@@ -133,7 +133,7 @@ impl<'a> Exchange<'a> {
             policy: policy.map(|(_, policy)| policy),
             deadline: now.after(gate.deadlines().call),
             deadline_max: now.after(gate.deadlines().longest_call()),
-            reply_key: None,
+            committer: None,
             position: None,
             follows: None,
             caller: (client, call.from()),
@@ -170,12 +170,7 @@ impl<'a> Exchange<'a> {
 
     /// The end of the exchange. An answer that asks something of the client which the policy does
     /// not allow is withheld.
-    pub(super) fn end(
-        &self,
-        answer: RpcResponse,
-        raw: Vec<u8>,
-        commitment: Option<[u8; 32]>,
-    ) -> Ending {
+    pub(super) fn end(&self, answer: RpcResponse, raw: Vec<u8>, evidence: ReplyEvidence) -> Ending {
         if let Some(denied) = self.denied(&answer.asks) {
             // On another stream than its call's, it is the answer that knows the id.
             let id = answer.id.as_ref().or(self.asker.id.as_ref());
@@ -186,13 +181,13 @@ impl<'a> Exchange<'a> {
         Ending::Final {
             answer,
             raw,
-            commitment,
+            evidence,
         }
     }
 
-    /// The commitment to the message that answers the call, if the book wants one.
-    pub(super) fn commit(&self, message: &[u8]) -> Option<[u8; 32]> {
-        self.reply_key.as_ref().map(|key| key.commit(message))
+    /// What the outcome records of the message that answers the call.
+    pub(super) fn commit(&self, message: &[u8]) -> ReplyEvidence {
+        ReplyEvidence::of(self.committer.as_ref(), message)
     }
 
     /// Whether the client may ask this.

@@ -23,6 +23,7 @@ use super::{results, tasks};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, Reply};
 use crate::call::Call;
+use crate::commitments::ReplyEvidence;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::record::ledger::{Ended, Handed};
@@ -95,7 +96,7 @@ pub(crate) async fn open<'a>(
         bytes: 0,
         duration_us: gate.clock.moment().micros_since(began),
         handed: Handed::default(),
-        commitment: None,
+        evidence: ReplyEvidence::default(),
         credentials,
     };
     OpenedStream {
@@ -242,9 +243,11 @@ fn judge(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
         }
         ServerMessage::Response(answer) => match &answer.id {
             // The end of `subscriptions/listen` itself.
-            Some(id) if exchange.id() == Some(id) => {
-                ServerEvent::Pass(event_of(exchange.end(answer, event.raw, None)))
-            }
+            Some(id) if exchange.id() == Some(id) => ServerEvent::Pass(event_of(exchange.end(
+                answer,
+                event.raw,
+                ReplyEvidence::default(),
+            ))),
             // Of all others only those to calls that are on record: a list would be unfiltered.
             Some(id) => match debt_of(exchange, id) {
                 Some(debt) => ServerEvent::Owed(event, answer, debt),
@@ -276,20 +279,20 @@ async fn owed(
 ) -> Option<Vec<u8>> {
     let due = debt.due(event.data.as_deref().unwrap_or_default())?;
     let id = answer.id.clone()?;
-    let (key, position) = (debt.reply_key.as_ref(), debt.position.as_ref());
-    let commitment = if let Some(inspector) = &debt.inspector {
+    let (key, position) = (debt.committer.as_ref(), debt.position.as_ref());
+    let evidence = if let Some(inspector) = &debt.inspector {
         let came = event.data.clone().unwrap_or_default().into();
         let delivered = results::deliver(exchange.gate, inspector, came, key, position).await;
         event = results::holding(event, delivered.message.into());
-        delivered.commitment
+        delivered.evidence
     } else {
         if let Some(position) = position {
             event = position.tell_in(event);
         }
-        key.map(|key| key.commit(event.data.as_deref().unwrap_or_default()))
+        ReplyEvidence::of(key, event.data.as_deref().unwrap_or_default())
     };
     let bytes = u64::try_from(event.raw.len()).unwrap_or(u64::MAX);
-    let ending = exchange.end(answer, event.raw, commitment);
+    let ending = exchange.end(answer, event.raw, evidence);
     Some(match due {
         LateAnswerUse::Again => event_of(ending),
         LateAnswerUse::First => late(exchange, &id, debt, (ending, bytes)).await,
@@ -308,23 +311,28 @@ async fn late(
         status,
         cause,
         handed,
-        commitment,
+        evidence,
         reply,
         ..
     } = judge_ending(as_event(ending));
-    let ended = Ended {
+    let mut ended = Ended {
         status,
         never_reached: false,
         cause,
         bytes,
         duration_us: gate.clock.moment().micros_since(debt.began),
         handed,
-        commitment,
+        evidence,
         credentials: exchange.carried.lock().clone(),
     };
     let recorded = gate
         .ledger
-        .record_late(exchange.grant, debt.call, &ended, debt.inspector.as_deref())
+        .record_late(
+            exchange.grant,
+            debt.call,
+            &mut ended,
+            debt.inspector.as_deref(),
+        )
         .await;
     debt.settle(recorded.is_ok().then_some(status));
     match recorded.and(reply) {

@@ -18,7 +18,7 @@ use crate::answer::position::Position;
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::Answer;
 use crate::answer::upstream_error::Trouble;
-use crate::commitments::ReplyKey;
+use crate::commitments::{Committer, ReplyEvidence};
 use crate::gate::Gate;
 use crate::inspect::Inspector;
 use crate::record::ledger::{Admitted, Handed};
@@ -27,7 +27,7 @@ use crate::record::ledger::{Admitted, Handed};
 pub(super) struct Delivered {
     pub(super) message: Bytes,
     /// To what came; where nothing was removed, with what the gate has added to `_meta`.
-    pub(super) commitment: Option<[u8; 32]>,
+    pub(super) evidence: ReplyEvidence,
     is_withheld: bool,
 }
 
@@ -51,9 +51,9 @@ impl Forwarded {
                 )));
             }
         };
-        let (key, position) = (admitted.reply_key(), admitted.position());
+        let (key, position) = (admitted.committer(), admitted.position());
         let delivered = deliver(gate, inspector, came, key.as_ref(), position.as_ref()).await;
-        self.outcome.commitment = delivered.commitment;
+        self.outcome.evidence = delivered.evidence;
         if delivered.is_withheld {
             self.outcome.handed = Handed::default();
         }
@@ -68,7 +68,7 @@ pub(super) async fn deliver(
     gate: &Gate,
     inspector: &Inspector,
     came: Bytes,
-    key: Option<&ReplyKey>,
+    key: Option<&Committer>,
     position: Option<&Position>,
 ) -> Delivered {
     let (given, removal) = inspector.answer(&came).await;
@@ -77,10 +77,10 @@ pub(super) async fn deliver(
     let message = given.as_deref().unwrap_or(&came);
     if let Some(removal) = removal {
         gate.metrics.removed(removal);
-        inspector.note_removal(removal, key.map(|key| key.commit_delivered(message)));
+        inspector.note_removal(removal, key.and_then(|key| key.delivered(message)));
     }
     Delivered {
-        commitment: key.map(|key| key.commit(removal.map_or(message, |_| &came))),
+        evidence: ReplyEvidence::of(key, removal.map_or(message, |_| &came)),
         is_withheld: removal == Some(Removal::Withheld),
         message: given.map_or(came, Bytes::from),
     }

@@ -12,7 +12,7 @@ impl Exchange<'_> {
     /// Begins to follow the stream of an admitted call. Without a session nobody could come back.
     pub(super) fn owe(&mut self, admitted: &Admitted, began: Moment) {
         if self.session().is_some() {
-            let (key, position) = (admitted.reply_key(), admitted.position());
+            let (key, position) = (admitted.committer(), admitted.position());
             let debt = Debt::new(
                 admitted.call(),
                 began,

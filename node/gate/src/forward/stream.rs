@@ -17,6 +17,7 @@ use super::exchange::Exchange;
 use super::tasks;
 use crate::answer::reply::{Answer, Reply};
 use crate::answer::upstream_error::{CALL_MAX, Trouble};
+use crate::commitments::ReplyEvidence;
 
 /// The notification by which a server says that it is at work.
 const PROGRESS: &str = "notifications/progress";
@@ -31,7 +32,7 @@ pub(super) enum Ending {
     Final {
         answer: RpcResponse,
         raw: Vec<u8>,
-        commitment: Option<[u8; 32]>,
+        evidence: ReplyEvidence,
     },
     /// The stream ended after an event id: the server may deliver the rest elsewhere.
     Resumable,
@@ -167,11 +168,11 @@ fn end(exchange: &Exchange<'_>, event: Event, answered: RpcResponse) -> Result<E
         let bytes = u64::try_from(message.len()).unwrap_or(u64::MAX);
         return Err(Trouble::too_large(limit, bytes));
     }
-    let commitment = exchange.commit(&message);
+    let evidence = exchange.commit(&message);
     if exchange.forms() == Forms::Json {
-        return Ok(exchange.end(answered, message, commitment));
+        return Ok(exchange.end(answered, message, evidence));
     }
-    Ok(exchange.end(answered, event.raw, commitment))
+    Ok(exchange.end(answered, event.raw, evidence))
 }
 
 /// Reads a stream whole, for replies that are looked into before anything passes. No request of

@@ -11,6 +11,7 @@ use super::results;
 use super::stream::EventAction;
 use crate::answer::refusal::Refusal;
 use crate::call::handle;
+use crate::commitments::ReplyEvidence;
 use crate::read::{Listener, for_task};
 use crate::record::ledger::{Ended, Handed};
 
@@ -69,7 +70,7 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
             inspector.note_removal(removal, None);
         }
     }
-    let outcome = Ended {
+    let mut outcome = Ended {
         status: Status::Ok,
         never_reached: false,
         cause: None,
@@ -79,9 +80,9 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
             handles: answer.handed.iter().map(|text| handle(text)).collect(),
             asks: false,
         },
-        commitment: admitted.reply_key().map(|key| key.commit(message)),
+        evidence: ReplyEvidence::of(admitted.committer().as_ref(), message),
         credentials: Vec::new(),
     };
-    let recorded = gate.ledger.record_outcome(&grant, admitted, &outcome);
+    let recorded = gate.ledger.record_outcome(&grant, admitted, &mut outcome);
     recorded.await.ok().and(given).map(|given| given.raw)
 }

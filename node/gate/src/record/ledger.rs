@@ -4,6 +4,7 @@
 //! Durability: an [`Admitted`] exists only once its intent is on a quorum's disks, and
 //! `record_outcome` returns `Ok` only once the outcome is.
 
+mod intents;
 mod outcomes;
 
 use std::borrow::Cow;
@@ -14,8 +15,7 @@ use tokio_util::task::TaskTracker;
 
 use tollbook_raft::Replica;
 use tollbook_state::command::{
-    CallId, Cause, Command, Controls, EVIDENCE, GrantId, HANDLES, Handle, Intent, IntentFrom,
-    LASTING, List, PolicyDigest, Status,
+    CallId, Cause, Command, EVIDENCE, GrantId, HANDLES, Handle, List, PolicyDigest, Status,
 };
 use tollbook_state::{AdmittedCall, CommandResult, DeniedBy, ElementResult, State, Unauthorised};
 use tollbook_upstream::clock::{Clock, Moment};
@@ -25,14 +25,12 @@ use crate::answer::denial;
 use crate::answer::position::Position;
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::call::Call;
-use crate::commitments::{Committer, ReplyKey, WantedEvidence};
+use crate::commitments::{Committer, Committers, ReplyEvidence};
 use crate::decide::grants::Grant;
 use crate::decide::policies::Decided;
-use crate::decide::ruling::Ruled;
 use crate::inspect::Inspector;
 use crate::limits::{Limits, SharedDeadlines};
 use crate::record::refusals::Refusals;
-use crate::replay::ArgumentKeeper;
 
 /// Proof that one call may be forwarded once, until a moment. Only [`Ledger::reserve_and_record`]
 /// makes it, from a committed intent.
@@ -43,7 +41,7 @@ pub(crate) struct Admitted {
     again: Handle,
     /// Past it, the first byte must not be sent.
     send_by: Moment,
-    reply_key: Option<ReplyKey>,
+    committer: Option<Committer>,
     /// What its client is told of its record.
     position: Option<Position>,
     /// Judges what the server sends.
@@ -99,8 +97,8 @@ pub(crate) struct Ended {
     pub(crate) duration_us: u64,
     /// What the server gave the grant.
     pub(crate) handed: Handed,
-    /// To the message that answered it.
-    pub(crate) commitment: Option<[u8; 32]>,
+    /// Of the message that answered it. Recording the outcome takes it.
+    pub(crate) evidence: ReplyEvidence,
     /// Kept credentials that went along.
     pub(crate) credentials: SentCredentials,
 }
@@ -141,7 +139,7 @@ pub(crate) struct Ledger {
     refusals: Refusals,
     /// The book's origin, where clients are told at which place of it their calls stand.
     told: Option<Arc<str>>,
-    keeper: Option<Arc<dyn ArgumentKeeper>>,
+    committers: Committers,
 }
 
 impl Admitted {
@@ -156,8 +154,8 @@ impl Admitted {
     }
 
     /// Commits to its reply; none where the policy wants no commitments.
-    pub(crate) fn reply_key(&self) -> Option<ReplyKey> {
-        self.reply_key.clone()
+    pub(crate) fn committer(&self) -> Option<Committer> {
+        self.committer.clone()
     }
 
     /// Where its record stands, if its client is to know.
@@ -173,10 +171,10 @@ impl Ledger {
         clock: Clock,
         limits: &Limits,
         (deadlines, told, tasks): (SharedDeadlines, Option<Arc<str>>, TaskTracker),
-        keeper: Option<Arc<dyn ArgumentKeeper>>,
+        committers: Committers,
     ) -> Self {
         Self {
-            keeper,
+            committers,
             replica,
             clock,
             deadlines,
@@ -200,7 +198,7 @@ impl Ledger {
             call,
             again: of.again(),
             send_by,
-            reply_key: committer.map(|committer| committer.reply_key()),
+            committer,
             position: self.position(call, index, frame),
         }
     }
@@ -224,15 +222,14 @@ impl Ledger {
     ) -> Result<Reserved, Unadmitted> {
         let kept = decided.take_kept();
         let mut inspectors = std::mem::take(&mut decided.inspectors).into_iter();
-        let wanted: Vec<_> = calls.iter().map(|call| call.id()).zip(&kept).collect();
-        let left = admit_by.left(self.clock.moment());
-        let committers = Committer::of_calls(&self.replica, grant.id, &wanted, left).await?;
-        let command = self.intent(
-            grant,
-            intent_of(grant, calls, &committers, decided),
-            kept,
-            calls.first().copied(),
-        );
+        let mut committers = Vec::with_capacity(calls.len());
+        for (call, wanted) in calls.iter().zip(&kept) {
+            let left = admit_by.left(self.clock.moment());
+            let committer = self.committers.of_call(grant.id, call.id(), wanted, left);
+            committers.push(committer.await?);
+        }
+        let version = self.replica.read(State::version);
+        let command = intents::command(version, grant, (calls, &committers, kept), decided);
         let mut commit = self.replica.commit(&command);
         // It is encoded. Freed now, its memory is still in the cache, and serves the next call.
         drop(command);
@@ -250,9 +247,6 @@ impl Ledger {
             });
             return Err(Refusal::PastAdmit.into());
         };
-        if let (Some(keeper), Ok(result)) = (&self.keeper, &result) {
-            keep_arguments(&**keeper, grant.id, calls, &committers, result);
-        }
         let refusal = match result {
             Ok(CommandResult::Admitted(admitted)) => {
                 let of = calls.iter().copied().zip(committers);
@@ -311,42 +305,6 @@ impl Ledger {
                 method: call.method().to_owned(),
                 advice: denial::advice(&denial),
             },
-        }
-    }
-
-    /// The command, with the values that the policy wants in the record, and where its `first` call
-    /// came from.
-    fn intent(
-        &self,
-        grant: &Grant,
-        (intent, controls): (Intent, Vec<Controls>),
-        kept: Vec<WantedEvidence>,
-        first: Option<&Call>,
-    ) -> Command {
-        let calls: Vec<CallId> = intent.elements.iter().map(|element| element.call).collect();
-        let clear = calls.into_iter().zip(kept);
-        let clear: Vec<_> = clear.flat_map(|(call, kept)| kept.clear(call)).collect();
-        let version = self.replica.read(State::version);
-        if version >= LASTING {
-            let intent = IntentFrom {
-                intent,
-                clear,
-                from: first.and_then(Call::from).map(|from| from.to_string()),
-                resumes: first.and_then(Call::resumes),
-            };
-            if !controls.is_empty() {
-                let under = grant.sign_in().map(|(under, _)| under);
-                return Command::IntentControlled(intent, under, controls);
-            }
-            return match grant.sign_in() {
-                Some((under, _)) => Command::IntentSignedIn(intent, under),
-                None => Command::IntentFrom(intent),
-            };
-        }
-        if clear.is_empty() || version < EVIDENCE {
-            Command::Intent(intent)
-        } else {
-            Command::IntentClear { intent, clear }
         }
     }
 
@@ -461,77 +419,6 @@ impl Ledger {
             if let Err(error) = result {
                 tracing::warn!(%error, "the counts of rejected requests were not committed");
             }
-        }
-    }
-}
-
-/// The calls as the state is told of them, with the controls of each if any has some.
-fn intent_of(
-    grant: &Grant,
-    calls: &[&Call],
-    committers: &[Option<Committer>],
-    mut decided: Decided,
-) -> (Intent, Vec<Controls>) {
-    let mut controls = Vec::new();
-    if decided.rulings.iter().any(|ruled| ruled.controls.is_some()) {
-        let all = decided.rulings.iter_mut();
-        controls = all.map(|ruled| std::mem::take(ruled.controls())).collect();
-    }
-    let element = |((call, committer), ruled): ((&&Call, &Option<Committer>), Ruled)| {
-        let committer = committer.as_ref();
-        let commitments = committer.map(|committer| committer.arguments(call.tool().as_ref()));
-        call.element(
-            (ruled.definition, ruled.into_decision()),
-            commitments.unwrap_or_default(),
-        )
-    };
-    let intent = Intent {
-        grant: grant.id,
-        server: grant.server,
-        grant_revision: grant.revision,
-        server_revision: grant.server_revision,
-        policy: decided.policy(),
-        client: calls
-            .first()
-            .map(|call| call.client().into_owned())
-            .unwrap_or_default(),
-        session: calls.first().and_then(|call| call.session_hash()),
-        elements: calls
-            .iter()
-            .zip(committers)
-            .zip(decided.rulings)
-            .map(element)
-            .collect(),
-    };
-    (intent, controls)
-}
-
-/// Only arguments that the book commits to: no others could be checked later.
-fn keep_arguments(
-    keeper: &dyn ArgumentKeeper,
-    grant: GrantId,
-    calls: &[&Call],
-    committers: &[Option<Committer>],
-    result: &CommandResult,
-) {
-    let index_of = |at: usize| {
-        if let CommandResult::Denied(all) = result
-            && let Some(ElementResult::Denied(denial)) = all.get(at)
-        {
-            return Some(denial.index);
-        }
-        let CommandResult::Admitted(all) = result else {
-            return None;
-        };
-        Some(all.get(at)?.index)
-    };
-    for (at, (call, committer)) in calls.iter().zip(committers).enumerate() {
-        if let (Some(_), Some(index), Some(arguments)) = (
-            committer,
-            index_of(at),
-            call.tool().and_then(|tool| tool.arguments),
-        ) {
-            keeper.keep(index, grant, call.id(), arguments.raw());
         }
     }
 }

@@ -18,7 +18,7 @@ use tollbook_state::command::{CallId, GrantId, Status};
 use tollbook_upstream::clock::Moment;
 
 use crate::answer::position::Position;
-use crate::commitments::ReplyKey;
+use crate::commitments::Committer;
 use crate::inspect::Inspector;
 use crate::sessions::pending::{RecentRequests, RequestKey};
 use crate::sessions::session::Session;
@@ -39,7 +39,7 @@ pub(crate) struct Owed {
 pub(crate) struct Debt {
     pub(crate) call: CallId,
     pub(crate) began: Moment,
-    pub(crate) reply_key: Option<ReplyKey>,
+    pub(crate) committer: Option<Committer>,
     pub(crate) position: Option<Position>,
     pub(crate) inspector: Option<Arc<Inspector>>,
     /// SHA-256 of the answer as the server wrote it.
@@ -128,14 +128,14 @@ impl Debt {
     pub(crate) fn new(
         call: CallId,
         began: Moment,
-        reply_key: Option<ReplyKey>,
+        committer: Option<Committer>,
         position: Option<Position>,
         inspector: Option<Arc<Inspector>>,
     ) -> Self {
         Self {
             call,
             began,
-            reply_key,
+            committer,
             position,
             inspector,
             answer: OnceLock::new(),

@@ -69,8 +69,8 @@ pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {
     }
     if found.unknown.count > 0 && !found.keeps_arguments {
         warn(
-            "this node does not store arguments; set `replay.retention` so that future calls can \
-             be replayed in full",
+            "arguments are not captured; run `tollbook audit capture arguments` so that future \
+             calls can be replayed in full",
         );
     }
     for node in &found.silent_nodes {

@@ -33,6 +33,7 @@ GET audit/log; GET audit/log/checkpoint; GET audit/proofs/0; GET audit/report; G
 GET backup/segments/0; POST audit/openings {"grant":"s","call":"CALL","path":"args"}
 POST audit/erasures {"grant":"s","day":"DAY"}; DELETE owners/ann; POST owners/ann/allow
 POST audit/prunings {"before_us":9000000000000000,"sure":false}; GET cluster; POST cluster/tokens
+GET audit/capture; PUT audit/capture {"level":"all"}
 POST cluster/nodes/n1/promote; POST cluster/authority; DELETE cluster/nodes/n2
 POST cluster/transfer {}; POST cluster/drain"#;
 

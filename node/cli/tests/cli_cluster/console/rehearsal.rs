@@ -28,7 +28,7 @@ fn rehearse(office: &Office, rules: &Value) -> [u64; 3] {
 
 #[test]
 fn the_verdicts_are_those_of_eval_for_the_calls_of_all_nodes() {
-    let mut office = Office::of(3, KEEP);
+    let mut office = Office::of(3, "");
     office.server("s", &[json!([tool("a", "")])]);
     let (agent, mut calls) = (
         office.agent("s", &json!({"a": denies("args.n", "gt", 80)})),
@@ -86,13 +86,15 @@ fn the_verdicts_are_those_of_eval_for_the_calls_of_all_nodes() {
         ),
         0,
     );
-    assert_has(&said, "inconclusive          30");
-    assert_has(&said, "node 3 did not return");
+    assert!(!said.contains("node 3"), "{said}");
+    assert_eq!(rehearse(&office, &denies("args.n", "gt", 0))[2], 0);
 }
 
 #[test]
 fn a_kept_value_that_was_changed_or_erased_cannot_be_said() {
-    let mut office = Office::of(1, KEEP);
+    let office = Office::of(1, KEEP);
+    // The node's own setting is enough.
+    office.run("audit capture none", 0);
     office.server("s", &[json!([tool("a", "")])]);
     let (agent, rules) = (office.agent("s", &json!({})), denies("args.n", "gt", 1));
     for n in 1..=3 {
@@ -102,18 +104,15 @@ fn a_kept_value_that_was_changed_or_erased_cannot_be_said() {
     assert_eq!(rehearse(&office, &json!({"schema": "match"})), [0, 0, 0]);
     assert_eq!(rehearse(&office, &json!({"schema": "closed"})), [3, 0, 0]);
     assert_eq!(rehearse(&office, &always_asks()), [0, 0, 3]);
-    office.nodes[0].kill();
     assert!(hits(office.home.path(), &["a-kept-canary".to_owned()]).is_empty());
-    let file = fs::read_dir(office.nodes[0].dir.join("rehearsal"))
+    let file = fs::read_dir(office.nodes[0].dir.join("log/payloads"))
         .unwrap()
-        .next()
-        .unwrap()
-        .unwrap()
-        .path();
+        .map(|entry| entry.unwrap().path())
+        .find(|path| path.extension().is_some_and(|it| it == "tbp"))
+        .unwrap();
     let mut bytes = fs::read(&file).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(file, bytes).unwrap();
-    office.nodes[0].serve();
     assert_eq!(rehearse(&office, &rules), [1, 0, 1]);
     let created = office.json("grant show s")["created"].clone();
     office.run(
@@ -129,6 +128,7 @@ fn a_kept_value_that_was_changed_or_erased_cannot_be_said() {
 #[test]
 fn without_kept_values_it_says_what_the_book_settles() {
     let office = Office::of(1, "");
+    office.run("audit capture none", 0);
     office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
     let open = json!({"version": "1", "default": "allow", "audit": {"clear": ["args.o.n"]}});

@@ -3,13 +3,14 @@
 
 use zeroize::Zeroizing;
 
+use tollbook_gate::payload::PayloadSecret;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{Command, CredentialId, CredentialPut, VaultCommand};
-use tollbook_state::{State, sealed_by};
+use tollbook_state::{Credential, State, sealed_by};
 use tollbook_upstream::vault::{DataKey, SealContext, VaultError};
 
 use super::ACTOR;
-use crate::vault::{by, key_put, new_id};
+use crate::vault::{by, key_put, new_id, read_secret};
 
 /// What opens a backup's credentials.
 #[derive(Clone, Debug)]
@@ -29,6 +30,29 @@ pub(super) struct OpenedCredential {
 
 /// All of them.
 pub(super) fn open(state: &State, opens: &RestoreKey) -> Result<Vec<OpenedCredential>, VaultError> {
+    open_some(state, opens, state.credentials())
+}
+
+impl RestoreKey {
+    /// Every generation of the payload secret that a backup's state has.
+    pub(crate) fn payload_secrets(&self, state: &State) -> Result<Vec<PayloadSecret>, VaultError> {
+        let mut secrets = Vec::new();
+        for one in state.credentials() {
+            if let Some(generation) = one.payload_generation() {
+                let opened = open_some(state, self, [one].into_iter())?.pop();
+                let secret = opened.and_then(|opened| read_secret(generation, &opened.value));
+                secrets.push(secret.ok_or(VaultError::Closed)?);
+            }
+        }
+        Ok(secrets)
+    }
+}
+
+fn open_some<'s>(
+    state: &State,
+    opens: &RestoreKey,
+    credentials: impl Iterator<Item = &'s Credential>,
+) -> Result<Vec<OpenedCredential>, VaultError> {
     let Some(row) = state.vault() else {
         return Ok(Vec::new());
     };
@@ -49,7 +73,7 @@ pub(super) fn open(state: &State, opens: &RestoreKey) -> Result<Vec<OpenedCreden
         .iter()
         .filter_map(|key| unwrapped(Some(key.number)))
         .collect();
-    let opened = state.credentials().map(|one| {
+    let opened = credentials.map(|one| {
         let by = sealed_by(&one.sealed);
         let key = keys.iter().find(|key| Some(key.number) == by);
         let place = SealContext {

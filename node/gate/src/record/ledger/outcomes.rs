@@ -3,8 +3,8 @@
 
 use tollbook_raft::Replica;
 use tollbook_state::command::{
-    CallId, Command, HANDLES, Handle, LASTING, Labels, Outcome, PolicyDigest, Status, TaskOrigin,
-    ToolCommand,
+    CallId, Command, HANDLES, Handle, Labels, Outcome, OutcomeField, PolicyDigest, Status,
+    TaskOrigin, ToolCommand,
 };
 use tollbook_state::{CommandResult, State};
 
@@ -20,7 +20,7 @@ impl Ledger {
         &self,
         grant: &Grant,
         admitted: Admitted,
-        ended: &Ended,
+        ended: &mut Ended,
     ) -> Result<(), Refusal> {
         let asks = ended.handed.asks.then(|| {
             let state = ended.handed.handles.last();
@@ -41,7 +41,7 @@ impl Ledger {
         &self,
         grant: &Grant,
         call: CallId,
-        ended: &Ended,
+        ended: &mut Ended,
         inspector: Option<&Inspector>,
     ) -> Result<(), Refusal> {
         self.record_ending(grant, call, ended, None, inspector)
@@ -52,7 +52,7 @@ impl Ledger {
         &self,
         grant: &Grant,
         call: CallId,
-        ended: &Ended,
+        ended: &mut Ended,
         asks: Option<Handle>,
         inspector: Option<&Inspector>,
     ) -> Result<(), Refusal> {
@@ -66,18 +66,15 @@ impl Ledger {
             never_reached: ended.never_reached,
             bytes: ended.bytes,
             duration_us: ended.duration_us,
-            result_commitment: ended.commitment,
+            result_commitment: ended.evidence.commitment,
         };
-        let commit = self.replica.commit(&match inspector {
-            None => self.outcome(outcome, ended, asks),
-            Some(inspector) => Command::OutcomeInspected {
-                outcome,
-                cause: ended.cause.as_ref().map(ToString::to_string),
-                asks,
-                credentials: ended.credentials.clone(),
-                inspected: inspector.take_found(),
-            },
-        });
+        let (version, fields) = (
+            self.replica.read(State::version),
+            fields(ended, asks, inspector),
+        );
+        let commit = self
+            .replica
+            .commit(&Command::outcome(version, outcome, fields));
         match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { .. })) => Ok(()),
             Ok(Ok(other)) => {
@@ -89,29 +86,6 @@ impl Ledger {
                 Err(Refusal::Unsettled)
             }
             Err(_late) => Err(Refusal::Unsettled),
-        }
-    }
-
-    /// The command, with what made the outcome so, or what the server asks back, once all members
-    /// know such commands.
-    fn outcome(&self, outcome: Outcome, ended: &Ended, asks: Option<Handle>) -> Command {
-        let known = || self.replica.read(State::version) >= LASTING;
-        // There are none in an older cluster.
-        if !ended.credentials.is_empty() {
-            return Command::OutcomeSent {
-                outcome,
-                cause: ended.cause.as_ref().map(ToString::to_string),
-                asks,
-                credentials: ended.credentials.clone(),
-            };
-        }
-        match (asks, &ended.cause) {
-            (Some(asks), _) if known() => Command::OutcomeAsks { outcome, asks },
-            (None, Some(cause)) if known() => Command::OutcomeCause {
-                outcome,
-                cause: cause.to_string(),
-            },
-            (Some(_) | None, _) => Command::Outcome(outcome),
         }
     }
 
@@ -187,6 +161,26 @@ impl Ledger {
     }
 }
 
+/// Takes the reply's payload out of `ended`, so that it is not copied.
+fn fields(
+    ended: &mut Ended,
+    asks: Option<Handle>,
+    inspector: Option<&Inspector>,
+) -> Vec<OutcomeField> {
+    let credentials = Some(&ended.credentials).filter(|sent| !sent.is_empty());
+    let fields = [
+        ended
+            .cause
+            .as_ref()
+            .map(|cause| OutcomeField::Cause(cause.to_string())),
+        asks.map(OutcomeField::Asks),
+        credentials.cloned().map(OutcomeField::Credentials),
+        inspector.map(|inspector| OutcomeField::Inspected(inspector.take_found())),
+        ended.evidence.payload.take().map(OutcomeField::Payload),
+    ];
+    fields.into_iter().flatten().collect()
+}
+
 /// Nothing was sent: the reservation goes back.
 pub(super) async fn give_back(replica: &Replica, call: CallId, inspector: Option<&Inspector>) {
     let outcome = Outcome {
@@ -197,16 +191,9 @@ pub(super) async fn give_back(replica: &Replica, call: CallId, inspector: Option
         duration_us: 0,
         result_commitment: None,
     };
-    let command = match inspector.map(Inspector::take_found) {
-        None => Command::Outcome(outcome),
-        Some(inspected) => Command::OutcomeInspected {
-            outcome,
-            cause: None,
-            asks: None,
-            credentials: Vec::new(),
-            inspected,
-        },
-    };
+    let inspected = inspector.map(|inspector| OutcomeField::Inspected(inspector.take_found()));
+    let version = replica.read(State::version);
+    let command = Command::outcome(version, outcome, inspected.into_iter().collect());
     let result = replica.commit(&command).await;
     if let Err(error) = result {
         // It stays open and is closed as `unknown` after its deadline; the quota is kept.

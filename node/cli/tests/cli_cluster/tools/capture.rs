@@ -1,0 +1,249 @@
+//! Payload capture at real nodes: what is stored, who can decrypt it, and what erasure leaves.
+
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+
+use tollbook_audit::dir::Records;
+use tollbook_audit::payload::PayloadFiles;
+use tollbook_audit::read::RecordView;
+use tollbook_control::dir::Dir;
+use tollbook_control::offline::restore::RestoreKey;
+use tollbook_control::payload::{Decryptor, PayloadOf};
+use tollbook_state::State;
+
+use super::office::{Agent, Office, assert_has, content, events, eventually, result, tool, whole};
+use crate::watched::hits;
+
+const ARGUMENT: &str = "cAn4ry/aRg+Qx81?zzWm30";
+const RESULT: &str = "cAn4ry/rEs+Lk55?ttHe72";
+
+fn seal_key(office: &Office) -> RestoreKey {
+    let file = office.nodes[0].dir.join("keys/seal.key");
+    RestoreKey::Seal(Dir::seal_keys_at(&file).unwrap())
+}
+
+/// Takes a backup, and returns its state.
+fn backed_up(office: &Office) -> State {
+    let folder = tempfile::tempdir_in(office.home.path()).unwrap().keep();
+    let backup: PathBuf = folder.join("backup");
+    office.json(&format!("backup create {}", backup.display()));
+    State::from_bytes(&fs::read(backup.join("state")).unwrap()).unwrap()
+}
+
+/// Each payload in a node's files as `PATH VALUE`, or why it cannot be read.
+fn read_with(office: &Office, node: usize, decryptor: &Decryptor) -> Vec<String> {
+    let dir = &office.nodes[node].dir;
+    let mut files = PayloadFiles::open(dir);
+    let records = Records::open(dir, 0).unwrap().map(Result::unwrap);
+    let read = records.filter_map(|(index, record)| {
+        let view = RecordView::parse(&record).unwrap();
+        let Some(payload) = view.payload else {
+            return view.payload_missing.map(|why| why.raw().to_owned());
+        };
+        let of = PayloadOf::of(&view).unwrap();
+        let plaintext = decryptor.decrypt(&of, files.read(index, &payload).ok()?.to_vec());
+        Some(match plaintext {
+            Ok(it) => format!("{} {}", of.path, String::from_utf8(it.value).unwrap()),
+            Err(why) => why.word().to_owned(),
+        })
+    });
+    read.collect()
+}
+
+fn payloads(office: &Office) -> Vec<String> {
+    let decryptor = Decryptor::offline(&backed_up(office), &seal_key(office)).unwrap();
+    read_with(office, 0, &decryptor)
+}
+
+fn agent_with(office: &Office, audit: &Value) -> Agent {
+    let agent = office.agent("s", &json!({}));
+    let policy = json!({
+        "version": "1", "default": "allow", "audit": audit, "tools": {"denied": {"deny": "No."}}
+    });
+    office.run(&format!("policy apply s {}", office.file("p", &policy)), 0);
+    agent
+}
+
+fn tools(names: &str) -> [Value; 1] {
+    [names.split(' ').map(|name| tool(name, "")).collect()]
+}
+
+fn erase_today(office: &Office) {
+    let created = office.json("grant show s")["created"].clone();
+    let day = created.as_str().unwrap();
+    office.run(&format!("audit erase --grant s --day {day:.10}"), 0);
+}
+
+#[test]
+fn a_new_cluster_stores_the_exact_arguments_of_every_call_on_every_node() {
+    let office = Office::of(3, "");
+    let setting = office.json("audit capture");
+    assert_eq!(setting["level"], "arguments");
+    assert_eq!(setting["retention_seconds"], 90 * 86_400);
+    let script = office.server("s", &tools("a denied"));
+    let agent = agent_with(&office, &json!({}));
+    let exact = r#"{ "b":1.50, "a":"\u00e9" }"#;
+    let params = format!(r#"{{"name":"a","arguments":{exact}}}"#);
+    let call = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#);
+    assert_has(&agent.at(&office.nodes[1]).send("POST", &call), "ran");
+    assert_has(&script.lock().heard[0].body, exact);
+    assert_has(&agent.call("denied", &json!({"n": 2})), "POLICY DENIED");
+    agent.ask("tools/call", &json!({"name": "a"}));
+    agent.ask("resources/read", &json!({"uri": "file:///x"}));
+    let batch = [3, 4].map(|n| {
+        let params = json!({"name": "a", "arguments": {"n": n}});
+        json!({"jsonrpc": "2.0", "id": n, "method": "tools/call", "params": params})
+    });
+    agent.in_session().send("POST", &json!(batch).to_string());
+    let expected = [
+        &format!("args {exact}"),
+        r#"args {"n":2}"#,
+        r#"params {"uri":"file:///x"}"#,
+        r#"args {"n":3}"#,
+        r#"args {"n":4}"#,
+    ];
+    let decryptor = Decryptor::offline(&backed_up(&office), &seal_key(&office)).unwrap();
+    assert_eq!(read_with(&office, 0, &decryptor), expected);
+    for node in 1..3 {
+        eventually(|| (read_with(&office, node, &decryptor) == expected).then_some(()));
+    }
+}
+
+#[test]
+fn a_policy_overrides_the_setting_and_results_are_stored_as_the_server_sent_them() {
+    let office = Office::of(1, "");
+    office.run("audit capture none", 0);
+    let script = office.server("s", &tools("plain sealed keys"));
+    let audit = json!({"tools": {"sealed": {"level": "sealed"}, "keys": {"level": "keys"}}});
+    let agent = agent_with(&office, &audit);
+    agent.call("plain", &json!({"n": 1}));
+    agent.call("sealed", &json!({"n": 2}));
+    let streamed = result(&content("streamed"));
+    script.lock().answer = events(&[&streamed]);
+    office.run("audit capture all", 0);
+    agent.call("keys", &json!({"n": 3}));
+    agent.call("plain", &json!({"n": 4}));
+    let redacting = json!({"plain": {"results": [{"find": "emails", "do": "redact"}]}});
+    office.apply("s", &redacting);
+    let personal = result(&content("ann@example.com"));
+    script.lock().answer = whole(&personal);
+    assert!(!agent.call("plain", &json!({"n": 5})).contains("ann@"));
+    let replies = [result(&content("ran")), streamed, personal];
+    let expected = [2, 4, 5]
+        .into_iter()
+        .zip(replies)
+        .flat_map(|(n, reply)| [format!(r#"args {{"n":{n}}}"#), format!("reply {reply}")]);
+    assert_eq!(payloads(&office), Vec::from_iter(expected));
+}
+
+#[test]
+fn what_cannot_be_stored_is_marked_or_denied() {
+    let office = Office::of(1, "");
+    office.run("audit capture --limit 1KiB", 0);
+    let script = office.server("s", &tools("a strict"));
+    let agent = agent_with(&office, &json!({"tools": {"strict": {"required": true}}}));
+    let of_length = |bytes: usize| json!({"x": "x".repeat(bytes - 8)});
+    assert_has(&agent.call("strict", &of_length(1024)), "ran");
+    assert_has(&agent.call("a", &of_length(1025)), "ran");
+    assert_has(&agent.call("strict", &of_length(1025)), "must be stored");
+    assert_eq!(office.last("intent")["rule"], "/audit/required");
+    let fitting = format!("args {}", of_length(1024));
+    assert_eq!(payloads(&office), [&fitting, "too_large", "too_large"]);
+    erase_today(&office);
+    assert_has(&agent.call("a", &json!({})), "ran");
+    assert_has(&agent.call("strict", &json!({})), "no encryption key");
+    assert_eq!(payloads(&office)[3..], ["no_key", "no_key"]);
+    assert_eq!(script.lock().heard.len(), 3);
+}
+
+#[test]
+fn the_setting_is_validated_and_a_shorter_retention_is_confirmed() {
+    let office = Office::of(1, "");
+    office.server("s", &tools("a"));
+    office.run("audit capture --retention 30d --limit 4MiB", 0);
+    let large = json!({"x": "x".repeat(3 << 20)});
+    office.agent("s", &json!({})).call("a", &large);
+    assert!(payloads(&office) == [format!("args {large}")]);
+    assert_has(&office.run("audit capture --retention 7d", 2), "--yes");
+    let (token, reader) = (office.token(), office.person("rita", "reader").0);
+    for body in [
+        r#"{"level":"results"}"#,
+        r#"{"limit_bytes":0}"#,
+        r#"{"limit_bytes":16777217}"#,
+        r#"{"retention_seconds":18446744073709551615}"#,
+    ] {
+        let refused = office.api(0, &token, "PUT audit/capture", body);
+        assert_has(&refused.body, "TB-ADMIN-CAPTURE");
+    }
+    assert_eq!(
+        office.api(0, &reader, "PUT audit/capture", "{}").status(),
+        403
+    );
+    assert_has(
+        &office.api(0, &reader, "GET audit/capture", "").body,
+        "2592000",
+    );
+    assert_has(&office.run("audit capture --retention 7d --yes", 0), "4MiB");
+    assert_eq!(office.json("credential list"), json!([]));
+    let removal = office.api(0, &token, "DELETE credentials/payload:1", "");
+    assert_eq!(removal.status(), 404);
+}
+
+#[test]
+fn a_node_that_cannot_encrypt_forwards_nothing_that_must_be_captured() {
+    let mut office = Office::of(1, "");
+    let script = office.server("s", &tools("a off"));
+    let agent = agent_with(&office, &json!({"tools": {"off": {"capture": "none"}}}));
+    office.nodes[0].kill();
+    fs::remove_file(office.nodes[0].dir.join("keys/seal.key")).unwrap();
+    office.nodes[0].serve();
+    let agent = agent.at(&office.nodes[0]);
+    assert_has(&agent.call("a", &json!({})), "lacks the key");
+    assert!(script.lock().heard.is_empty());
+    assert_has(&agent.call("off", &json!({})), "ran");
+}
+
+#[test]
+fn after_a_leak_new_payloads_have_a_new_secret_and_old_ones_stay_readable() {
+    let office = Office::of(1, "");
+    office.server("s", &tools("a"));
+    let agent = office.agent("s", &json!({}));
+    agent.call("a", &json!({"n": 1}));
+    let leaked = Decryptor::offline(&backed_up(&office), &seal_key(&office)).unwrap();
+    let leaked_key = seal_key(&office);
+    office.run("seal rotate --leaked", 0);
+    agent.call("a", &json!({"n": 2}));
+    eventually(|| (office.json("seal status")["keys"] == json!([2])).then_some(()));
+    assert_eq!(payloads(&office), [r#"args {"n":1}"#, r#"args {"n":2}"#]);
+    assert_eq!(
+        read_with(&office, 0, &leaked),
+        [r#"args {"n":1}"#, "no_key"]
+    );
+    assert!(Decryptor::offline(&backed_up(&office), &leaked_key).is_err());
+}
+
+#[test]
+fn no_payload_is_in_any_byte_that_is_written_and_erasure_leaves_no_key() {
+    let mut office = Office::of(3, "");
+    office.run("audit capture all", 0);
+    let script = office.server("s", &tools("a denied"));
+    script.lock().answer = whole(&result(&content(RESULT)));
+    let agent = agent_with(&office, &json!({}));
+    for (node, tool) in office.nodes.iter().zip(["a", "denied", "a"]) {
+        agent.at(node).call(tool, &json!({"text": ARGUMENT}));
+    }
+    let draft = office.file("draft", &json!({"version": "1"}));
+    office.run(&format!("policy replay s {draft}"), 0);
+    let read = payloads(&office);
+    let count = |canary| read.iter().filter(|it| it.contains(canary)).count();
+    assert_eq!((count(ARGUMENT), count(RESULT)), (3, 2));
+    erase_today(&office);
+    assert_eq!(payloads(&office), ["erased"; 5]);
+    office.nodes[0].write_all();
+    office.nodes[0].note(office.metrics().as_bytes());
+    office.nodes.iter_mut().for_each(|node| node.kill());
+    let found = hits(office.home.path(), &[ARGUMENT.into(), RESULT.into()]);
+    assert!(found.is_empty(), "{found:?}");
+}

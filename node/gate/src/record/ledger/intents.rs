@@ -1,0 +1,64 @@
+//! Builds the command that records the intent of one call, or of a batch.
+
+use tollbook_state::command::{Command, Intent, IntentField, IntentFrom};
+use tollbook_state::limits::PAYLOAD_BYTES;
+
+use crate::call::Call;
+use crate::commitments::{Committer, WantedEvidence};
+use crate::decide::grants::Grant;
+use crate::decide::policies::Decided;
+
+/// The intent for a cluster of this version. The three lists have an item for each call.
+pub(super) fn command(
+    version: u16,
+    grant: &Grant,
+    (calls, committers, wanted): (&[&Call], &[Option<Committer>], Vec<WantedEvidence>),
+    decided: Decided,
+) -> Command {
+    let policy = decided.policy();
+    let has_controls = decided.rulings.iter().any(|ruled| ruled.controls.is_some());
+    let (mut fields, mut controls) = (Vec::new(), Vec::new());
+    let mut elements = Vec::with_capacity(calls.len());
+    // All payloads of a batch share one Raft entry, whose size is limited.
+    let mut room = PAYLOAD_BYTES;
+    for ((call, committer), mut ruled) in calls.iter().zip(committers).zip(decided.rulings) {
+        let evidence = committer.as_ref().map(|it| it.arguments(call, &mut room));
+        let evidence = evidence.unwrap_or_default();
+        if let Some(why) = evidence.denial {
+            ruled.deny_uncaptured(why);
+        }
+        if has_controls {
+            controls.push(std::mem::take(ruled.controls()));
+        }
+        if let Some(payload) = evidence.payload {
+            fields.push(IntentField::Payload(call.id(), payload));
+        }
+        let decision = (ruled.definition, ruled.into_decision());
+        elements.push(call.element(decision, evidence.commitments));
+    }
+    if let Some((under, _)) = grant.sign_in() {
+        fields.push(IntentField::SignedIn(under));
+    }
+    if has_controls {
+        fields.push(IntentField::Controls(controls));
+    }
+    let first = calls.first().copied();
+    let intent = Intent {
+        grant: grant.id,
+        server: grant.server,
+        grant_revision: grant.revision,
+        server_revision: grant.server_revision,
+        policy,
+        client: first.map(Call::client).unwrap_or_default().into_owned(),
+        session: first.and_then(Call::session_hash),
+        elements,
+    };
+    let clear = calls.iter().zip(wanted);
+    let asked = IntentFrom {
+        intent,
+        clear: clear.flat_map(|(call, it)| it.clear(call.id())).collect(),
+        from: first.and_then(Call::from).map(|from| from.to_string()),
+        resumes: first.and_then(Call::resumes),
+    };
+    Command::intent(version, asked, fields)
+}
