@@ -3,6 +3,7 @@
 
 pub mod agent;
 mod cluster;
+mod one_call;
 mod script;
 
 use std::fs;
@@ -77,11 +78,13 @@ pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), 
     }
     played += revoked(&trial, show).await?;
     let reached = trial.sample.total();
+    let denied = one_call::first_denied(&trial, &dir);
     trial.stop().await;
     show(&format!(
         "\n{played} calls; {reached} reached the server. The audit log records the decision and \
          the outcome of each forwarded call.\n"
     ));
+    show(&denied?);
     inspect(&dir, &home.path().join("copy"), show)
 }
 

@@ -60,7 +60,10 @@ pub async fn run(
     let last = read_secret(&file).ok();
     let last: Option<LastStart> = last.and_then(|text| serde_json::from_str(&text).ok());
     let last = last.unwrap_or_default();
-    let start = StartOptions::default();
+    let start = StartOptions {
+        is_dev: true,
+        ..StartOptions::default()
+    };
     let trial = Trial::start_with(&home.path(), (port, last.ports), start).await?;
     trial.apply(NAME, POLICY).await?;
     if let Err(reason) = survey(&trial.running.node.gate, trial.server).await {
@@ -146,7 +149,9 @@ fn what_to_try(trial: &Trial, grant: &Granted, home: &Home, console: &str) -> St
          http_headers = {{ Authorization = \"Bearer {token}\" }}\n\n\
          allowed\n  {allowed}\n\
          denied\n  {denied}\n\n\
-         audit log\n  tollbook audit tail --dir {dir}\n\n\
+         list the calls, then show one with its arguments\n  \
+         tollbook audit calls --dir {dir}\n  \
+         tollbook audit show CALL --dir {dir}\n\n\
          Ctrl-C stops it{kept}.\n",
         sample = trial.sample.url(),
         admin = trial.running.admin,

@@ -3,6 +3,7 @@
 
 pub mod backup;
 mod browser;
+mod call_story;
 pub mod client;
 pub mod commands;
 mod connect;

@@ -92,7 +92,7 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
     let mut start = StartOptions {
         clock: Clock::default(),
         accept_clock: serve.accept_clock,
-        on_frames: None,
+        ..StartOptions::default()
     };
     if let Some(path) = serve.frames_to {
         start.on_frames = Some(report_frames(&path)?);

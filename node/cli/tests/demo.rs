@@ -18,6 +18,8 @@ async fn the_demo_shows_each_verdict_and_a_book_that_verifies() {
         "rule   /tools/delete_pod/limits/delete_pod",
         "agent  Unknown tool: delete_namespace",
         "agent  HTTP 401 Unauthorized",
+        "$ tollbook audit show ",
+        "arguments   {",
         "valid",
         "tampered",
     ] {

@@ -41,6 +41,7 @@ mod approvals;
 mod audit;
 mod audit_files;
 mod backup;
+mod calls;
 mod capture;
 mod changes;
 mod cluster;
@@ -92,6 +93,8 @@ struct Plane {
     admins: AdminHashes,
     readers: Arc<Semaphore>,
     console: ConsoleParts,
+    /// Under `tollbook dev`, administrators also read payloads.
+    is_dev: bool,
 }
 
 /// What only the console's routes need.
@@ -121,6 +124,7 @@ impl AdminService {
             &Arc<KeptArguments>,
             &Arc<ConsoleSessions>,
         ),
+        is_dev: bool,
     ) -> Result<Self, DirError> {
         Ok(Self(Arc::new(Plane {
             replica: book.cluster.replica().clone(),
@@ -135,6 +139,7 @@ impl AdminService {
             connecting: oauth::Connecting::default(),
             admins: book.identity.dir.admin_hashes()?,
             readers: Arc::new(Semaphore::new(READERS)),
+            is_dev,
             console: ConsoleParts {
                 sessions: Arc::clone(sessions),
                 counts: Arc::clone(counts),
@@ -249,6 +254,7 @@ fn api() -> Router<Arc<Plane>> {
         .merge(role_assignments::routes())
         .merge(tools::routes())
         .merge(audit_files::routes())
+        .merge(calls::routes())
         .merge(changes::routes())
         .merge(console::routes())
         .merge(counts::routes())

@@ -188,6 +188,11 @@ impl Dir {
         self.path("log")
     }
 
+    /// Summaries that speed up searches for calls. They can be deleted at any time.
+    pub(crate) fn call_summaries(&self) -> PathBuf {
+        self.root.join("cache/calls")
+    }
+
     /// The auditor's policy file.
     pub fn trust_policy(&self) -> PathBuf {
         self.path(TRUST)

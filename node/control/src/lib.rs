@@ -18,6 +18,7 @@ pub mod node;
 pub mod oauth;
 pub mod offline;
 pub mod payload;
+pub mod payload_reader;
 pub mod process_log;
 pub mod reload;
 mod replay;

@@ -88,6 +88,8 @@ pub struct StartOptions {
     pub on_frames: Option<FrameHook>,
     /// Goes on though the machine's clock is far from the log's.
     pub accept_clock: bool,
+    /// For `tollbook dev`: administrators may read payloads, like auditors.
+    pub is_dev: bool,
 }
 
 /// A node that serves. Stop it with [`Running::stop`].
@@ -171,7 +173,7 @@ impl Running {
         let reloader = Reloader::new(identity, gate, certificates, data_at);
         let node = Node::new((cluster, vault), reloader, asks, signed, arguments);
         let (node, background) = (Arc::new(node), TaskTracker::new());
-        let (listeners, service) = node.listeners(data, of_people, &broker)?;
+        let (listeners, service) = node.listeners(data, of_people, &broker, &start)?;
         background.spawn(service.run(admin));
         node.begin(&start, started, &background).await?;
         let lane = take_calls(&node.gate, listeners, (&node.cluster, &start), &background)?;
@@ -306,6 +308,7 @@ impl Node {
         data: TcpListener,
         of_people: Option<TcpListener>,
         broker: &Arc<TokenBroker>,
+        start: &StartOptions,
     ) -> Result<(Listeners, AdminService), DirError> {
         let service = AdminService::new(
             &self.book,
@@ -313,6 +316,7 @@ impl Node {
             broker,
             &self.reloader,
             (&self.counts, &self.arguments, &self.sessions),
+            start.is_dev,
         )?;
         let mut listeners = vec![(data, None)];
         if let Some(listener) = of_people {

@@ -47,8 +47,8 @@ pub use quota::{Account, Counter, CounterKey};
 pub use servers::{ServerOption, ServerPut, Transport, Upstream};
 pub use tools::{
     APPROVAL_TERMS, Controls, Definition, EARLY_COUNTS, ExactCall, Inspected, Inventory, Label,
-    Labels, ListCaller, Listing, OnChange, OpenRule, Removal, Staff, StaffRole, TaskOrigin, Tool,
-    ToolCommand, ToolVariants,
+    Labels, ListCaller, Listing, OnChange, OpenRule, Permission, Removal, Staff, StaffRole,
+    TaskOrigin, Tool, ToolCommand, ToolVariants,
 };
 pub use vault::{
     CredentialId, CredentialPut, Resealed, VaultCommand, VaultId, VaultKeyPut, WrappedDataKey,

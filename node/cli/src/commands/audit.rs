@@ -15,6 +15,7 @@ use tollbook_audit::verify::{ClientReceipt, Depth};
 use super::{Exit, Failure, NodeArgs, Output, out};
 use crate::client::AdminClient;
 
+mod calls;
 mod capture;
 mod disclosure;
 mod empty_search;
@@ -26,6 +27,23 @@ mod witness;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {
+    /// List calls, one row each, with decision and outcome
+    ///
+    /// Lists the calls that match all filters, oldest first. Asks a node, or reads a backup or a
+    /// copy of the audit log. A node records each search.
+    #[command(after_help = "Examples:\n  \
+        tollbook audit calls --user anna@example.com --since 1d\n  \
+        tollbook audit calls --tool create_refund --arg amount=12000 --token-file auditor.token\n  \
+        tollbook audit calls /backups/2027-01-31 --decision deny --format csv > denied.csv")]
+    Calls(Box<calls::CallsArgs>),
+    /// Show one call: user, arguments, decision, approvals, outcome and result
+    ///
+    /// Arguments and results need the role `auditor`, or a backup and its key. A node records each
+    /// reading before it responds.
+    #[command(after_help = "Examples:\n  \
+        tollbook audit show \"$ID\" --token-file auditor.token\n  \
+        tollbook audit show \"$ID\" /backups/2027-01-31 --seal-key seal.key")]
+    Show(calls::show::CallShowArgs),
     /// Print the newest audit records
     #[command(after_help = "Example:\n  tollbook audit tail -n 50 --follow")]
     Tail(TailArgs),
@@ -222,6 +240,8 @@ pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> 
     match audit {
         AuditCommand::Attach(attach) => evidence::attach(&attach),
         AuditCommand::Capture(args) => capture::run(args, output),
+        AuditCommand::Calls(args) => calls::run(*args, output),
+        AuditCommand::Show(args) => calls::show::run(args, output),
         AuditCommand::CheckDisclosure(check) => disclosure::check(&check),
         AuditCommand::CheckProof(check) => proof::check(&check),
         AuditCommand::Consistency(consistency) => proof::consistency(&consistency),

@@ -333,7 +333,10 @@ fn advise(made: &RestoredNode, grants: Grants, taken: &str) {
 }
 
 /// What opens the credentials, by the file that was named.
-fn opens(seal: Option<&Path>, recovery: Option<&Path>) -> Result<Option<RestoreKey>, Failure> {
+pub(super) fn opens(
+    seal: Option<&Path>,
+    recovery: Option<&Path>,
+) -> Result<Option<RestoreKey>, Failure> {
     if let Some(file) = recovery {
         let key = Token::parse_as(TokenClass::Recovery, &read_value(file)?);
         let key = key.map_err(|_| DirError::Damaged {
@@ -355,7 +358,7 @@ fn opens(seal: Option<&Path>, recovery: Option<&Path>) -> Result<Option<RestoreK
     Ok(Some(RestoreKey::Seal(keys)))
 }
 
-fn of_backup(error: BackupError) -> Failure {
+pub(super) fn of_backup(error: BackupError) -> Failure {
     let (code, exit) = match error {
         BackupError::Dir(error) => return Failure::Dir(error),
         BackupError::StateDiffers { .. } => ("TB-BACKUP-TAMPERED", Exit::Negative),

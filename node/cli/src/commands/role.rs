@@ -17,7 +17,8 @@ pub(super) enum Admins {
         #[arg(value_name = "USER")]
         person: String,
         /// `monitor` reads metrics and status; `reader` also reads the audit log and settings;
-        /// `approver` also approves requests; `administrator` can do everything
+        /// `auditor` is a reader who also reads arguments and results; `approver` is a reader who
+        /// also approves requests; `administrator` can do everything but read arguments and results
         #[arg(long, value_parser = one_of(StaffRole::ALL, StaffRole::name))]
         role: StaffRole,
         /// Lifetime, such as `30d`, or expiry date, such as `2027-01-31` [default: 90d]

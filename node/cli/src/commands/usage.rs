@@ -10,7 +10,6 @@ use super::{Exit, note, out};
 const LOGIN_TIP: &str = "the CLI has no login and does not use SSO; pass `--addr URL \
                          --token-file FILE` with a token from `tollbook role add`, or `--dir DIR` \
                          on the node's machine";
-const AUDITOR_TIP: &str = "to let an auditor read the audit log, use `--role reader`";
 
 /// Prints help and the version on stdout. Everything else from clap is a usage error.
 pub(super) fn report(mut error: clap::Error) -> ExitCode {
@@ -32,20 +31,13 @@ fn correct_tip(error: &mut clap::Error) {
         let value = error.get(kind).map(ToString::to_string);
         value.unwrap_or_default().to_lowercase()
     };
-    let tip = if matches!(&*given(ContextKind::InvalidSubcommand), "login" | "logout") {
-        LOGIN_TIP
-    } else if given(ContextKind::InvalidArg).starts_with("--role")
-        && given(ContextKind::InvalidValue).starts_with("audit")
-    {
-        AUDITOR_TIP
-    } else {
+    if !matches!(&*given(ContextKind::InvalidSubcommand), "login" | "logout") {
         return;
-    };
+    }
     error.remove(ContextKind::SuggestedSubcommand);
-    error.remove(ContextKind::SuggestedValue);
     error.insert(
         ContextKind::Suggested,
-        ContextValue::StyledStrs(vec![tip.into()]),
+        ContextValue::StyledStrs(vec![LOGIN_TIP.into()]),
     );
 }
 
@@ -61,7 +53,6 @@ mod tests {
         for (line, tip) in [
             ("tollbook login", LOGIN_TIP),
             ("tollbook sso login", LOGIN_TIP),
-            ("tollbook role add ann --role auditor", AUDITOR_TIP),
         ] {
             let mut error = Cli::try_parse_from(line.split(' ')).unwrap_err();
             correct_tip(&mut error);

@@ -105,7 +105,7 @@ fn a_wrong_guess_gets_no_misleading_tip() {
     for (line, wanted, misleading) in [
         ("confi", "config", "confine"),
         ("login", "--token-file", "similar"),
-        ("role add ann --role auditor", "--role reader", "similar"),
+        ("role add ann --role audit", "auditor", "--role reader"),
     ] {
         let output = run(line);
         let said = stderr(&output);

@@ -1,6 +1,7 @@
 //! Tool control, at real nodes before servers that say what a test wants.
 
 mod approvals;
+mod calls;
 mod capture;
 mod chaos;
 mod echoes;

@@ -12,7 +12,9 @@ use http::{HeaderMap, Method, StatusCode};
 use sha2::{Digest as _, Sha256};
 
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_state::command::{ConsoleCommand, Staff, StaffRole, Ticket, TicketHolder, TokenHash};
+use tollbook_state::command::{
+    ConsoleCommand, Permission, Staff, StaffRole, Ticket, TicketHolder, TokenHash,
+};
 
 use super::api::{ConsoleLink, Me, SessionNew, SignInWays};
 use super::guard::{self, Actor};
@@ -100,7 +102,7 @@ async fn begin(
     };
     let bearer =
         bearer.inspect_err(|error| tracing::warn!(%error, "a console sign-in was rejected"))?;
-    let (admin, staff) = guard::authorize(&plane, &bearer, StaffRole::Reader).await?;
+    let (admin, staff) = guard::authorize(&plane, &bearer, Permission::Read).await?;
     tracing::info!(admin = admin.0, "a user signed in to the console");
     let response = me(Extension(admin), Extension(staff)).await?;
     Ok(sessions::with_cookie(

@@ -15,12 +15,11 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL, HOST, HeaderName, HeaderValue, 
 use http::{HeaderMap, Method};
 
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_state::command::{Staff, StaffRole, TokenHash};
+use tollbook_state::command::{Permission, Staff, StaffRole, TokenHash};
 
 use super::problem::AdminRefusal;
-use super::roles::least_role;
 use super::sessions::{self, Bearer};
-use super::{Plane, respond};
+use super::{Plane, respond, roles};
 
 /// A page sends this header with what it asks by itself, which does not keep a session open.
 const IN_BACKGROUND: &str = "tollbook-background";
@@ -40,7 +39,7 @@ pub(super) async fn admins_only(
     next: Next,
 ) -> Response {
     let identified = identify(&plane, request.method(), request.headers());
-    let needed = least_role(request.method(), request.uri().path());
+    let needed = roles::needed(request.method(), request.uri().path());
     let admitted = async {
         let (bearer, session) = identified?;
         Ok::<_, AdminRefusal>((authorize(&plane, &bearer, needed).await?, bearer, session))
@@ -179,27 +178,42 @@ fn presented(headers: &HeaderMap) -> Result<Token, AdminRefusal> {
 pub(super) async fn authorize(
     plane: &Plane,
     bearer: &Bearer,
-    needed: StaffRole,
+    needed: Permission,
 ) -> Result<(Actor, Option<Staff>), AdminRefusal> {
     let token = match bearer {
-        Bearer::Directory(id) => return Ok((Actor(id.clone()), None)),
+        Bearer::Directory(id) => {
+            return require(plane, None, needed).map(|()| (Actor(id.clone()), None));
+        }
         Bearer::Person(token) => *token,
     };
     // The role may have ended at another node a moment ago. Metrics are needed most without a
     // quorum, so they do not depend on one.
-    if needed == StaffRole::Monitor {
+    if needed == Permission::Monitor {
         drop(tokio::time::timeout(MONITOR_WAIT, respond::catch_up(plane)).await);
     } else {
         respond::catch_up(plane).await?;
     }
     let staff = holder(plane, token)?;
-    if staff.role < needed {
-        return Err(AdminRefusal::Role {
-            needed: needed.name(),
-            has: staff.role.name(),
-        });
-    }
+    require(plane, Some(&staff), needed)?;
     Ok((Actor(staff.person.clone()), Some(staff)))
+}
+
+/// The admin API's one permission check. Without `staff`, the request has a directory's token.
+pub(super) fn require(
+    plane: &Plane,
+    staff: Option<&Staff>,
+    needed: Permission,
+) -> Result<(), AdminRefusal> {
+    let role = staff.map_or(StaffRole::Administrator, |staff| staff.role);
+    let has = role.name();
+    if role.may(needed) || (plane.is_dev && role == StaffRole::Administrator) {
+        Ok(())
+    } else if needed == Permission::ReadPayloads {
+        Err(AdminRefusal::NoAuditor { has })
+    } else {
+        let needed = needed.least_role().name();
+        Err(AdminRefusal::Role { needed, has })
+    }
 }
 
 /// The time that comparing hashes takes says nothing of a token.

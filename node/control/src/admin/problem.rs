@@ -255,6 +255,11 @@ pub(super) enum AdminRefusal {
          `tollbook approval list`"
     )]
     RequestUnknown,
+    #[error(
+        "reading arguments and results needs the role `auditor`, and yours is `{has}`; an \
+         administrator assigns it with `tollbook role add USER --role auditor`"
+    )]
+    NoAuditor { has: &'static str },
     #[error("this needs the role `{needed}`, and yours is `{has}`; ask an administrator")]
     Role {
         needed: &'static str,
@@ -424,7 +429,7 @@ impl AdminRefusal {
             Self::Person => ("TB-ADMIN-PERSON", S::BAD_REQUEST),
             Self::Reason => ("TB-ADMIN-REASON", S::BAD_REQUEST),
             Self::RequestUnknown => ("TB-ADMIN-REQUEST-UNKNOWN", S::NOT_FOUND),
-            Self::Role { .. } => ("TB-ADMIN-ROLE", S::FORBIDDEN),
+            Self::NoAuditor { .. } | Self::Role { .. } => ("TB-ADMIN-ROLE", S::FORBIDDEN),
             Self::RoleTaken { .. } => ("TB-ADMIN-ROLE-TAKEN", S::CONFLICT),
             Self::RoleUnknown { .. } => ("TB-ADMIN-ROLE-UNKNOWN", S::NOT_FOUND),
             Self::LinkUsed | Self::LinkLate | Self::LinkUnknown => {

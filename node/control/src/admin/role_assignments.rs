@@ -9,7 +9,7 @@ use axum::routing::{delete, get, post};
 use http::StatusCode;
 
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_state::command::{Staff, TOOL_CONTROL, TokenHash, ToolCommand};
+use tollbook_state::command::{Staff, TokenHash, ToolCommand};
 use tollbook_state::{CommandResult, GATE_ACTOR, SHARED};
 
 use super::api::{RoleHolder, RoleNew, RoleRotation};
@@ -52,7 +52,7 @@ async fn add(
     if is_reserved || respond::check_user(&plane, Some(&person)).is_err() {
         return Err(AdminRefusal::Person);
     }
-    check_version(&plane, TOOL_CONTROL)?;
+    check_version(&plane, role.version())?;
     let expires = grants::expires(expires.as_deref(), respond::now(&plane))?;
     let made = issue(&plane, admin, None, |token| Staff {
         person,

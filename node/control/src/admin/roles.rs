@@ -1,17 +1,18 @@
-//! The minimum role for each admin route. A route that is not listed requires an administrator.
+//! The permission that each admin route needs. An unlisted route needs an administrator.
 
 use http::Method;
 
-use tollbook_state::command::StaffRole;
+use tollbook_state::command::Permission;
 
 /// `path` is as the router reads it: not decoded.
-pub(super) fn least_role(method: &Method, path: &str) -> StaffRole {
+pub(super) fn needed(method: &Method, path: &str) -> Permission {
     let reads = matches!(*method, Method::GET | Method::HEAD);
     let route = path.strip_prefix("/api/v1/").unwrap_or_default();
     match *route.split('/').collect::<Vec<_>>() {
-        _ if reads && path == "/metrics" => StaffRole::Monitor,
-        ["session", "links"] if method == Method::POST => StaffRole::Reader,
-        ["status" | "health" | "me" | "openapi.json"] if reads => StaffRole::Monitor,
+        _ if reads && path == "/metrics" => Permission::Monitor,
+        ["session", "links"] | ["audit", "calls"] if method == Method::POST => Permission::Read,
+        ["audit", "payloads"] => Permission::ReadPayloads,
+        ["status" | "health" | "me" | "openapi.json"] if reads => Permission::Monitor,
         ["admins" | "approvals" | "backup" | "cluster" | "seal"]
         | ["sign-in" | "sign-ins"]
         | ["credentials" | "grants" | "policies" | "servers"]
@@ -26,17 +27,17 @@ pub(super) fn least_role(method: &Method, path: &str) -> StaffRole {
         | ["backup", "segments", _]
             if reads =>
         {
-            StaffRole::Reader
+            Permission::Read
         }
-        ["approvals", _] if reads => StaffRole::Approver,
+        ["approvals", _] if reads => Permission::Approve,
         ["approvals", _, "give" | "refuse"]
         | ["owners", _, "review"]
         | ["audit", "openings"]
         | ["policies", _, "check" | "proposals" | "rehearsal"]
             if method == Method::POST =>
         {
-            StaffRole::Approver
+            Permission::Approve
         }
-        _ => StaffRole::Administrator,
+        _ => Permission::Administer,
     }
 }

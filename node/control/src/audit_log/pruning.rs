@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tollbook_audit::Head;
 use tollbook_audit::dir::{self, DeletedFiles, PruneError};
+use tollbook_evidence::calls::remove_pruned_summaries;
 use tollbook_state::State;
 
 use crate::audit_log::Book;
@@ -73,7 +74,9 @@ async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
         book.cluster.old_segments(),
         book.gate.health.stopping.clone(),
     );
+    let summaries = book.identity.dir.call_summaries();
     let pruned = tokio::task::spawn_blocking(move || {
+        remove_pruned_summaries(&summaries, before);
         if dir::segments(&log).map_err(PruneError::Io)?.first() >= Some(&before) {
             return Ok(DeletedFiles::default());
         }

@@ -229,8 +229,37 @@ pub struct Listing {
     pub is_personal: bool,
 }
 
-/// What a person may do. Each role includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// What a role can allow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permission {
+    /// Read metrics and status.
+    Monitor,
+    /// Read the audit log and the settings, but no secrets and no payloads.
+    Read,
+    /// Approve and reject requests, propose policies, and reset label counters.
+    Approve,
+    /// Change anything.
+    Administer,
+    /// Read the captured arguments and results of calls.
+    ReadPayloads,
+}
+
+impl Permission {
+    /// The smallest role that has it.
+    #[must_use]
+    pub const fn least_role(self) -> StaffRole {
+        match self {
+            Self::Monitor => StaffRole::Monitor,
+            Self::Read => StaffRole::Reader,
+            Self::Approve => StaffRole::Approver,
+            Self::Administer => StaffRole::Administrator,
+            Self::ReadPayloads => StaffRole::Auditor,
+        }
+    }
+}
+
+/// A set of permissions. Roles have no order: ask [`StaffRole::may`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StaffRole {
     /// Reads metrics and status.
@@ -239,15 +268,18 @@ pub enum StaffRole {
     Reader,
     /// Decides on calls, and reviews owners.
     Approver,
-    /// Does everything.
+    /// Does everything, except reading payloads.
     Administrator,
+    /// Reads what a reader does, and payloads. Changes nothing.
+    Auditor,
 }
 
 impl StaffRole {
     /// All of them.
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::Monitor,
         Self::Reader,
+        Self::Auditor,
         Self::Approver,
         Self::Administrator,
     ];
@@ -260,6 +292,30 @@ impl StaffRole {
             Self::Reader => "reader",
             Self::Approver => "approver",
             Self::Administrator => "administrator",
+            Self::Auditor => "auditor",
+        }
+    }
+
+    /// Whether the role has a permission.
+    #[must_use]
+    pub const fn may(self, permission: Permission) -> bool {
+        match permission {
+            Permission::Monitor => true,
+            Permission::Read => !matches!(self, Self::Monitor),
+            Permission::Approve => matches!(self, Self::Approver | Self::Administrator),
+            Permission::Administer => matches!(self, Self::Administrator),
+            Permission::ReadPayloads => matches!(self, Self::Auditor),
+        }
+    }
+
+    /// The cluster version from which on the role can be assigned.
+    #[must_use]
+    pub const fn version(self) -> u16 {
+        match self {
+            Self::Monitor | Self::Reader | Self::Approver | Self::Administrator => {
+                super::TOOL_CONTROL
+            }
+            Self::Auditor => super::PAYLOADS,
         }
     }
 }
@@ -371,6 +427,8 @@ impl ToolCommand {
     pub(super) fn version(&self) -> u16 {
         if let Self::ServerPut(put, _) = self {
             put.upstream.version().max(super::TOOL_CONTROL)
+        } else if let Self::RolePut { staff, .. } = self {
+            staff.role.version()
         } else if matches!(
             self,
             Self::ListedTo(..) | Self::AcceptDefinitions { .. } | Self::VariantsRestore(_)

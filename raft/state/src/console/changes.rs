@@ -8,7 +8,7 @@ use super::ConsoleTables;
 use crate::applying::{Applying, applied, within};
 use crate::audit_log::Entry;
 use crate::command::{
-    ChangeKind, Micros, PolicyPut, ProposedChange, SecondPerson, Staff, StaffRole,
+    ChangeKind, Micros, Permission, PolicyPut, ProposedChange, SecondPerson, Staff,
 };
 use crate::effects::{Bound, CommandResult, NotDecided};
 use crate::grants::AdminChange;
@@ -50,7 +50,7 @@ impl State {
     /// The people who may approve.
     pub fn approvers(&self) -> impl Iterator<Item = &Staff> {
         self.staff()
-            .filter(|staff| staff.role >= StaffRole::Approver && self.now() < staff.expires)
+            .filter(|staff| staff.role.may(Permission::Approve) && self.now() < staff.expires)
     }
 
     /// Whether such a change of this policy would wait.

@@ -10,7 +10,8 @@ use crate::State;
 use crate::audit_log::Entry;
 use crate::codec::encode;
 use crate::command::{
-    APPROVAL_TERMS, Command, OAuthCommand, ServerId, StaffRole, ToolCommand, Upstream, VaultCommand,
+    APPROVAL_TERMS, Command, OAuthCommand, Permission, ServerId, ToolCommand, Upstream,
+    VaultCommand,
 };
 use crate::rows::Grant;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};
@@ -52,7 +53,7 @@ impl State {
     pub(super) fn terms_hold(&self, request: &ApprovalRequest, grant: &Grant) -> bool {
         let may_approve = |name: &String| {
             self.staff_member(name).is_some_and(|staff| {
-                staff.role >= StaffRole::Approver && self.now() < staff.expires
+                staff.role.may(Permission::Approve) && self.now() < staff.expires
             })
         };
         request.terms.as_ref().is_none_or(|terms| {

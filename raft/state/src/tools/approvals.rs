@@ -11,7 +11,7 @@ use tollbook_audit::{Record, hex};
 use super::ToolTables;
 use crate::applying::{Applying, within};
 use crate::audit_log::Entry;
-use crate::command::{CallId, CredentialId, GrantId, Micros, Resealed, StaffRole};
+use crate::command::{CallId, CredentialId, GrantId, Micros, Permission, Resealed};
 use crate::effects::{CommandResult, NotDecided};
 use crate::evidence::day_of;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ToolRow};
@@ -235,7 +235,7 @@ impl State {
             .and_then(|grant| grant.owner.as_ref());
         let is_person = |name: &String| may_be_same_user(name, person);
         Err(
-            if staff.is_none_or(|staff| staff.role < StaffRole::Approver) {
+            if staff.is_none_or(|staff| !staff.role.may(Permission::Approve)) {
                 NotDecided::NoRole
             } else if request.status == ApprovalStatus::Void || !self.is_current(request) {
                 NotDecided::Void

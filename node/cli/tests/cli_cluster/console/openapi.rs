@@ -29,6 +29,7 @@ GET credentials/c; DELETE credentials/c; GET owners/ann; GET sign-ins; GET seal;
 POST owners/ann/review {"label":"l","reason":"r"}; POST seal/recovery-key; DELETE seal/recovery-key
 POST admins {"person":"eve","role":"reader"}; POST admins/eve/rotate {}; GET admins
 DELETE admins/eve; GET counts?by=tool&step=1m; GET audit/records; GET audit/pages; GET audit/live
+POST audit/calls {"filter":{"user":"ann"}}
 GET audit/log; GET audit/log/checkpoint; GET audit/proofs/0; GET audit/report; GET backup
 GET backup/segments/0; POST audit/openings {"grant":"s","call":"CALL","path":"args"}
 POST audit/erasures {"grant":"s","day":"DAY"}; DELETE owners/ann; POST owners/ann/allow
@@ -56,7 +57,7 @@ pub(crate) fn operations() -> Vec<(String, String, Value)> {
 
 /// A member that the description does not name counts as a fault here.
 #[track_caller]
-pub(super) fn assert_fits(schema: &Value, text: &str) {
+pub(crate) fn assert_fits(schema: &Value, text: &str) {
     let mut all: Value = serde_json::from_str(DESCRIPTION).unwrap();
     let named = all["components"]["schemas"].as_object_mut().unwrap();
     named
@@ -149,8 +150,8 @@ fn real_answers_are_as_described() {
         }
         tried.insert(at);
     }
-    // These need an issuer, or answer with no text.
-    let untried = Regex::new("/oauth$|/sign-in|/state$").unwrap();
+    // These need an issuer or an auditor, or answer with no text.
+    let untried = Regex::new("/oauth$|/sign-in|/state$|/payloads$").unwrap();
     for (at, (method, path, _)) in all.iter().enumerate() {
         assert!(
             tried.contains(&at) || untried.is_match(path),

@@ -10,7 +10,17 @@ use super::office::{Office, assert_has, eventually};
 use crate::console::openapi::operations;
 use crate::web;
 
-const ROLES: [&str; 4] = ["monitor", "reader", "approver", "administrator"];
+/// Each role, and the `x-role` of the routes that it may use.
+const ROLES: [(&str, &[&str]); 5] = [
+    ("monitor", &["monitor"]),
+    ("reader", &["monitor", "reader"]),
+    ("auditor", &["monitor", "reader", "auditor"]),
+    ("approver", &["monitor", "reader", "approver"]),
+    (
+        "administrator",
+        &["monitor", "reader", "approver", "administrator"],
+    ),
+];
 
 /// The table of routes and roles is `openapi.json`.
 #[test]
@@ -43,15 +53,16 @@ fn the_table_has_every_route() {
 }
 
 #[test]
-fn each_route_takes_its_role_and_those_above() {
+fn each_route_takes_only_the_roles_that_have_its_permission() {
     let office = Office::of(1, "");
     let name = regex::Regex::new(r"\{\w+\}").unwrap();
-    for (has, role) in ROLES.iter().enumerate() {
+    for (role, routes) in ROLES {
         let (token, _) = office.person(role, role);
         for (method, path, operation) in operations() {
-            let Some(needs) = ROLES.iter().position(|role| operation["x-role"] == *role) else {
+            let Some(needs) = operation["x-role"].as_str() else {
                 continue;
             };
+            let is_denied = !routes.contains(&needs);
             // The state is no text, and its head says enough.
             let method = if path.ends_with("/state") {
                 "HEAD"
@@ -62,12 +73,12 @@ fn each_route_takes_its_role_and_those_above() {
             let answer = office.api(0, &token, &route, "");
             assert_eq!(
                 answer.status() == 403,
-                has < needs,
+                is_denied,
                 "{role}: {route}: {answer:?}"
             );
             assert!(![401, 405].contains(&answer.status()), "{role}: {route}");
-            if has < needs && method != "HEAD" {
-                assert_has(&answer.body, &format!("needs the role `{}`", ROLES[needs]));
+            if is_denied && method != "HEAD" {
+                assert_has(&answer.body, &format!("needs the role `{needs}`"));
             }
         }
     }

@@ -1,0 +1,171 @@
+//! `tollbook audit calls`: lists calls, one row each.
+
+use std::path::PathBuf;
+
+use clap::builder::PossibleValuesParser;
+use clap::{Args, ValueEnum};
+
+use tollbook_audit::evidence::EvidenceQuery;
+use tollbook_evidence::calls::{
+    ArgumentFilter, CallFilter, CallQuery, DECISIONS, OUTCOMES, SearchEnd,
+};
+
+use self::listing::CallListing;
+use self::source::{CallSource, CallSourceArgs};
+use super::proof;
+use crate::commands::{Exit, Failure, Output, note, warn};
+
+mod listing;
+pub(super) mod show;
+mod source;
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct CallsArgs {
+    /// Backup, or copy of an audit log, to read instead of asking a node
+    #[arg(value_name = "COPY", conflicts_with_all = ["dir", "addr"])]
+    copy: Option<PathBuf>,
+    /// Owner of the grant, in any letter case
+    #[arg(long, alias = "owner", value_name = "USER")]
+    user: Option<String>,
+    /// Grant name or ID; repeat it for the calls of several grants
+    #[arg(long, value_name = "GRANT")]
+    grant: Vec<String>,
+    /// Server name or ID
+    #[arg(long, value_name = "SERVER")]
+    server: Option<String>,
+    /// Tool name, or a method such as `resources/read`
+    #[arg(long, value_name = "TOOL")]
+    tool: Option<String>,
+    /// Policy decision
+    #[arg(long, value_parser = PossibleValuesParser::new(DECISIONS))]
+    decision: Option<String>,
+    /// How an allowed call ended; `open` if it has no outcome yet
+    #[arg(long, value_parser = PossibleValuesParser::new(OUTCOMES))]
+    outcome: Option<String>,
+    /// Rule that denied the call, as the denial names it
+    #[arg(long, value_name = "RULE")]
+    rule: Option<String>,
+    /// Start time, such as `1h`, `2026-04-01` or `2026-04-01T12:00:00+02:00`
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// End time; a date includes the whole day
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    /// Value that an argument must have, such as `amount=12000` or `items[*].sku=A1`; repeatable.
+    /// Needs the role `auditor`
+    #[arg(long, value_name = "PATH=VALUE")]
+    arg: Vec<String>,
+    /// Include each call's arguments. Needs the role `auditor`
+    #[arg(long)]
+    arguments: bool,
+    /// Include each call's result. Needs the role `auditor`
+    #[arg(long)]
+    results: bool,
+    /// Stop after this many calls
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    /// Like --output, but also offers CSV
+    #[arg(long, value_enum, value_name = "FORMAT")]
+    format: Option<CallsFormat>,
+    #[command(flatten)]
+    source: CallSourceArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum CallsFormat {
+    Table,
+    Csv,
+    Json,
+    Jsonl,
+}
+
+pub(super) fn run(args: CallsArgs, output: Output) -> Result<Exit, Failure> {
+    let times = EvidenceQuery::new(None, args.since.as_deref(), args.until.as_deref());
+    let times = times.map_err(|error| proof::failure(Exit::Usage, error))?;
+    let query = CallQuery {
+        filter: CallFilter {
+            grants: args.grant,
+            user: args.user,
+            server: args.server,
+            tool: args.tool,
+            decision: args.decision,
+            outcome: args.outcome,
+            rule: args.rule,
+            since: times.from.map(|time| time.0),
+            until: times.until.map(|time| time.0),
+            ..CallFilter::default()
+        },
+        args: (args.arg.iter().map(|text| argument(text))).collect::<Result<_, _>>()?,
+        arguments: args.arguments,
+        results: args.results,
+        approvals: false,
+        limit: args.limit,
+    };
+    query.check().map_err(source::failure)?;
+    let format = args.format.unwrap_or(match output {
+        Output::Table => CallsFormat::Table,
+        Output::Json => CallsFormat::Json,
+        Output::Jsonl => CallsFormat::Jsonl,
+    });
+    let mut source = CallSource::open(args.copy, args.source)?;
+    let mut listing = CallListing::new(format, &query);
+    let searched = source.search(&query, |row| listing.push(&row));
+    let printed = listing.finish(searched.is_ok());
+    let end = searched?;
+    printed?;
+    explain(&query, &end);
+    Ok(Exit::Done)
+}
+
+/// Splits at the first `=`. The error leaves the text out, since it may be the value alone.
+fn argument(text: &str) -> Result<ArgumentFilter, Failure> {
+    let (path, value) = text.split_once('=').ok_or_else(|| Failure::Argument {
+        name: "--arg",
+        found: "…".to_owned(),
+        wanted: "a path, `=` and a value, such as `amount=12000`",
+    })?;
+    Ok(ArgumentFilter {
+        path: path.to_owned(),
+        value: value.to_owned(),
+    })
+}
+
+/// Says what the result leaves out, and why it is empty.
+fn explain(query: &CallQuery, end: &SearchEnd) {
+    if end.not_compared > 0 {
+        let calls = match end.not_compared {
+            1 => "1 call".to_owned(),
+            count => format!("{count} calls"),
+        };
+        warn(&format!(
+            "--arg could not be compared with {calls} whose arguments are not available; use \
+             --arguments in place of --arg to see why"
+        ));
+    }
+    if end.calls > 0 {
+        return;
+    }
+    let has_period = query.filter.since.or(query.filter.until).is_some();
+    let scope = if has_period { " in this period" } else { "" };
+    for unknown in &end.unknown {
+        let help = match &unknown.similar {
+            Some(similar) => format!("did you mean `{similar}`?"),
+            None => "filters compare whole values".to_owned(),
+        };
+        let (filter, value) = (&unknown.filter, &unknown.value);
+        warn(&format!(
+            "no call{scope} has the {filter} `{value}`; {help}"
+        ));
+    }
+    note(&format!("no call matches{}", not_searched(end)));
+}
+
+fn not_searched(end: &SearchEnd) -> String {
+    match end.first_record {
+        0 => String::new(),
+        first => format!(
+            "; the records before index {first} were not searched, because they are pruned or not \
+             here"
+        ),
+    }
+}

@@ -1,0 +1,255 @@
+//! Prints calls as they arrive: as a table, CSV or JSON.
+
+use std::borrow::Cow;
+
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use tollbook_audit::Micros;
+use tollbook_control::names::escape_line;
+use tollbook_control::times::time;
+use tollbook_evidence::calls::{CallQuery, CallRow};
+
+use super::CallsFormat;
+use crate::commands::{Failure, out};
+
+/// Output is written in pieces of this size. The first piece of a table sets its columns' widths.
+const PIECE_BYTES: usize = 64 << 10;
+/// One long value widens its column by no more than this.
+const WIDTH_MAX: usize = 60;
+/// A spreadsheet runs a cell that begins with one of these.
+const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+
+const TABLE_HEADS: [&str; 9] = [
+    "TIME", "CALL", "USER", "GRANT", "SERVER", "TOOL", "DECISION", "OUTCOME", "RULE",
+];
+const CSV_HEADS: &str = "time,call,index,user,grant,client,server,method,tool,decision,policy,\
+                         rule,reason,message,request,outcome,cause,duration_us,bytes";
+
+/// A call in JSON: its row, with the time also as text.
+#[derive(Serialize)]
+pub(super) struct TimedCall<'r> {
+    time: String,
+    #[serde(flatten)]
+    row: &'r CallRow,
+}
+
+impl<'r> TimedCall<'r> {
+    pub(super) fn new(row: &'r CallRow) -> Self {
+        let time = time(Micros(row.t));
+        Self { time, row }
+    }
+}
+
+pub(super) struct CallListing {
+    format: CallsFormat,
+    /// Whether arguments, and results, have columns.
+    payloads: [bool; 2],
+    has_rows: bool,
+    /// Text that is not written yet.
+    text: String,
+    /// The rows of a table that are not laid out yet, and their size.
+    cells: Vec<Vec<String>>,
+    cell_bytes: usize,
+    widths: Vec<usize>,
+}
+
+impl CallListing {
+    pub(super) const fn new(format: CallsFormat, query: &CallQuery) -> Self {
+        Self {
+            format,
+            payloads: [query.arguments, query.results],
+            has_rows: false,
+            text: String::new(),
+            cells: Vec::new(),
+            cell_bytes: 0,
+            widths: Vec::new(),
+        }
+    }
+
+    pub(super) fn push(&mut self, row: &CallRow) -> Result<(), Failure> {
+        if !self.has_rows {
+            self.begin();
+        } else if self.format == CallsFormat::Json {
+            self.text.push(',');
+        }
+        self.has_rows = true;
+        match self.format {
+            CallsFormat::Table => {
+                let cells = self.table_cells(row);
+                self.cell_bytes += cells.iter().map(String::len).sum::<usize>();
+                self.cells.push(cells);
+            }
+            CallsFormat::Csv => self.csv_line(row),
+            CallsFormat::Json | CallsFormat::Jsonl => {
+                self.text += &out::json_line(&TimedCall::new(row))?;
+            }
+        }
+        if self.text.len() + self.cell_bytes >= PIECE_BYTES {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    /// Writes the rest. A JSON array is closed only if the result is complete.
+    pub(super) fn finish(mut self, is_complete: bool) -> Result<(), Failure> {
+        if is_complete && !self.has_rows {
+            self.begin();
+        }
+        if is_complete && self.format == CallsFormat::Json {
+            self.text.push_str("]\n");
+        }
+        self.flush()
+    }
+
+    fn begin(&mut self) {
+        let names = self.wanted(["arguments", "result"]);
+        match self.format {
+            CallsFormat::Table => {
+                let heads = TABLE_HEADS.into_iter().chain(names);
+                self.cells.push(heads.map(str::to_uppercase).collect());
+            }
+            CallsFormat::Csv => {
+                let more: String = names.map(|name| format!(",{name}_status,{name}")).collect();
+                self.text = format!("{CSV_HEADS}{more}\r\n");
+            }
+            CallsFormat::Json => self.text.push('['),
+            CallsFormat::Jsonl => {}
+        }
+    }
+
+    /// Of something about the arguments and the result, the parts that have columns.
+    fn wanted<T>(&self, both: [T; 2]) -> impl Iterator<Item = T> + use<T> {
+        let both = both.into_iter().zip(self.payloads);
+        both.filter_map(|(one, is_wanted)| is_wanted.then_some(one))
+    }
+
+    fn table_cells(&self, row: &CallRow) -> Vec<String> {
+        let exact = time(Micros(row.t));
+        let second = exact.split_once('.').map(|(whole, _)| format!("{whole}Z"));
+        let cells = [
+            second.as_deref().unwrap_or(&exact),
+            &row.call,
+            row.user.as_deref().unwrap_or("-"),
+            &row.grant,
+            &row.server,
+            row.tool_or_method(),
+            &row.decision,
+            row.outcome.as_deref().unwrap_or("-"),
+            row.rule.as_deref().unwrap_or("-"),
+        ];
+        let payloads = self
+            .wanted(payloads(row))
+            .map(|(status, value)| match value {
+                Some(value) => Cow::Borrowed(value),
+                None => Cow::Owned(format!("({status})")),
+            });
+        let cells = cells.into_iter().map(Cow::Borrowed).chain(payloads);
+        cells.map(|cell| escape_line(&cell).into_owned()).collect()
+    }
+
+    fn csv_line(&mut self, row: &CallRow) {
+        let time = time(Micros(row.t));
+        let [index, duration, bytes] = [Some(row.index), row.duration_us, row.bytes]
+            .map(|number| number.map(|number| number.to_string()));
+        let cells = [
+            Some(&*time),
+            Some(&row.call),
+            index.as_deref(),
+            row.user.as_deref(),
+            Some(&row.grant),
+            Some(&row.client),
+            Some(&row.server),
+            Some(&row.method),
+            row.tool.as_deref(),
+            Some(&row.decision),
+            row.policy.as_ref().map(|policy| &*policy.name),
+            row.rule.as_deref(),
+            row.reason.as_deref(),
+            row.message.as_deref(),
+            row.request.as_deref(),
+            row.outcome.as_deref(),
+            row.cause.as_deref(),
+            duration.as_deref(),
+            bytes.as_deref(),
+        ];
+        let payloads = self.wanted(payloads(row));
+        let payloads = payloads.flat_map(|(status, value)| [Some(status), value]);
+        for (at, cell) in cells.into_iter().chain(payloads).enumerate() {
+            if at > 0 {
+                self.text.push(',');
+            }
+            if let Some(cell) = cell {
+                push_csv_cell(cell, &mut self.text);
+            }
+        }
+        self.text.push_str("\r\n");
+    }
+
+    fn flush(&mut self) -> Result<(), Failure> {
+        let cells = std::mem::take(&mut self.cells);
+        self.cell_bytes = 0;
+        if self.widths.is_empty() {
+            let width = |column: usize| {
+                let lengths = cells.iter().filter_map(|row| row.get(column));
+                let longest = lengths.map(|cell| cell.chars().count()).max();
+                longest.unwrap_or(0).min(WIDTH_MAX)
+            };
+            self.widths = (0..cells.first().map_or(0, Vec::len)).map(width).collect();
+        }
+        for row in cells {
+            let mut padding = 0;
+            for (cell, width) in row.iter().zip(&self.widths) {
+                self.text.extend(std::iter::repeat_n(' ', padding));
+                self.text.push_str(cell);
+                padding = width.saturating_sub(cell.chars().count()) + 2;
+            }
+            self.text.push('\n');
+        }
+        out::text(&std::mem::take(&mut self.text))
+    }
+}
+
+/// The status and the text of the arguments, and of the result.
+fn payloads(row: &CallRow) -> [(&str, Option<&str>); 2] {
+    [
+        (&row.arguments_status, &row.arguments),
+        (&row.result_status, &row.result),
+    ]
+    .map(|(status, value)| (&**status, value.as_deref().map(RawValue::get)))
+}
+
+/// Always in quotes, so that another country's separator does not end the cell.
+fn push_csv_cell(cell: &str, out: &mut String) {
+    let cell = escape_line(cell);
+    out.push('"');
+    if cell.trim_start().starts_with(FORMULA_STARTS) {
+        out.push('\'');
+    }
+    for (at, part) in cell.split('"').enumerate() {
+        out.push_str(if at > 0 { "\"\"" } else { "" });
+        out.push_str(part);
+    }
+    out.push('"');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_csv_cell_is_text_on_one_line() {
+        for (cell, expected) in [
+            ("a;b,c", r#""a;b,c""#),
+            (r#"{"a":1}"#, r#""{""a"":1}""#),
+            ("=1+1", r#""'=1+1""#),
+            (" @SUM(A1)", r#""' @SUM(A1)""#),
+            ("＝1", r#""'＝1""#),
+            ("\t=1\r\n", r#""\u0009=1\u000d\u000a""#),
+        ] {
+            let mut written = String::new();
+            push_csv_cell(cell, &mut written);
+            assert_eq!(written, expected);
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! `tollbook audit show`: everything that the audit log has about one call.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use tollbook_evidence::calls::{CallFilter, CallQuery, CallRow, STORED};
+
+use super::listing::TimedCall;
+use super::not_searched;
+use super::source::{self, CallSource, CallSourceArgs, KEY_HELP};
+use crate::call_story::story;
+use crate::client::ClientError;
+use crate::commands::{Exit, Failure, Output, note, out};
+
+const ROLE_HELP: &str = "reading it needs the role `auditor`; see `tollbook role add`";
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct CallShowArgs {
+    /// Call ID, or a prefix of at least 8 digits that only one call has
+    #[arg(value_name = "CALL")]
+    call: String,
+    /// Backup, or copy of an audit log, to read instead of asking a node
+    #[arg(value_name = "COPY", conflicts_with_all = ["dir", "addr"])]
+    copy: Option<PathBuf>,
+    #[command(flatten)]
+    source: CallSourceArgs,
+}
+
+pub(in crate::commands) fn run(args: CallShowArgs, output: Output) -> Result<Exit, Failure> {
+    let mut query = CallQuery {
+        filter: CallFilter {
+            call: Some(args.call.trim().to_owned()),
+            ..CallFilter::default()
+        },
+        approvals: true,
+        limit: Some(2),
+        ..CallQuery::default()
+    };
+    query.check().map_err(source::failure)?;
+    let mut source = CallSource::open(args.copy, args.source)?;
+    // First without payloads, so that a prefix never reads those of another call.
+    let mut row = only_call(&mut source, &query)?;
+    query.filter.call = Some(row.call.clone());
+    query.limit = None;
+    query.arguments = row.arguments_status == STORED;
+    query.results = row.result_status == STORED;
+    let mut help = None;
+    if query.reads_payloads() && source.lacks_keys() {
+        help = Some(KEY_HELP);
+    } else if query.reads_payloads() {
+        match only_call(&mut source, &query) {
+            Ok(whole) => row = whole,
+            Err(Failure::Client(ClientError::Problem(problem)))
+                if problem.code == "TB-ADMIN-ROLE" =>
+            {
+                help = Some(ROLE_HELP);
+            }
+            Err(failure) => {
+                print(&row, output, Some("the error below says why"))?;
+                return Err(failure);
+            }
+        }
+    }
+    print(&row, output, help)?;
+    Ok(Exit::Done)
+}
+
+fn print(row: &CallRow, output: Output, help: Option<&str>) -> Result<(), Failure> {
+    if output == Output::Table {
+        return out::text(&story(row, help));
+    }
+    if let Some(help) = help {
+        note(&format!("a stored payload is not shown: {help}"));
+    }
+    out::json(&TimedCall::new(row))
+}
+
+fn only_call(source: &mut CallSource, query: &CallQuery) -> Result<Box<CallRow>, Failure> {
+    let mut rows = Vec::new();
+    let end = source.search(query, |row| {
+        rows.push(row);
+        Ok(())
+    })?;
+    let given = query.filter.call.as_deref().unwrap_or_default();
+    let text = match (rows.pop(), rows.pop()) {
+        (Some(row), None) => return Ok(row),
+        (Some(second), Some(first)) => format!(
+            "several calls begin with `{given}`, such as {} and {}; give more of the ID",
+            first.call, second.call
+        ),
+        (None, _) => format!(
+            "no call has the ID `{given}`{}; `tollbook audit calls` lists IDs",
+            not_searched(&end)
+        ),
+    };
+    Err(source::of_search(Exit::NotFound, &text))
+}

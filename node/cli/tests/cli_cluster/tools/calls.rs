@@ -1,0 +1,211 @@
+//! `audit show`, `audit calls` and the role `auditor`, on nodes, copies and backups.
+
+use std::{fs, io};
+
+use serde_json::{Value, json};
+
+use tollbook_audit::commitment::commit;
+use tollbook_audit::{hex, unhex};
+
+use super::office::{Agent, Office, always_asks, assert_has, eventually, request_in, tool};
+use crate::console::openapi::assert_fits;
+use crate::node::{text, tollbook};
+use crate::web;
+
+const IBAN: &str = "DE02-canary";
+
+/// Tools that need approval, are denied, and are allowed.
+fn bank(office: &Office) -> Agent {
+    office.run("audit capture all", 0);
+    let tools = ["pay", "close", "look"].map(|name| tool(name, ""));
+    office.server("bank", &[json!(tools)]);
+    let rules = json!({"pay": always_asks(), "close": {"deny": "Ask the branch."}});
+    office.agent("bank", &rules)
+}
+
+fn newest_call(office: &Office) -> String {
+    office.last("intent")["call"].as_str().unwrap().to_owned()
+}
+
+fn readings(office: &Office) -> Vec<Value> {
+    let mut all = office.records("access");
+    all.retain(|record| record["action"] == "read_payloads");
+    all
+}
+
+/// Runs a command in the office's folder, with no node.
+#[track_caller]
+fn offline(office: &Office, line: &str, code: i32) -> String {
+    let (mut command, home) = (tollbook(), office.home.path());
+    command.current_dir(home).args(line.split(' '));
+    let output = command.env("XDG_CACHE_HOME", home).output().unwrap();
+    assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+    text(&output.stdout) + &text(&output.stderr)
+}
+
+#[test]
+fn only_an_auditor_sees_the_arguments_of_an_approved_call_and_that_is_recorded() {
+    let office = Office::of(1, "");
+    let agent = bank(&office);
+    let [bob, ida] = [("bob", "approver"), ("ida", "auditor")].map(|(n, r)| office.person(n, r).1);
+    let pay = || agent.call("pay", &json!({"amount": 12000, "iban": IBAN}));
+    let (request, first) = (request_in(&pay()), newest_call(&office));
+    let denied = office.run(&format!("approval approve {request} {ida}"), 5);
+    assert_has(&denied, "needs the role `approver`");
+    office.run(&format!("approval approve {request} {bob}"), 0);
+    assert_has(&pay(), "ran");
+    let call = newest_call(&office);
+
+    for who in ["", &bob] {
+        let shown = office.run(&format!("audit show {call} {who}"), 0);
+        assert_has(&shown, "approved by bob");
+        assert_has(&shown, "needs the role `auditor`");
+        assert!(!shown.contains(IBAN), "{shown}");
+        for flags in ["--arguments", "--results", "--arg amount=12000"] {
+            let refused = office.run(&format!("audit calls {flags} {who}"), 5);
+            assert_has(&refused, "needs the role `auditor`");
+        }
+    }
+    assert_eq!(readings(&office), [] as [Value; 0]);
+
+    let shown = office.run(&format!("audit show {} {ida}", call.get(..33).unwrap()), 0);
+    let arguments = format!(r#"arguments   {{"amount":12000,"iban":"{IBAN}"}}"#);
+    for part in ["user        ann", "server      bank", "outcome     ok"] {
+        assert_has(&shown, part);
+    }
+    assert_has(&shown, &arguments);
+    assert_has(&shown, r#""text":"ran""#);
+    let reading = readings(&office).pop().unwrap();
+    assert_eq!(reading["actor"], "ida");
+    assert_has(reading["query"].as_str().unwrap(), &call);
+    let attempt = office.run(&format!("audit show {first} {ida}"), 0);
+    assert_has(&attempt, &arguments);
+    assert_has(&attempt, &format!("then made as {call}"));
+
+    let found = office.json(&format!("audit calls --arg iban={IBAN} --outcome ok {ida}"));
+    assert_eq!((&found[0]["call"], &found[1]), (&json!(call), &Value::Null));
+    let recorded = json!(office.records("access")).to_string();
+    assert!(recorded.contains("arg=iban") && !recorded.contains(IBAN));
+
+    let day = found[0]["time"].as_str().unwrap().get(..10).unwrap();
+    office.run(&format!("audit erase --grant bank --day {day} {ida}"), 5);
+    office.run(&format!("audit erase --grant bank --day {day}"), 0);
+    let erased = office.run(&format!("audit show {call} {ida}"), 0);
+    assert_has(&erased, "arguments   (erased");
+    let blind = office.run(&format!("audit calls --arg iban={IBAN} {ida}"), 0);
+    assert_has(&blind, "could not be compared with 2 calls");
+}
+
+#[test]
+fn calls_are_listed_as_text_in_each_format_and_mistakes_are_named() {
+    let office = Office::of(1, "");
+    let (agent, (_, ida)) = (bank(&office), office.person("ida", "auditor"));
+    agent.call("look", &json!({"note": "\u{1b}[2J\u{202e}"}));
+    agent.call("=1+1", &json!({}));
+    agent.call("close", &json!({}));
+    let denied = office.run(&format!("audit show {}", newest_call(&office)), 0);
+    assert_has(&denied, "rule        /tools/close/deny");
+    assert_has(&denied, "message     Ask the branch.");
+
+    let table = office.run(&format!("audit calls --user ANN --arguments {ida}"), 0);
+    let words = |line: &str| Vec::from_iter(line.split_whitespace().skip(2)).join(" ");
+    let rows: Vec<String> = table.lines().map(words).collect();
+    let expected = [
+        "USER GRANT SERVER TOOL DECISION OUTCOME RULE ARGUMENTS",
+        r#"ann bank bank look allow ok - {"note":"\u001b[2J\u202e"}"#,
+    ];
+    assert_eq!(
+        (rows.len(), &rows[..2]),
+        (4, &expected.map(String::from)[..])
+    );
+    let csv = office.run("audit calls --format csv", 0);
+    assert!(
+        csv.starts_with("time,call,") && csv.contains(r#","'=1+1","#),
+        "{csv}"
+    );
+    let lines = office.run("audit calls --rule /tools/close/deny --output jsonl", 0);
+    assert_eq!(
+        serde_json::from_str::<Value>(&lines).unwrap()["tool"],
+        "close"
+    );
+
+    let empty = office.run("audit calls --user an --server bank", 0);
+    assert_has(&empty, "no call has the user `an`; did you mean `ann`?");
+    assert!(!empty.contains("`bank`"), "{empty}");
+    assert_has(&office.run("audit show ffffffff", 6), "no call has the ID");
+    assert_has(&office.run("audit show 12", 2), "not a call ID");
+    office.run("audit calls --arg amount", 2);
+}
+
+#[test]
+fn every_node_gives_an_auditor_payloads_that_open_their_commitments() {
+    let office = Office::of(3, "");
+    let (agent, (token, _)) = (bank(&office), office.person("ida", "auditor"));
+    agent.call("look", &json!({"iban": IBAN}));
+    let commitments = office.last("intent")["commitments"].to_string();
+    for node in 0..3 {
+        let ask = |route: &str, body: &str| {
+            let url = office.nodes[node].address("admin") + "/api/v1/audit/" + route;
+            let headers =
+                format!("Authorization: Bearer {token}\r\nContent-Type: application/json\r\n");
+            let whole = io::read_to_string(web::begin("POST", &url, &headers, body)).unwrap();
+            assert!(whole.ends_with("0\r\n\r\n"), "{whole}");
+            // Chunks end where lines do.
+            Vec::from_iter(whole.lines().filter(|line| line.starts_with('{'))).join("\n")
+        };
+        let lines = eventually(|| {
+            let body = ask("payloads", r#"{"grants":["bank"]}"#);
+            (body.lines().count() == 2).then_some(body)
+        });
+        let line: Value = serde_json::from_str(lines.lines().next().unwrap()).unwrap();
+        let [value, opening] = ["value", "opening"].map(|key| line[key].as_str().unwrap());
+        assert_eq!(value, json!({"iban": IBAN}).to_string());
+        let commitment = commit(&unhex(opening).unwrap(), value.as_bytes());
+        assert_has(&commitments, &hex(&commitment));
+        let calls = ask("calls", r#"{"arguments":true}"#);
+        assert_has(&calls, IBAN);
+        for (schema, lines) in [("PayloadLine", lines), ("CallLine", calls)] {
+            let schema = json!({"$ref": format!("#/components/schemas/{schema}")});
+            lines.lines().for_each(|line| assert_fits(&schema, line));
+        }
+    }
+}
+
+#[test]
+fn a_backup_is_searched_without_a_node_and_its_payloads_need_a_key() {
+    let office = Office::of(1, "");
+    bank(&office).call("look", &json!({"iban": IBAN}));
+    let (call, home) = (newest_call(&office), office.home.path());
+    office.run(&format!("backup create {}/backup", home.display()), 0);
+    for place in ["backup", "backup/log", "--dir backup"] {
+        assert_has(&offline(&office, &format!("audit calls {place}"), 0), &call);
+    }
+    let show = format!("audit show {call} backup");
+    let locked = offline(&office, &show, 0);
+    assert!(
+        locked.contains("--seal-key") && !locked.contains(IBAN),
+        "{locked}"
+    );
+    offline(&office, "audit calls backup --arguments", 2);
+    offline(&office, "audit calls nowhere", 2);
+    offline(&office, "init --dir other", 0);
+    offline(
+        &office,
+        &format!("{show} --seal-key other/keys/seal.key"),
+        5,
+    );
+
+    let with_key = format!("{show} --seal-key n0/keys/seal.key");
+    assert_has(&offline(&office, &with_key, 0), IBAN);
+    let files = fs::read_dir(home.join("backup/log/payloads")).unwrap();
+    let mut files = files.map(|file| file.unwrap().path());
+    let file = files.find(|file| file.extension().is_some_and(|end| end == "tbp"));
+    let file = file.unwrap();
+    let changed = vec![1; fs::read(&file).unwrap().len()];
+    for (bytes, why) in [(changed, "changed or swapped"), (vec![1], "cut short")] {
+        fs::write(&file, bytes).unwrap();
+        assert_has(&offline(&office, &with_key, 0), why);
+    }
+    fs::remove_file(file).unwrap();
+    assert_has(&offline(&office, &with_key, 0), "arguments   (missing");
+}

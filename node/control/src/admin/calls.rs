@@ -1,0 +1,212 @@
+//! `/api/v1/audit/calls` and `/api/v1/audit/payloads`: streams calls, and their decrypted arguments
+//! and results, as JSON Lines. No payload is sent before the record of that access is committed.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::{Extension, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use futures_util::stream;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use serde::Serialize;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio_util::sync::CancellationToken;
+use url::form_urlencoded;
+
+use tollbook_audit::Head;
+use tollbook_evidence::calls::{self, CallFilter, CallLine, CallLog, CallQuery, CallsError};
+use tollbook_state::command::{Permission, Staff};
+use tollbook_state::limits::QUERY_BYTES;
+use tollbook_upstream::with_causes;
+
+use super::guard::{self, Actor};
+use super::problem::AdminRefusal;
+use super::respond::JsonBody;
+use super::{Plane, audit, evidence, respond};
+use crate::payload::Decryptor;
+use crate::payload_reader::DecryptingReader;
+
+/// `action` of the record that a reading of payloads leaves.
+const READ_PAYLOADS: &str = "read_payloads";
+/// Bytes of lines that are sent at once.
+const CHUNK_BYTES: usize = 64 << 10;
+/// Chunks that wait for a slow client.
+const CHUNKS_WAITING: usize = 2;
+
+pub(super) fn routes() -> Router<Arc<Plane>> {
+    Router::new()
+        .route("/audit/calls", post(search))
+        .route("/audit/payloads", post(payloads))
+}
+
+async fn search(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    Extension(staff): Extension<Option<Staff>>,
+    JsonBody(mut query): JsonBody<CallQuery>,
+) -> Result<Response, AdminRefusal> {
+    if query.reads_payloads() {
+        guard::require(&plane, staff.as_ref(), Permission::ReadPayloads)?;
+    }
+    let (mut log, permit) = begin(&plane, &admin, &mut query).await?;
+    let mut source = query.reads_payloads().then(|| reader(&plane));
+    Ok(streamed(&plane, permit, move |lines| {
+        let source = source.as_mut().map(|source| source as _);
+        let searched = calls::search(&mut log, &query, source, &mut |line| {
+            lines.push(&line)?;
+            if matches!(line, CallLine::Progress(_)) {
+                lines.flush()?;
+            }
+            Ok(())
+        });
+        searched.or_else(|error| {
+            log_failure(&error);
+            let last = CallLine::Error(with_causes(&error));
+            lines.push(&last).map_err(CallsError::Output)
+        })
+    }))
+}
+
+async fn payloads(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(filter): JsonBody<CallFilter>,
+) -> Result<Response, AdminRefusal> {
+    let mut query = CallQuery {
+        filter,
+        arguments: true,
+        results: true,
+        ..CallQuery::default()
+    };
+    let (mut log, permit) = begin(&plane, &admin, &mut query).await?;
+    let mut source = reader(&plane);
+    Ok(streamed(&plane, permit, move |lines| {
+        calls::payloads(
+            &mut log,
+            &query.filter,
+            &mut source,
+            &mut |line| match line {
+                Some(line) => lines.push(&line),
+                None => lines.flush(),
+            },
+        )
+    }))
+}
+
+fn reader(plane: &Plane) -> DecryptingReader {
+    let decryptor = Decryptor::live(Arc::clone(&plane.vault));
+    DecryptingReader::new(&plane.identity.dir.log(), decryptor)
+}
+
+/// Checks the query, records the access and opens the log. Limits the query to the calls before
+/// that record, since a busy log has no end.
+async fn begin(
+    plane: &Plane,
+    admin: &Actor,
+    query: &mut CallQuery,
+) -> Result<(CallLog, OwnedSemaphorePermit), AdminRefusal> {
+    let invalid = |reason: String| AdminRefusal::Query { reason };
+    query.check().map_err(|error| invalid(error.to_string()))?;
+    let permit = Arc::clone(&plane.readers).try_acquire_owned();
+    let permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
+    let terms = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(query.terms())
+        .finish();
+    if !query.reads_payloads() {
+        audit::note_reading(plane, admin, terms).await;
+    } else if terms.len() <= QUERY_BYTES {
+        evidence::told(plane, admin, READ_PAYLOADS, terms).await?;
+    } else {
+        return Err(invalid(format!(
+            "a search that reads payloads is recorded in full, so its filters must fit into \
+             {QUERY_BYTES} bytes; split it into several searches"
+        )));
+    }
+    let size = plane.replica.read(|state| state.head().map(Head::size));
+    let until = [size, query.filter.until_index];
+    query.filter.until_index = until.into_iter().flatten().min();
+    let dir = &plane.identity.dir;
+    let (folder, cache) = (dir.log(), dir.call_summaries());
+    let log = respond::blocking(move || CallLog::open(&folder, Some(cache))).await?;
+    let mut log = log.map_err(respond::unreadable)?;
+    let reach = *plane.book.cluster.reach().borrow();
+    if !reach.whole {
+        log = log.starting_at(reach.from);
+    }
+    if plane.gate.health.unready().contains(&"disk_full") {
+        log = log.without_storing();
+    }
+    Ok((log, permit))
+}
+
+/// Collects lines into chunks for the response's body.
+struct LineSender {
+    chunk: Vec<u8>,
+    chunks: mpsc::Sender<io::Result<Bytes>>,
+    stopping: CancellationToken,
+}
+
+impl LineSender {
+    fn push(&mut self, line: &impl Serialize) -> io::Result<()> {
+        serde_json::to_writer(&mut self.chunk, line)?;
+        self.chunk.push(b'\n');
+        if self.chunk.len() >= CHUNK_BYTES {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the client has gone or the node is stopping, which ends the search.
+    fn flush(&mut self) -> io::Result<()> {
+        let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
+        if self.chunks.is_closed() || self.stopping.is_cancelled() {
+            return Err(gone());
+        }
+        if self.chunk.is_empty() {
+            return Ok(());
+        }
+        let chunk = std::mem::take(&mut self.chunk).into();
+        self.chunks.blocking_send(Ok(chunk)).map_err(|_| gone())
+    }
+}
+
+/// Runs `work` on a thread of its own, and sends its lines. Unless it succeeds, the body breaks
+/// off: a client must not take what it has for all there is.
+fn streamed(
+    plane: &Plane,
+    permit: OwnedSemaphorePermit,
+    work: impl FnOnce(&mut LineSender) -> Result<(), CallsError> + Send + 'static,
+) -> Response {
+    let (chunks, received) = mpsc::channel(CHUNKS_WAITING);
+    let mut lines = LineSender {
+        chunk: Vec::new(),
+        chunks,
+        stopping: plane.gate.health.stopping.clone(),
+    };
+    let worker = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        work(&mut lines).inspect_err(log_failure).is_ok() && lines.flush().is_ok()
+    });
+    let body = stream::unfold(Some((received, worker)), |running| async move {
+        let (mut received, worker) = running?;
+        if let Some(chunk) = received.recv().await {
+            return Some((chunk, Some((received, worker))));
+        }
+        let has_failed = !worker.await.unwrap_or(false);
+        has_failed.then(|| (Err(io::Error::other("the search failed")), None))
+    });
+    let mut response = Body::from_stream(body).into_response();
+    let kind = HeaderValue::from_static("application/x-ndjson");
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response
+}
+
+fn log_failure(error: &CallsError) {
+    if !matches!(error, CallsError::Output(_)) {
+        let error = error as &dyn std::error::Error;
+        tracing::error!(error, "a search of the audit log failed");
+    }
+}
