@@ -16,10 +16,11 @@ use tollbook_audit::note::LogKey;
 use tollbook_raft::{
     Cluster, ClusterView, CommitError, CosignOptions, MemberChange, Peer, WallClock, cosigner,
 };
-use tollbook_state::command::{CallId, Command, GrantId, Micros, SPEAKS, VAULT};
+use tollbook_state::command::{CallId, Command, GrantId, Micros, PAYLOADS, SPEAKS, VAULT};
 use tollbook_state::{CommandResult, Grant, Sealed, State};
 use tollbook_storage::Disk;
 
+use crate::capture::with_payloads;
 use crate::history::History;
 use crate::invariants::{Healing, Witness};
 use crate::rng::Rng;
@@ -102,7 +103,14 @@ impl Gateway {
         command: &Command,
     ) -> Option<Result<CommandResult, CommitError>> {
         let ticket = self.history.ask(self.node, command, self.trace.now_us());
-        let result = timeout(CLIENT_WAITS_FOR, self.cluster.commit(command))
+        let captures = self.cluster.read(State::version) >= PAYLOADS;
+        let (captured, calls) = with_payloads(command).filter(|_| captures).unzip();
+        self.history
+            .lock()
+            .captured
+            .extend(calls.into_iter().flatten());
+        let proposed = captured.as_ref().unwrap_or(command);
+        let result = timeout(CLIENT_WAITS_FOR, self.cluster.commit(proposed))
             .await
             .ok();
         let name = name_of(command);

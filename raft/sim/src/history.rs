@@ -1,7 +1,7 @@
 //! The oracle's memory: what clients asked for, when, and what they were told. It knows the third
 //! answer: nobody knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -40,6 +40,8 @@ pub(crate) struct Inner {
     pub(crate) attempts: Vec<Attempt>,
     /// Calls that were sent to their server, and when.
     pub(crate) sent: BTreeMap<CallId, u64>,
+    /// Calls whose intent was proposed with its arguments.
+    pub(crate) captured: BTreeSet<CallId>,
 }
 
 /// Names an attempt.

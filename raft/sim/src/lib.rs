@@ -6,6 +6,7 @@
 //! stand. The same seed gives the same trace, event for event.
 
 mod book;
+mod capture;
 mod gateway;
 mod history;
 mod invariants;

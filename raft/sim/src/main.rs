@@ -15,7 +15,7 @@ use tollbook_sim::{Fault, Outcome, Setting, run};
 
 const USAGE: &str = "tollbook-sim --seeds A..B | --seed N [--trace]
     [--nodes N] [--faults clocks,crashes,disks,members,network,pauses]
-tollbook-sim --planted (built with the feature `planted`)";
+tollbook-sim --planted [PART OF A NAME] (built with the feature `planted`)";
 
 /// What was asked for.
 struct Arguments {
@@ -39,8 +39,10 @@ struct Sum {
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     #[cfg(feature = "planted")]
-    if arguments == ["--planted"] {
-        return planted();
+    if let Some((first, part)) = arguments.split_first()
+        && first == "--planted"
+    {
+        return planted(&part.concat());
     }
     let Some(asked) = parse(&arguments) else {
         say(USAGE);
@@ -109,15 +111,15 @@ fn run_named(seed: u64, asked: &Arguments) -> Outcome {
     })
 }
 
-/// Says of each planted bug what found it.
+/// Says what found each planted bug whose name contains `part`.
 #[cfg(feature = "planted")]
-fn planted() -> ExitCode {
+fn planted(part: &str) -> ExitCode {
     say(&format!(
         "{:<20} {:<13} {:>5}  what was found",
         "bug", "invariant", "seeds"
     ));
     let mut missed = 0;
-    for tollbook_sim::Found { bug, found } in tollbook_sim::find() {
+    for tollbook_sim::Found { bug, found } in tollbook_sim::find(part) {
         let bug = format!("{bug:?}");
         match found {
             Some((violation, seeds)) => say(&format!(

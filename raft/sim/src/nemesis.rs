@@ -119,6 +119,7 @@ fn crashes(world: &mut World, node: u64) {
         world.trace.note(node, format_args!("dies: {crash:?}"));
         world.kill(node, crash, away_us);
         rots(world, node);
+        loses_payloads(world, node);
     }
 }
 
@@ -151,6 +152,43 @@ fn rots(world: &mut World, node: u64) {
         world.witness.rots(node);
         world.trace.note(node, format_args!("its disk rots"));
     }
+}
+
+/// A stopped machine's payload file is deleted, cut or changed. Only if two other members have it
+/// durably, so that it can be repaired even if one of them is removed or rots.
+fn loses_payloads(world: &mut World, node: u64) {
+    let Some(machine) = world.machines.get(&node) else {
+        return;
+    };
+    let Some((file, bytes)) = machine.disk.durable_payloads().pop_first() else {
+        return;
+    };
+    let has_copy = |(other, machine): &(&u64, &Machine)| {
+        let copy = machine.disk.durable_payloads().remove(&file);
+        **other != node
+            && machine.standing == Standing::In
+            && !machine.damaged
+            && copy.is_some_and(|copy| copy.starts_with(&bytes))
+    };
+    if !world.plan.faults.contains(&Fault::Disks)
+        || machine.process.is_some()
+        || world.machines.iter().filter(has_copy).count() < 2
+    {
+        return;
+    }
+    let at = usize::try_from(world.rng.below(bytes.len() as u64 + 1)).unwrap_or(0);
+    let kind = world.rng.below(3);
+    machine.disk.edit_payloads(|files| match kind {
+        0 => drop(files.remove(&file)),
+        1 => files.entry(file).or_default().truncate(at),
+        _ => {
+            let rest = files.entry(file).or_default().iter_mut().skip(at);
+            rest.take(500).for_each(|byte| *byte ^= 1);
+        }
+    });
+    world
+        .trace
+        .note(node, format_args!("loses payloads ({kind})"));
 }
 
 fn disks(world: &mut World, node: u64) {

@@ -16,9 +16,10 @@ pub struct Found {
     pub found: Option<(Violation, u64)>,
 }
 
-/// Plants each bug in turn and runs seeds from 0 on until one finds it.
-pub fn find() -> impl Iterator<Item = Found> {
-    Bug::ALL.into_iter().map(|bug| {
+/// Plants each bug whose name contains `part`, and runs seeds from 0 on until one finds it.
+pub fn find(part: &str) -> impl Iterator<Item = Found> {
+    let is_wanted = move |bug: &Bug| format!("{bug:?}").contains(part);
+    Bug::ALL.into_iter().filter(is_wanted).map(|bug| {
         plant(Some(bug));
         let found = (0..SEEDS_LIMIT).find_map(|seed| {
             let violation = run(seed, &Setting::default(), None).violation?;

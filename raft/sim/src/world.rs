@@ -120,6 +120,9 @@ impl World {
         if planted::is(Bug::PurgeGreedily) {
             disk.purge_greedily();
         }
+        if planted::is(Bug::SkipPayloadSync) {
+            disk.skip_payload_syncs();
+        }
         let machine = Machine {
             disk,
             clocks: Clocks::new(wall, drift),
@@ -379,7 +382,7 @@ impl World {
             invariant: "heal",
             what: format!(
                 "{} s after all faults {} of {LAST_QUOTA} calls were admitted, nodes {down:?} \
-                 do not serve, or lack some of the book or a note",
+                 do not serve, or lack some of the book, a payload or a note",
                 HEAL_US / 1_000_000,
                 result.admitted
             ),
@@ -417,10 +420,13 @@ impl World {
                     .map_err(|what| violation("identical", format!("node {node}: {what}")))
             },
         )?;
+        let members = self.machines.iter().filter(|(_, machine)| machine.counts());
+        let payloads = members.map(|(node, machine)| (*node, machine.disk.payloads()));
         let history = self.history.lock();
         let evidence = Evidence {
             history: &history,
             segments: &segments,
+            payloads: &payloads.collect(),
             book: &book,
         };
         invariants::check(&evidence, &self.witness)?;
@@ -466,7 +472,9 @@ impl Machine {
             .as_ref()
             .and_then(|process| process.watch.gateway());
         gateway.is_some_and(|gateway| {
-            gateway.cluster.reach().borrow().whole && gateway.signatures.has_notes()
+            gateway.cluster.reach().borrow().whole
+                && gateway.cluster.payloads().status().complete
+                && gateway.signatures.has_notes()
         })
     }
 }

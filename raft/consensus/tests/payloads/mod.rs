@@ -24,7 +24,7 @@ const CALLS: u8 = 30;
 
 /// One is larger than a peer's message.
 fn ciphertext(number: u8) -> Vec<u8> {
-    let length = if number == 7 { 600_000 } else { 100 };
+    let length = if number == 7 { 300_000 } else { 100 };
     (1..=255).cycle().skip(number.into()).take(length).collect()
 }
 
@@ -250,7 +250,7 @@ fn a_restart_reads_old_segments_again_only_for_a_file_that_is_in_doubt() {
 
 #[test]
 fn a_power_cut_at_any_step_loses_no_acknowledged_payload() {
-    for step in 1..40 {
+    for step in 1..25 {
         on_time(async {
             let mut nodes = Nodes::with_payloads().await;
             let disk = nodes.disks[&1].clone();

@@ -6,6 +6,7 @@ mod calls;
 mod cosigned;
 mod heal;
 mod identical;
+mod payloads;
 mod policy;
 mod quota;
 mod revoke;
@@ -106,6 +107,8 @@ pub(crate) struct Evidence<'a> {
     pub(crate) history: &'a history::Inner,
     /// The segments of each node whose disk nobody damaged.
     pub(crate) segments: &'a BTreeMap<u64, BTreeMap<u64, Vec<u8>>>,
+    /// The payload files of each member whose log nobody damaged.
+    pub(crate) payloads: &'a BTreeMap<u64, BTreeMap<u64, Vec<u8>>>,
     /// A member's.
     pub(crate) book: &'a Book,
 }
@@ -117,12 +120,13 @@ type Check = (
 );
 
 /// Those that look at the end alone; the others are watched all along, or are [`Healing`].
-const CHECKS: [Check; 10] = [
+const CHECKS: [Check; 11] = [
     ("revoke", revoke::check),
     ("acknowledged", acknowledged::check),
     ("calls", calls::check),
     ("cosigned", cosigned::check),
     ("identical", identical::check),
+    ("payloads", payloads::check),
     ("policy", policy::check),
     ("quota", quota::check),
     ("approved", approved::check),

@@ -148,7 +148,7 @@ fn a_copy_without_the_payload_folder_is_not_damaged() {
 
     let plain = Folder::of("payloads-none", &Book::sample());
     let report = verify_with_payloads(&plain.root, &VerifyOptions::default());
-    assert!(!report.to_json().contains("payloads"));
+    assert!(!report.to_json().contains(r#""payloads":"#));
 }
 
 #[test]
