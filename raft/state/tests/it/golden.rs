@@ -423,6 +423,7 @@ fn every_command_is_read_as_it_was_written() {
         .into_iter()
         .chain(crate::tools::commands())
         .chain(crate::variants::commands())
+        .chain(crate::payloads::commands())
         .chain(crate::console::commands())
     {
         // No wildcard: a new command must be put in the list above.
@@ -557,6 +558,7 @@ fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     rows.extend(oauth::rows());
     rows.extend(crate::tools::rows());
     rows.extend(crate::variants::rows());
+    rows.extend(crate::payloads::rows());
     rows.extend(crate::console::rows());
     rows
 }

@@ -35,6 +35,8 @@ mod objects;
 #[cfg(test)]
 mod outcomes;
 #[cfg(test)]
+mod payloads;
+#[cfg(test)]
 mod quotas;
 #[cfg(test)]
 mod rotation;

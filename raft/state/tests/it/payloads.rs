@@ -1,0 +1,199 @@
+//! Intents and outcomes with optional fields, and where their payloads are placed.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use tollbook_audit::hex;
+use tollbook_audit::limits::PAYLOAD_BYTES_MAX;
+use tollbook_audit::record::PayloadRef;
+use tollbook_state::codec::encode_batch;
+use tollbook_state::command::{
+    Batch, CaptureSetting, Captured, Cause, Ciphertext, Command, Controls, Element, Handle,
+    Inspected, IntentField, LASTING, NotCaptured, OutcomeField, PAYLOADS, Status,
+};
+use tollbook_state::{CommandResult, PayloadWrite, Rejection};
+
+use crate::world::{HOUR, World, allow, call, deny, ended, intent};
+
+fn stored(bytes: &[u8]) -> Captured {
+    Captured::Stored(Ciphertext(bytes.to_vec()))
+}
+
+/// Each call's payload is its ID, three times.
+fn asked(elements: Vec<Element>) -> Command {
+    let payload = |it: &Element| IntentField::Payload(it.call, stored(&it.call.0[..3]));
+    let fields = elements.iter().map(payload).collect();
+    Command::IntentWith(intent(elements).into(), fields)
+}
+
+fn answered(id: u8, payload: Captured) -> Command {
+    Command::OutcomeWith(
+        ended(call(id), Status::Ok),
+        vec![OutcomeField::Payload(payload)],
+    )
+}
+
+fn capture_put() -> Command {
+    Command::CapturePut {
+        actor: "admin".into(),
+        setting: CaptureSetting::NEW_CLUSTER,
+    }
+}
+
+fn writes(world: &mut World, commands: Vec<Command>) -> Vec<PayloadWrite> {
+    let place = world.next_place();
+    world
+        .batch(&encode_batch(&Batch { place, commands }))
+        .payloads
+}
+
+fn outcome_fields() -> [OutcomeField; 4] {
+    [
+        OutcomeField::Cause("reply_too_large".into()),
+        OutcomeField::Asks(Handle([7; 16])),
+        OutcomeField::Credentials(vec![("key".into(), 2)]),
+        OutcomeField::Inspected(Inspected::default()),
+    ]
+}
+
+pub(crate) fn commands() -> Vec<(&'static str, Command)> {
+    let denied = deny(2, Cause::NotCaptured(NotCaptured::TooLarge));
+    let fields = vec![
+        IntentField::Controls(vec![Controls::default(); 2]),
+        IntentField::Payload(call(1), stored(b"ciphertext")),
+        IntentField::Payload(call(2), Captured::Missing(NotCaptured::TooLarge)),
+    ];
+    let both = intent(vec![allow(1, vec![]), denied]).into();
+    let missing = OutcomeField::Payload(Captured::Missing(NotCaptured::NoKey));
+    let all = outcome_fields().into_iter().chain([missing]).collect();
+    vec![
+        ("intent_with", Command::IntentWith(both, fields)),
+        (
+            "outcome_with",
+            Command::OutcomeWith(ended(call(1), Status::Ok), all),
+        ),
+        ("capture_put", capture_put()),
+    ]
+}
+
+pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
+    let mut world = World::of_version(PAYLOADS);
+    world.run(vec![capture_put(), asked(vec![allow(1, vec![])])]);
+    let row = |key: &[u8]| (key.to_vec(), world.rows[key].clone());
+    [("capture", row(b"Z")), ("payload_file", row(b"z"))].into()
+}
+
+#[test]
+fn payloads_follow_each_other_in_a_file_for_an_hour() {
+    let mut world = World::of_version(PAYLOADS);
+    let file = world.state.head().unwrap().size();
+    let two = vec![
+        asked(vec![allow(1, vec![])]),
+        asked(vec![deny(2, Cause::Default)]),
+    ];
+    let (at, bytes) = (0, vec![1, 1, 1, 2, 2, 2]);
+    assert_eq!(writes(&mut world, two), [PayloadWrite { file, at, bytes }]);
+    let hash = hex(&PayloadRef::new(file, 3, &[2; 3]).hash);
+    let reference = json!({"file": file, "at": 3, "bytes": 3, "hash": hash});
+    assert_eq!(world.last()["payload"], reference);
+
+    let (at, bytes) = (6, b"result".to_vec());
+    let reply = vec![answered(1, stored(&bytes))];
+    assert_eq!(
+        writes(&mut world, reply),
+        [PayloadWrite { file, at, bytes }]
+    );
+
+    world.wait(HOUR);
+    let next = writes(&mut world, vec![asked(vec![allow(3, vec![])])]);
+    let (file, at, bytes) = (world.state.head().unwrap().size() - 1, 0, vec![3; 3]);
+    assert_eq!(next, [PayloadWrite { file, at, bytes }]);
+}
+
+#[test]
+fn a_payload_without_a_record_is_not_written() {
+    let mut world = World::of_version(PAYLOADS);
+    let batch = asked(vec![allow(1, vec![]), deny(2, Cause::Default)]);
+    assert_eq!(writes(&mut world, vec![batch])[0].bytes, [2; 3]);
+    let mut stale = intent(vec![allow(3, vec![])]);
+    stale.grant_revision += 1;
+    let stale = Command::IntentWith(
+        stale.into(),
+        vec![IntentField::Payload(call(3), stored(b"x"))],
+    );
+    assert_eq!(
+        writes(&mut world, vec![stale, answered(9, stored(b"x"))]),
+        []
+    );
+    assert_eq!(world.state.payload_file().unwrap().bytes, 3);
+}
+
+#[test]
+fn a_missing_payload_is_named_and_an_oversized_one_is_rejected() {
+    let mut world = World::of_version(PAYLOADS);
+    world.admit(1, vec![]);
+    let oversized = world.one(answered(1, stored(&vec![0; PAYLOAD_BYTES_MAX + 1])));
+    assert!(matches!(
+        oversized,
+        CommandResult::Rejected(Rejection::TooLarge { .. })
+    ));
+    world.one(answered(1, Captured::Missing(NotCaptured::TooLarge)));
+    assert_eq!(world.last()["payload_missing"], "too_large");
+    assert_eq!(world.state.payload_file(), None);
+}
+
+#[test]
+fn an_older_cluster_gets_the_same_outcome_by_its_own_variants() {
+    for chosen in 0..16 {
+        let [old, new] = [PAYLOADS - 1, PAYLOADS].map(|version| {
+            let fields = (0..).zip(outcome_fields());
+            let fields = fields.filter(|(bit, _)| chosen >> bit & 1 == 1);
+            let fields = fields.map(|(_, field)| field).collect();
+            let command = Command::outcome(version, ended(call(1), Status::Ok), fields);
+            assert_eq!(command.version() == PAYLOADS, version == PAYLOADS);
+            let mut world = World::of_version(PAYLOADS);
+            world.admit(1, vec![]);
+            world.one(command);
+            (world.last(), world.rows)
+        });
+        // No older variant has exactly a cause and a request for input.
+        assert_eq!(old == new, chosen != 0b11, "{chosen:b}");
+    }
+}
+
+#[test]
+fn an_older_cluster_rejects_a_payload_instead_of_dropping_it() {
+    let one = || intent(vec![allow(1, vec![])]);
+    assert_eq!(
+        Command::intent(1, one().into(), vec![]),
+        Command::Intent(one())
+    );
+    assert_eq!(
+        Command::intent(LASTING, one().into(), vec![]).version(),
+        LASTING
+    );
+    let fields = vec![IntentField::Payload(call(1), stored(b"x"))];
+    let command = Command::intent(PAYLOADS - 1, one().into(), fields);
+    let result = World::of_version(PAYLOADS - 1).one(command);
+    assert!(matches!(
+        result,
+        CommandResult::Rejected(Rejection::Version { .. })
+    ));
+}
+
+#[test]
+fn a_change_of_the_setting_is_recorded_once() {
+    let mut world = World::of_version(PAYLOADS);
+    assert_eq!(world.state.capture(), CaptureSetting::OFF);
+    world.run(vec![capture_put(), capture_put()]);
+    assert_eq!(world.state.capture(), CaptureSetting::NEW_CLUSTER);
+    let changes = world.of_kind("admin");
+    assert_eq!(
+        changes
+            .iter()
+            .filter(|it| it["action"] == "capture_set")
+            .count(),
+        1
+    );
+}
