@@ -8,6 +8,7 @@ import itertools
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import socket
@@ -42,11 +43,15 @@ class Upstream(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
     seen = []
+    arguments = {}  # the exact text that each call arrived with, by its number
 
     def do_POST(self):
-        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        text = self.rfile.read(int(self.headers["Content-Length"])).decode()
+        request = json.loads(text)
         if request["method"] == "tools/call" and request["params"]["name"] != "asks":
-            self.seen.append(request["params"]["arguments"]["number"])
+            number = request["params"]["arguments"]["number"]
+            self.seen.append(number)
+            self.arguments[number] = re.search(r'"arguments":\s*(\{.*?\})', text)[1]
         result = {"content": [], "isError": False, "resultType": "complete"}
         if request["method"] == "tools/list":
             result = {"tools": [{"name": name, "inputSchema": {}} for name in RULES]}
@@ -76,6 +81,7 @@ class Node:
         self.book, self.allowed, self.denied = [], {}, set()
         self.outcomes, self.recorded = collections.defaultdict(list), {}
         Upstream.seen.clear()
+        Upstream.arguments.clear()
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Upstream)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         kinds = [socket.SOCK_STREAM, socket.SOCK_STREAM, socket.SOCK_DGRAM]
@@ -92,6 +98,7 @@ class Node:
         self.run("policy", "apply", "free", str(home / "free.json"))
         grant = ["grant", "create", "caller", "--server", "witness", "--policy", "free"]
         self.grant = json.loads(self.run(*grant, "--owner", "ann", "--output", "json"))
+        self.auditor = self.run("role", "add", "carol", "--role", "auditor").strip()
         self.tools = Tools(self.run, self.send, home)
         self.tools.approve(next(self.numbers))
         self.stop()
@@ -223,12 +230,27 @@ class Node:
         if not self.start():
             return [f"it does not start again: exit {self.process.returncode}"]
         self.tools.look()
+        self.payloads = self.read_payloads()
         if code := self.stop():
             return [f"it does not stop in good order: exit {code}"]
         command = [self.programs / "tollbook-verify", self.dir, "--known", known]
         verdict = subprocess.run(command, capture_output=True, text=True)
         broken = [f"tollbook-verify: {verdict.stdout}"] if verdict.returncode else []
         return broken + self.read() + list(self.judge())
+
+    def read_payloads(self):
+        """What an auditor is shown of each call's arguments, by the call's ID."""
+        with contextlib.closing(http.client.HTTPConnection(self.admin, timeout=PATIENCE)) as line:
+            line.request("POST", "/api/v1/audit/payloads", "{}", {
+                "Authorization": f"Bearer {self.auditor}",
+                "Content-Type": "application/json",
+            })
+            reply = line.getresponse()
+            text = reply.read()
+        if reply.status != 200:
+            raise RuntimeError(f"audit/payloads: {reply.status} {text}")
+        lines = map(json.loads, text.splitlines())
+        return {one["call"]: one.get("value") or one for one in lines if one["path"] == "args"}
 
     def read(self):
         """Takes in what the book has more than when it was last read."""
@@ -260,6 +282,9 @@ class Node:
                 yield f"call {number} reached the server without an intent"
             if times > 1:
                 yield f"call {number} reached the server {times} times"
+        for number, sent in Upstream.arguments.items():
+            if (shown := self.payloads.get(self.allowed.get(number))) != sent:
+                yield f"call {number} reached the server with {sent}; the node shows {shown}"
         for number, answer in list(self.answers.items()):
             if answer == "denied" and number not in self.denied:
                 yield f"call {number} was denied; the book does not say so"

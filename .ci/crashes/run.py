@@ -200,7 +200,8 @@ class Sweep:
         elif "#" in file:
             held = [name for name in os.listdir(path.parent) if not name.startswith("LOG")]
             last = max(int(number) for name in held for number in re.findall(r"\d+", name) or [0])
-            width, ahead = {"db": (6, 60), "raft": (20, 60), "seg": (20, 1500)}.get(path.parent.name, (1, 1500))
+            folders = {"db": (6, 60), "raft": (20, 60), "seg": (20, 1500), "payloads": (20, 1)}
+            width, ahead = folders.get(path.parent.name, (1, 1500))
             names = [path.parent / name for name in held if re.sub(r"\d+", "#", name) == path.name]
             names = sorted(names)[-5:]
             names += [str(path).replace("#", f"{last + at:0{width}}") for at in range(ahead)]

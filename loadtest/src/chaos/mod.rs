@@ -15,6 +15,7 @@ mod disk;
 mod faults;
 mod invariants;
 mod load;
+mod payloads;
 mod proxy;
 mod upgrade;
 
@@ -123,6 +124,7 @@ fn disks(home: &Path) -> Result<Vec<Disk>, PeerError> {
 /// All of a run; what was broken.
 fn play(chaos: &Chaos, limit: u64, home: &Path, disks: &[Disk]) -> Result<Vec<String>, PeerError> {
     let witness = Witness::start()?;
+    witness.note_arguments();
     let ports = Ports::free()?;
     let proxy = Proxy::start(ports.each_ref().map(|ports| ports.peer), chaos.seed)?;
     for place in (0..NODES).filter(|_| clock::can_be_set()) {
@@ -130,6 +132,8 @@ fn play(chaos: &Chaos, limit: u64, home: &Path, disks: &[Disk]) -> Result<Vec<St
     }
     let nodes = nodes::start(home, &ports, &program()?, |node| proxy.advertised(node))?;
     let holders = set_up(&nodes, home, &witness, limit)?;
+    let auditor = nodes.first().map(|node| payloads::auditor(node, home));
+    let auditor = auditor.transpose()?.unwrap_or_default();
     let (calls, revoked) = (Calls::default(), Revoked::default());
     let mut broken = Vec::new();
     let tally = under_faults(chaos, (&nodes, disks), &proxy, &holders, (&calls, &revoked))?;
@@ -137,6 +141,8 @@ fn play(chaos: &Chaos, limit: u64, home: &Path, disks: &[Disk]) -> Result<Vec<St
     for holder in &holders {
         broken.extend(use_up(&calls, &nodes, holder, limit));
     }
+    broken.extend(settle(&nodes)?);
+    broken.extend(payloads::check(&nodes, &auditor, &witness)?);
     broken.extend(settle(&nodes)?);
     broken.extend(stop(&nodes)?);
     let run = gather(&nodes, &calls, &witness, revoked)?;

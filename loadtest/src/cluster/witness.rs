@@ -30,6 +30,8 @@ pub(crate) struct Keys {
 struct Noted {
     seen: Vec<Seen>,
     keys: Vec<Keys>,
+    /// Each call's number and the exact text of its arguments, once asked for.
+    arguments: Option<Vec<(u64, String)>>,
 }
 
 /// As much of a request as it answers.
@@ -39,13 +41,15 @@ struct Request<'a> {
     #[serde(borrow)]
     id: Option<&'a RawValue>,
     method: &'a str,
-    params: Params,
+    #[serde(borrow)]
+    params: Params<'a>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Params {
-    arguments: Arguments,
+struct Params<'a> {
+    #[serde(borrow)]
+    arguments: Option<&'a RawValue>,
 }
 
 #[derive(Default, Deserialize)]
@@ -87,6 +91,16 @@ impl Witness {
         self.noted.lock().seen.clone()
     }
 
+    /// From now on, notes the arguments of each call.
+    pub(crate) fn note_arguments(&self) {
+        self.noted.lock().arguments.get_or_insert_default();
+    }
+
+    /// Each noted call's number and the exact text of its arguments.
+    pub(crate) fn arguments(&self) -> Vec<(u64, String)> {
+        self.noted.lock().arguments.clone().unwrap_or_default()
+    }
+
     /// The keys that came with them, for those that had any; they are forgotten here.
     pub(crate) fn take_keys(&self) -> Vec<Keys> {
         std::mem::take(&mut self.noted.lock().keys)
@@ -102,8 +116,12 @@ fn serve(stream: TcpStream, noted: &Mutex<Noted>) -> std::io::Result<()> {
         let id = request.id.map_or("null", RawValue::get);
         let mut text = String::new();
         if request.method == "tools/call" {
-            let number = request.params.arguments.number;
+            let arguments = request.params.arguments.map_or("", RawValue::get);
+            let Arguments { number } = serde_json::from_str(arguments).unwrap_or_default();
             let mut noted = noted.lock();
+            if let Some(all) = &mut noted.arguments {
+                all.push((number, arguments.to_owned()));
+            }
             let at_us = now_us();
             let call = Seen { number, at_us };
             noted.seen.push(call);

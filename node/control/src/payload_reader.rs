@@ -1,19 +1,60 @@
 //! Turns a record's payload reference into plain text: reads the file, then decrypts.
 
 use std::path::Path;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
 
 use tollbook_audit::hex;
-use tollbook_audit::payload::PayloadFiles;
+use tollbook_audit::payload::{PayloadFiles, PayloadRef};
 use tollbook_audit::read::RecordView;
 use tollbook_evidence::calls::{PayloadLine, PayloadSource};
+use tollbook_raft::Payloads;
 
 use crate::payload::{Decryptor, NotDecrypted, PayloadOf};
+
+/// How long a reader waits for peers to supply one payload.
+const FETCHED_WITHIN: Duration = Duration::from_secs(5);
 
 /// The payloads of a data directory or a backup, with the keys that decrypt them.
 #[derive(Debug)]
 pub struct DecryptingReader {
     files: PayloadFiles,
     decryptor: Decryptor,
+    peers: Option<PeerPayloads>,
+}
+
+/// Gets the payloads that a running node does not have intact from its peers.
+#[derive(Debug)]
+struct PeerPayloads {
+    payloads: Payloads,
+    runtime: Handle,
+    /// The last file that was reported for repair.
+    reported: Option<u64>,
+    /// The last file for which no peer had a payload. Its other payloads are not asked for.
+    unavailable: Option<u64>,
+}
+
+impl PeerPayloads {
+    /// Blocks.
+    fn fetch(&mut self, index: u64, payload: PayloadRef) -> Option<Vec<u8>> {
+        if self.reported.replace(payload.file) != Some(payload.file) {
+            self.payloads.recheck(index);
+        }
+        if self.unavailable == Some(payload.file) {
+            return None;
+        }
+        let payloads = self.payloads.clone();
+        let fetch =
+            async move { tokio::time::timeout(FETCHED_WITHIN, payloads.fetch(payload)).await };
+        // In a task, because timers cannot be used from here once the runtime has stopped.
+        let fetched = self.runtime.block_on(self.runtime.spawn(fetch));
+        let fetched = fetched.ok().and_then(Result::ok).flatten();
+        if fetched.is_none() {
+            self.unavailable = Some(payload.file);
+        }
+        fetched
+    }
 }
 
 impl DecryptingReader {
@@ -23,15 +64,35 @@ impl DecryptingReader {
         Self {
             files: PayloadFiles::open(dir),
             decryptor,
+            peers: None,
         }
+    }
+
+    /// On a running node: asks peers for payloads that are missing or damaged here, and has their
+    /// files repaired. The reader must then be used only where blocking is allowed.
+    #[must_use]
+    pub(crate) fn with_peers(mut self, payloads: Payloads, runtime: Handle) -> Self {
+        self.peers = Some(PeerPayloads {
+            payloads,
+            runtime,
+            reported: None,
+            unavailable: None,
+        });
+        self
     }
 
     /// The text and its opening, or the word for why there is none.
     fn plain(&mut self, index: u64, record: &RecordView<'_>) -> Result<(String, String), &str> {
         let changed = NotDecrypted::Changed.word();
         let (reference, of) = record.payload.zip(PayloadOf::of(record)).ok_or(changed)?;
-        let ciphertext = self.files.read(index, &reference);
-        let ciphertext = ciphertext.map_err(|fault| fault.name())?.to_vec();
+        let ciphertext = match self.files.read(index, &reference) {
+            Ok(ciphertext) => ciphertext.to_vec(),
+            Err(fault) => {
+                let peers = self.peers.as_mut().filter(|_| fault.is_damage());
+                let fetched = peers.and_then(|peers| peers.fetch(index, reference));
+                fetched.ok_or_else(|| fault.name())?
+            }
+        };
         let plain = self.decryptor.decrypt(&of, ciphertext);
         let plain = plain.map_err(NotDecrypted::word)?;
         let text = String::from_utf8(plain.value).map_err(|_| "not_text")?;

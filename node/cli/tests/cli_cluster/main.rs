@@ -25,6 +25,8 @@ mod node;
 #[cfg(test)]
 mod oauth;
 #[cfg(test)]
+mod payload_files;
+#[cfg(test)]
 mod prune;
 #[cfg(test)]
 mod sessions;

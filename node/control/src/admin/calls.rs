@@ -98,7 +98,9 @@ async fn payloads(
 
 fn reader(plane: &Plane) -> DecryptingReader {
     let decryptor = Decryptor::live(Arc::clone(&plane.vault));
+    let cluster = &plane.book.cluster;
     DecryptingReader::new(&plane.identity.dir.log(), decryptor)
+        .with_peers(cluster.payloads().clone(), cluster.thread().clone())
 }
 
 /// Checks the query, records the access and opens the log. Limits the query to the calls before
