@@ -101,6 +101,7 @@ bench: setup ## Figures compared with nginx, etcd, mcp-proxy and the previous re
 	$(PROGRAMS)/decision
 	$(PROGRAMS)/tools
 	$(PROGRAMS)/allocations
+	$(PROGRAMS)/calls
 	$(PROGRAMS)/book
 
 # Cedar has a target folder of its own: it builds some of the same crates with other features.

@@ -201,6 +201,11 @@ impl Health {
         self.stopping.cancel();
     }
 
+    /// Whether the disk's free space is below its reserve.
+    pub fn is_disk_low(&self) -> bool {
+        self.disk_low.load(Ordering::Relaxed)
+    }
+
     /// Why this node should get no calls; empty where it should.
     pub fn unready(&self) -> Vec<&'static str> {
         let mut reasons = Vec::new();

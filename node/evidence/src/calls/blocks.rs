@@ -118,6 +118,25 @@ impl CallLog {
         self
     }
 
+    /// Stores the summaries that are missing, ahead of any search, and returns the first index of
+    /// the last segment. It skips a damaged segment, which a search reports. `progress` is told the
+    /// index that has been reached, and stops the work by failing.
+    pub fn summarise(
+        mut self,
+        progress: &mut dyn FnMut(u64) -> io::Result<()>,
+    ) -> Result<u64, CallsError> {
+        self.memory_left = 0;
+        for at in 0..self.segments.len() {
+            if let Err(stopped @ CallsError::Output(_)) = self.load(at, progress) {
+                return Err(stopped);
+            }
+            if !self.stores {
+                break;
+            }
+        }
+        Ok(self.segments.last().map_or(0, |segment| segment.first))
+    }
+
     /// The index of the first record that is there.
     pub(super) fn first_record(&self) -> u64 {
         self.segments.first().map_or(0, |segment| segment.first)

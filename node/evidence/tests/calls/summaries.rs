@@ -25,10 +25,11 @@ fn inodes(files: &[PathBuf]) -> Vec<u64> {
 #[test]
 fn summaries_are_reused_and_a_growing_log_is_followed() {
     let (mut log, _) = busy_log();
-    let mut all = everything(&log);
+    log.open().summarise(&mut |_| Ok(())).unwrap();
     let files = TestLog::files(log.cache());
     let before = inodes(&files);
-    assert!(files.len() > 10);
+    let mut all = everything(&log);
+    assert!(files.len() > 10 && TestLog::files(log.cache()) == files);
     for _ in 0..10 {
         all.push(log.intent("dan", "get", DENY));
         assert_eq!(everything(&log), all);

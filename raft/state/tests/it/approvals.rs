@@ -3,10 +3,11 @@
 use smallvec::smallvec;
 
 use tollbook_state::command::{
-    APPROVAL_TERMS, Command, Controls, ExactCall, Intent, Micros, OpenRule, SERVER_OPTIONS,
-    ServerPut, Staff, StaffRole, Status, TokenHash, ToolCommand, Upstream, VaultCommand,
+    APPROVAL_TERMS, Command, Controls, ExactCall, Intent, Micros, OpenRule, PAYLOADS,
+    SERVER_OPTIONS, ServerPut, Staff, StaffRole, Status, TokenHash, ToolCommand, Upstream,
+    VaultCommand,
 };
-use tollbook_state::{ApprovalStatus, CommandResult, Denial, ElementResult};
+use tollbook_state::{ApprovalStatus, CommandResult, Denial, ElementResult, NotDecided};
 
 use crate::vault;
 use crate::world::{HOUR, SECOND, SERVER, START, World, allow, call, intent, outcome, server_put};
@@ -182,5 +183,33 @@ fn only_a_call_that_provably_did_not_run_gives_its_approval_back() {
         world.one(outcome(call(2), status, never_reached));
         assert_eq!(world.state.request(&request).is_some(), is_back);
         assert_eq!(world.attempt(4, 1, 1).is_none(), is_back, "{status:?}");
+    }
+}
+
+#[test]
+fn an_auditor_needs_the_version_of_payloads_and_decides_nothing() {
+    for version in [APPROVAL_TERMS, PAYLOADS] {
+        let mut world = office(version);
+        let staff = Staff {
+            person: "ida".into(),
+            role: StaffRole::Auditor,
+            token: TokenHash([4; 32]),
+            expires: Micros(START + 24 * HOUR),
+        };
+        let put = ToolCommand::RolePut {
+            actor: "admin".into(),
+            staff,
+            replaces: None,
+        };
+        world.one(put.into());
+        let is_assigned = world.state.staff_member("ida").is_some();
+        assert_eq!(is_assigned, version == PAYLOADS);
+        let decide = ToolCommand::Decide {
+            person: "ida".into(),
+            request: world.request_for(1, 1),
+            refusal: None,
+        };
+        let result = world.one(decide.into());
+        assert_eq!(result, CommandResult::NotDecided(NotDecided::NoRole));
     }
 }

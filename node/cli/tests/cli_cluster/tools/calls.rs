@@ -5,6 +5,7 @@ use std::{fs, io};
 use serde_json::{Value, json};
 
 use tollbook_audit::commitment::commit;
+use tollbook_audit::dir::Records;
 use tollbook_audit::{hex, unhex};
 
 use super::office::{Agent, Office, always_asks, assert_has, eventually, request_in, tool};
@@ -208,4 +209,25 @@ fn a_backup_is_searched_without_a_node_and_its_payloads_need_a_key() {
     }
     fs::remove_file(file).unwrap();
     assert_has(&offline(&office, &with_key, 0), "arguments   (missing");
+}
+
+#[test]
+fn an_auditor_signs_in_to_the_console_and_survives_a_restore() {
+    let office = Office::of(1, "");
+    let ((token, _), base) = (
+        office.person("ida", "auditor"),
+        office.nodes[0].address("admin"),
+    );
+    let headers = format!("Origin: {base}\r\nContent-Type: application/json\r\n");
+    let (url, body) = (format!("{base}/api/v1/session"), json!({"token": token}));
+    let session = web::send("POST", &url, &headers, &body.to_string());
+    assert_has(&session.body, r#""role":"auditor""#);
+
+    let home = office.home.path();
+    office.run(&format!("backup create {}/backup", home.display()), 0);
+    let restore = "backup restore backup --dir restored --grants keep --listen 127.0.0.1:0";
+    offline(&office, restore, 0);
+    let records = Records::open(&home.join("restored"), 0).unwrap();
+    let mut records = records.map(|record| text(&record.unwrap().1));
+    assert!(records.any(|record| record.contains(r#""target":"ida","name":"auditor""#)));
 }
