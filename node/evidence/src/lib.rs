@@ -2,3 +2,4 @@
 //! knows nothing about sockets, Raft or RocksDB.
 
 pub mod calls;
+pub mod package;

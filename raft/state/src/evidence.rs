@@ -2,6 +2,7 @@
 //! record counts per grant. Also the day keys for argument commitments, which can be
 //! crypto-shredded.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops;
@@ -161,14 +162,29 @@ impl State {
             return CommandResult::Rejected(rejection);
         }
         let first = self.next_index(entry);
+        let grants: BTreeSet<&GrantId> = grants.iter().collect();
         let counted = grants
             .iter()
-            .filter_map(|id| Some((*id, *self.gs.get(id)?)));
-        let mut counted: Vec<(GrantId, u64)> = counted.collect();
-        counted.sort_unstable();
-        counted.dedup();
-        self.write_census(entry, &counted);
+            .filter_map(|id| Some((**id, *self.gs.get(*id)?)));
+        self.write_census(entry, &counted.collect::<Vec<_>>());
+        // A grant that is not here any more may have had records.
+        let is_unused = |id: &GrantId| self.grants.contains_key(id) && !self.gs.contains_key(id);
+        let unused = grants.into_iter().copied().filter(is_unused);
+        self.write_unused(entry, &unused.collect::<Vec<_>>());
         self.recorded_since(entry, first)
+    }
+
+    /// Older verifiers reject a count of zero, so these grants have a field of their own.
+    pub(crate) fn write_unused(&self, entry: &mut Entry, unused: &[GrantId]) {
+        for part in unused.chunks(tollbook_audit::limits::UNUSED_MAX) {
+            let names: Vec<String> = part.iter().map(text::grant).collect();
+            let unused: Vec<&str> = names.iter().map(String::as_str).collect();
+            let record = record::CensusRecord {
+                grants: &[],
+                unused: &unused,
+            };
+            self.write(entry, None, &Record::Census(record));
+        }
     }
 
     pub(crate) fn write_census(&self, entry: &mut Entry, counted: &[(GrantId, u64)]) {
@@ -178,7 +194,10 @@ impl State {
                 .map(|(grant, gs)| (text::grant(grant), *gs))
                 .collect();
             let grants: Vec<(&str, u64)> = names.iter().map(|(id, gs)| (&**id, *gs)).collect();
-            let record = record::CensusRecord { grants: &grants };
+            let record = record::CensusRecord {
+                grants: &grants,
+                unused: &[],
+            };
             self.write(entry, None, &Record::Census(record));
         }
     }

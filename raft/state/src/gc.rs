@@ -84,11 +84,15 @@ impl State {
         if self.grant_labels.get(&grant.label) == Some(&id) {
             self.grant_labels.remove(&grant.label);
         }
-        if let Some(gs) = self.gs.remove(&id) {
+        let gs = self.gs.remove(&id);
+        if gs.is_some() {
             entry.touch(Row::Gs(id));
-            // The last chance to record the count that a partial export of this grant needs.
-            if self.version() >= PAYLOADS {
-                self.write_census(entry, &[(id, gs)]);
+        }
+        // The last chance to record the count that a partial export of this grant needs.
+        if self.version() >= PAYLOADS {
+            match gs {
+                Some(gs) => self.write_census(entry, &[(id, gs)]),
+                None => self.write_unused(entry, &[id]),
             }
         }
         if self.counted.remove(&id).is_some() {

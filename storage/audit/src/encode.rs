@@ -11,7 +11,7 @@ use crate::limits::{
     ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CENSUS_MAX, CHUNK_BYTES_MAX, CLEAR_BYTES_MAX, CLEAR_MAX,
     CREDENTIALS_MAX, FIELD_BYTES_MAX, FIELDS_MAX, FINDS_MAX, ID_BYTES_MAX, INTEGER_MAX,
     MEMBERS_MAX, NAME_BYTES_MAX, POINTER_BYTES_MAX, RECORD_BYTES_MAX, RESERVATIONS_MAX,
-    TEXT_BYTES_MAX, WINDOW_BYTES_MAX,
+    TEXT_BYTES_MAX, UNUSED_BYTES_MAX, UNUSED_MAX, WINDOW_BYTES_MAX,
 };
 use crate::record::{
     Access, AdminRecord, Approval, BaselineRecord, CensusRecord, ClockRecord, Common, ConfigRecord,
@@ -179,6 +179,9 @@ fn counted<const BYTES: usize>(w: &mut RecordWriter<'_>, (name, number): &(&str,
 fn census(w: &mut RecordWriter<'_>, record: CensusRecord<'_>) {
     w.array("grants", record.grants, CENSUS_MAX, counted::<ID_BYTES_MAX>);
     w.more("grants_more", excess(record.grants.len(), CENSUS_MAX));
+    w.array("unused", record.unused, UNUSED_MAX, |w, grant| {
+        w.value_text(grant, UNUSED_BYTES_MAX);
+    });
 }
 
 fn erase(w: &mut RecordWriter<'_>, record: EraseRecord<'_>) {

@@ -49,6 +49,10 @@ pub const CLEAR_MAX: usize = 8;
 pub const CLEAR_BYTES_MAX: usize = 256;
 /// Grants that one `census` record names.
 pub const CENSUS_MAX: usize = 192;
+/// Unused grants that one `census` record names.
+pub const UNUSED_MAX: usize = 64;
+/// The ID of one of them.
+pub const UNUSED_BYTES_MAX: usize = 16;
 /// Credentials that one outcome names; the rest is a count.
 pub const CREDENTIALS_MAX: usize = 16;
 /// Rules, labels or findings that one record names. None has more.

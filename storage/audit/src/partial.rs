@@ -133,7 +133,7 @@ impl PartialFacts {
         if is_sound && self.unproven_ends() > 0 {
             say(
                 "the end of a grant's records: the last ones could be left out without a gap; ask \
-                 for an export from a running node, which signs the count of each active grant",
+                 for an export from a running node, which signs each grant's count",
             );
         }
         if is_sound && self.grants.values().any(|run| run.is_start_pruned) {

@@ -14,7 +14,7 @@ use core::fmt;
 
 use crate::limits::{
     ARGUMENTS_MAX, CENSUS_MAX, CLEAR_MAX, CREDENTIALS_MAX, FIELDS_MAX, FINDS_MAX, MEMBERS_MAX,
-    RECORD_BYTES_MAX, RESERVATIONS_MAX,
+    RECORD_BYTES_MAX, RESERVATIONS_MAX, UNUSED_MAX,
 };
 use crate::record::{Micros, PayloadRef};
 
@@ -401,7 +401,11 @@ fn census<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
     let before = c.rest;
     c.array("grants", CENSUS_MAX, |c| counted(c).map(|_| ()))?;
     view.pairs = c.since(before);
-    c.more("grants_more")
+    c.more("grants_more")?;
+    if c.newer.is_some() {
+        c.array("unused", UNUSED_MAX, |c| c.value_text().map(|_| ()))?;
+    }
+    Ok(())
 }
 
 /// A name with a number: a grant and the `gs` of its newest record, a credential and its version.

@@ -409,6 +409,8 @@ pub struct Access<'a> {
 pub struct CensusRecord<'a> {
     /// (public id of the grant, `gs` of its newest record).
     pub grants: &'a [(&'a str, u64)],
+    /// Grants that were asked about and have no numbered record. Only in version 2.
+    pub unused: &'a [&'a str],
 }
 
 /// The key of a grant's day was destroyed: its commitments say nothing to anybody any more.

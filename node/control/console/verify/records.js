@@ -8,7 +8,7 @@ access     actor action query?
 admin      actor action target name revision:int before? after? fields:text+text+text*24?2
 approval   grant request person decision reason? call_digest policy_digest tool_definition?
 baseline   object target name revision:int fields:text+text*24?
-census     grants:text+int*192? grants_more:more?
+census     grants:text+int*192? grants_more:more? unused:*64?2
 clock      stamp:int accepted:bool
 config     epoch:u32 members:u32+text+text*32? members_more:more?
 deny_auth  source reason grant? count:int

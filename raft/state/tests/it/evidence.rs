@@ -125,13 +125,15 @@ fn a_census_tells_of_each_grant_that_has_had_records_once_a_day() {
 }
 
 #[test]
-fn a_census_on_request_names_only_the_requested_grants_that_have_records() {
+fn a_census_on_request_names_only_the_requested_grants() {
     let mut world = World::of_version(PAYLOADS);
-    world.admit(1, vec![]);
     let other = GrantId(*b"grant0000009");
     let of = |grants: &[GrantId]| Command::CensusOf {
         grants: grants.to_vec(),
     };
+    world.one(of(&[GRANT, other]));
+    assert_eq!(world.last()["unused"], json!(["grant0000001"]));
+    world.admit(1, vec![]);
     let nothing = world.one(of(&[other]));
     assert!(matches!(nothing, CommandResult::Recorded { count: 0, .. }));
     // Unlike the daily census, it repeats a count that has not changed.

@@ -199,7 +199,9 @@ fn approvals(totals: &OversightTotals, is_filtered: bool) -> Vec<String> {
     let mut lines: Vec<String> = lines.into_iter().flatten().collect();
     if lines.is_empty() {
         let what = if is_filtered { "" } else { " or change" };
-        lines.push(format!("No call{what} was decided by an approver."));
+        lines.push(format!(
+            "No approver's decision on a call{what} is recorded."
+        ));
     }
     lines
 }
@@ -210,7 +212,7 @@ fn break_glass(totals: &OversightTotals, is_filtered: bool) -> Vec<String> {
             "Not covered. They concern the whole gateway, so only a report on all grants has them."
                 .to_owned()
         }
-        0 => "None. No administrator overrode two-person approval.".to_owned(),
+        0 => "No emergency override of two-person approval is recorded.".to_owned(),
         events => format!(
             "An administrator overrode two-person approval {}:",
             plural(events, "time")

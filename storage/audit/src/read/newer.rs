@@ -66,7 +66,7 @@ const MEMBERS: [&str; 22] = [
     "actor action target name revision before after fields",
     "grant request person decision reason call_digest policy_digest tool_definition",
     "object target name revision fields",
-    "grants grants_more",
+    "grants grants_more unused",
     "stamp accepted",
     "epoch members members_more",
     "source reason grant count",

@@ -188,7 +188,13 @@ impl Book {
             (None, Record::Access(ACCESS)),
             (None, Record::Erase(ERASE)),
             (None, Record::Manifest(MANIFEST)),
-            (None, Record::Census(CensusRecord { grants })),
+            (
+                None,
+                Record::Census(CensusRecord {
+                    grants,
+                    unused: &[],
+                }),
+            ),
             (None, Record::Prune(PRUNE)),
         ]);
     }

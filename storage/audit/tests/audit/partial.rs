@@ -259,6 +259,7 @@ fn an_export_of_one_grant_verifies_and_names_no_other() {
 fn an_export_of_a_user_has_all_of_their_grants_in_any_letter_case() {
     let mut bank = Bank::busy();
     bank.grant(["Mine00000003", "unused", "ANNA@bank.example", "shop"]);
+    bank.add("census", None, r#""unused":["Mine00000003"]"#);
     let exports = bank.signed("user");
     let run = Command::new(env!("CARGO_BIN_EXE_tollbook-verify"))
         .arg("export")
@@ -267,10 +268,11 @@ fn an_export_of_a_user_has_all_of_their_grants_in_any_letter_case() {
         .output();
     assert_eq!(run.unwrap().status.code(), Some(0));
     let report = exports.verify();
-    // Only one of the three grants has a census that names no other user's grant.
+    // The only census of the second grant also names another user's grant.
     assert_eq!(outcome_of(&report), WARNED, "{report}");
     let partial = report.partial.as_ref().unwrap();
-    assert_eq!((partial.grants.len(), partial.unproven_ends()), (3, 2));
+    assert_eq!((partial.grants.len(), partial.unproven_ends()), (3, 1));
+    assert_eq!(report.newer_members, 0);
     assert!(report.to_string().contains("not checked: the end of a"));
     let all = everything_in(&exports.out());
     assert!(all.contains("role_put") && !all.contains("other@") && !all.contains("other-bot"));

@@ -258,6 +258,7 @@ fn samples() -> Vec<String> {
     };
     let config = ConfigRecord { epoch: 2, members };
     let census = CensusRecord {
+        unused: &[],
         grants: &[("Gr4nt0000001", 10), ("Gr4nt0000002", INTEGER_MAX + 1)],
     };
     let shown = IntentRecord {
@@ -707,6 +708,7 @@ fn longest_lists(long: &str) -> [String; 4] {
         prior: some,
     });
     let census = Record::Census(CensusRecord {
+        unused: &[],
         grants: &vec![(long, u64::MAX); 1_000],
     });
     [intent, outcome, genesis, census].map(|record| encode(some, &record))

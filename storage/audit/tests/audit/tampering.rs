@@ -442,7 +442,13 @@ const OTHERS: [(&str, Story); 6] = [
     ("census", |book| {
         book.call(1);
         let grants = &[("Gr4nt0000001", 1)];
-        book.entry(&[(None, Record::Census(CensusRecord { grants }))]);
+        book.entry(&[(
+            None,
+            Record::Census(CensusRecord {
+                grants,
+                unused: &[],
+            }),
+        )]);
     }),
     ("call_twice", |book| {
         book.intent(&call_id(1));

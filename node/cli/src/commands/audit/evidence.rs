@@ -13,7 +13,11 @@ use tollbook_audit::report::Strictness;
 
 use super::proof::failure;
 use super::{exit_of, witness};
-use crate::commands::{Exit, Failure, note, out, warn};
+use crate::commands::{Exit, Failure, note};
+
+mod export;
+
+pub(super) use self::export::{Export, export};
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct AuditReportArgs {
@@ -22,15 +26,6 @@ pub(in crate::commands) struct AuditReportArgs {
     /// Report format
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     format: EvidenceFormat,
-}
-
-#[derive(Args, Debug)]
-pub(in crate::commands) struct Export {
-    #[command(flatten)]
-    of: EvidenceFilterArgs,
-    /// Folder to create
-    #[arg(value_name = "OUT_DIR")]
-    out: PathBuf,
 }
 
 #[derive(Args, Debug)]
@@ -51,14 +46,16 @@ struct EvidenceFilterArgs {
     /// Data directory, its log/ folder, or a copy of either
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Limit the report to one grant, by name or ID. Only the report is filtered: an exported
-    /// folder holds the records of all grants
+    /// Only this grant, by name or ID
     #[arg(long, value_name = "GRANT")]
     grant: Option<String>,
-    /// Start of the report, such as `30d`, `2026-04-01` or `2026-04-01T12:00:00+02:00`
+    /// Only the grants that this user owns; letter case does not matter
+    #[arg(long, value_name = "USER")]
+    user: Option<String>,
+    /// Start of the period, such as `30d`, `2026-04-01` or `2026-04-01T12:00:00+02:00`
     #[arg(long, value_name = "TIME")]
     from: Option<String>,
-    /// End of the report; a date includes the whole day
+    /// End of the period; a date includes the whole day
     #[arg(long, value_name = "TIME")]
     to: Option<String>,
     /// Trust file with the accepted signing keys [default: DIR/trust.policy]
@@ -89,7 +86,7 @@ impl EvidenceFilterArgs {
             progress: dir::shown_on_terminal(),
             ..VerifyOptions::default()
         };
-        Ok((wanted, options))
+        Ok((wanted.of_user(self.user.as_deref()), options))
     }
 }
 
@@ -107,22 +104,6 @@ pub(super) fn report(AuditReportArgs { of, format }: &AuditReportArgs) -> Result
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::Stdout(error)),
         Ok(()) | Err(_) => Ok(exit),
     }
-}
-
-pub(super) fn export(Export { of, out }: &Export) -> Result<Exit, Failure> {
-    let (wanted, options) = of.read()?;
-    let made = evidence::export(&of.dir, out, &wanted, &options);
-    let made = made.map_err(|error| failure(Exit::Failed, error))?;
-    if let Some(grant) = &of.grant {
-        warn(&format!(
-            "only the report is filtered by `--grant {grant}`; `{}` holds the audit records of \
-             all grants",
-            out.display()
-        ));
-    }
-    let report = made.verification();
-    out::text(&report.to_string())?;
-    Ok(exit_of(report, Strictness::Lenient))
 }
 
 pub(super) fn attach(attach: &Attach) -> Result<Exit, Failure> {

@@ -5,7 +5,7 @@ use std::borrow::{Cow, ToOwned};
 use std::collections::{BTreeMap, BTreeSet};
 use std::string::String;
 
-use super::links::{GrantNames, RecordLink, Referent, is_about_user, referents};
+use super::links::{GrantNames, RecordLink, Referent, counts, is_about_user, referents};
 use crate::check::Check;
 use crate::evidence::fields::Fields;
 use crate::partial::{CENSUS_AGE_US_MAX, GrantRun, PartialFacts, PartialSelection};
@@ -73,7 +73,7 @@ impl PartialChecks {
             RecordLink::Referent(one) => {
                 self.described.entry(one).or_insert(index);
             }
-            RecordLink::Census => self.census(index, &view)?,
+            RecordLink::Census => self.census(index, &view, &fields)?,
             RecordLink::Log => {}
             RecordLink::Other if view.kind == RecordKind::Newer => {}
             RecordLink::Other => return Err(Check::Foreign),
@@ -154,10 +154,15 @@ impl PartialChecks {
         Ok(())
     }
 
-    fn census(&mut self, index: u64, view: &RecordView<'_>) -> Result<(), Check> {
+    fn census(
+        &mut self,
+        index: u64,
+        view: &RecordView<'_>,
+        fields: &Fields<'_>,
+    ) -> Result<(), Check> {
         self.census = Some(index);
-        for (grant, gs) in view.counted() {
-            let run = self.facts.grants.get_mut(&*grant.decode());
+        for (grant, gs) in counts(view, fields) {
+            let run = self.facts.grants.get_mut(&*grant);
             let run = run.ok_or(Check::Foreign)?;
             if run.is_end_proven {
                 continue;

@@ -106,6 +106,16 @@ pub(super) fn referents(
     .flatten()
 }
 
+/// The grants of a census, each with its last sequence number.
+pub(super) fn counts<'a>(
+    view: &RecordView<'a>,
+    fields: &Fields<'a>,
+) -> impl Iterator<Item = (Cow<'a, str>, u64)> {
+    let unused = fields.texts("unused").map(|grant| (grant, 0));
+    let all = view.counted().chain(unused);
+    all.map(|(grant, gs)| (grant.decode(), gs))
+}
+
 /// Whether a record explains earlier records, so that an export needs it even if it was written
 /// after the period.
 pub(super) fn is_timeless(view: &RecordView<'_>) -> bool {

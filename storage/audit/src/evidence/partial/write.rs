@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::string::String;
 
-use super::links::{RecordLink, Referent, is_about_user, is_timeless, referents};
+use super::links::{RecordLink, Referent, counts, is_about_user, is_timeless, referents};
 use crate::dir::{self, VerifyOptions, read_checkpoint};
 use crate::evidence::fields::Fields;
 use crate::evidence::{CHANGED, SignedRecords, each, parse};
@@ -123,11 +123,11 @@ impl<'s> PartialPlan<'s> {
             RecordLink::Grant(grant) => is_selected(&grant) && is_relevant,
             RecordLink::Referent(one) => is_relevant && self.referred.contains(&one),
             RecordLink::Census => {
-                let mut counted = view.counted().peekable();
+                let mut counted = counts(view, &fields).peekable();
                 // A census of records that are left out would look like a gap.
                 let has_begun = |grant: &str| self.before.get(grant).is_none_or(|at| *at < index);
                 let is_wanted = |grant: &str| is_selected(grant) && has_begun(grant);
-                counted.peek().is_some() && counted.all(|(grant, _)| is_wanted(&grant.decode()))
+                counted.peek().is_some() && counted.all(|(grant, _)| is_wanted(&grant))
             }
             RecordLink::Log => match view.genesis {
                 Some(genesis) => genesis.prior.is_some(),

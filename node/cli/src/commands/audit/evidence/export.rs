@@ -1,0 +1,195 @@
+//! `tollbook audit export`: a folder for an auditor. The records come from the log's files. A
+//! running node adds the census that proves where they end, and the payloads.
+
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::{ArgGroup, Args};
+use http::Method;
+
+use tollbook_audit::dir::{self, ProveError, RecordToProve};
+use tollbook_audit::evidence::{self, ExportError, PAYLOADS_FILE, StagedExport};
+use tollbook_audit::partial::PartialSelection;
+use tollbook_audit::report::Strictness;
+use tollbook_control::admin::api::{CensusRequest, CensusTaken};
+use tollbook_control::dir::Dir;
+use tollbook_evidence::package::{self, PackageError, Recipients};
+
+use super::EvidenceFilterArgs;
+use crate::client::{AdminClient, ClientError};
+use crate::commands::audit::exit_of;
+use crate::commands::audit::proof::failure;
+use crate::commands::{Exit, Failure, NodeArgs, note, out, warn};
+
+/// For a checkpoint to cover the census. A node signs once a second.
+const SIGNED_WITHIN: Duration = Duration::from_secs(10);
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// Payloads between two progress lines.
+const PROGRESS_EVERY: u64 = 100_000;
+
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("readers").multiple(true).requires("payloads")))]
+pub(in crate::commands) struct Export {
+    #[command(flatten)]
+    of: EvidenceFilterArgs,
+    /// Folder to create
+    #[arg(value_name = "OUT_DIR")]
+    out: PathBuf,
+    /// Add the calls' arguments and results, encrypted with age. Needs a running node, the role
+    /// `auditor`, and a recipient
+    #[arg(long, requires = "readers")]
+    payloads: bool,
+    /// Public age key (`age1…`) that can decrypt the payloads; repeatable
+    #[arg(long, group = "readers", value_name = "KEY")]
+    recipient: Vec<String>,
+    /// File with one public age key on each line; repeatable
+    #[arg(long, group = "readers", value_name = "FILE")]
+    recipients_file: Vec<PathBuf>,
+    /// URL of the admin listener of a node of this audit log [default: the node in DIR]
+    #[arg(long, value_name = "URL")]
+    addr: Option<String>,
+    /// File with an admin token or a role token [env: `TOLLBOOK_TOKEN_FILE`]
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// PEM file of the CA that issued the certificate at --addr [env: `TOLLBOOK_CA_FILE`]
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+}
+
+impl Export {
+    /// Without --addr, only a node that is running in DIR is asked. A copy or a backup may name an
+    /// address that another program has by now.
+    fn client(&self) -> Result<AdminClient, Failure> {
+        let log = &self.of.dir;
+        let root = log.parent().filter(|_| dir::log_dir(log) == *log);
+        let root = Path::new(".").join(root.unwrap_or(log));
+        if self.addr.is_none() && Dir::at(&root).run()?.is_none() {
+            let dir = log.display().to_string();
+            return Err(ClientError::NotRunning { dir }.into());
+        }
+        // With --dir, its admin token would count before the variable, and could read no payloads.
+        let of_variable = std::env::var_os("TOLLBOOK_TOKEN_FILE").filter(|path| !path.is_empty());
+        let of_variable = of_variable.map(PathBuf::from);
+        let node = NodeArgs {
+            dir: Some(root).filter(|_| self.addr.is_none()),
+            addr: self.addr.clone(),
+            token_file: self.token_file.clone().or(of_variable),
+            ca_file: self.ca_file.clone(),
+        };
+        node.client()
+    }
+}
+
+pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
+    let (wanted, options) = args.of.read()?;
+    // A wrong key or a stopped node is reported before any file is copied.
+    let payloads = if args.payloads {
+        let recipients = Recipients::read(&args.recipient, &args.recipients_file);
+        let recipients = recipients.map_err(|error| failure(Exit::Usage, error))?;
+        Some((recipients, args.client()?))
+    } else {
+        None
+    };
+    let mut no_census = None;
+    let mut census = |selection: &PartialSelection| {
+        no_census = take_census(args, selection).err();
+    };
+    let staged = evidence::stage_export(&args.of.dir, &args.out, &wanted, &options, &mut census);
+    let mut staged = staged.map_err(not_exported)?;
+    if let Some((recipients, client)) = &payloads {
+        add_payloads(&mut staged, recipients, client)?;
+    }
+    let made = staged.finish().map_err(not_exported)?;
+    let report = made.verification();
+    let is_unproven = report.partial.iter().any(|of| of.unproven_ends() > 0);
+    if let Some(why) = no_census.filter(|_| is_unproven) {
+        warn(&format!(
+            "the export cannot prove that the newest records are included, because no running \
+             node signed their count: {why}"
+        ));
+    }
+    out::text(&report.to_string())?;
+    Ok(exit_of(report, Strictness::Lenient))
+}
+
+/// Has the node record the selected grants' counts, and waits for a checkpoint that covers them.
+fn take_census(args: &Export, selection: &PartialSelection) -> Result<(), Failure> {
+    let grants = selection.grants.iter().cloned().collect();
+    let path = ["audit", "census"];
+    let taken: CensusTaken = args
+        .client()?
+        .send(Method::POST, &path, &CensusRequest { grants })?;
+    let Some(last) = taken.records.last() else {
+        return Ok(());
+    };
+    let deadline = Instant::now() + SIGNED_WITHIN;
+    loop {
+        match dir::prove(&args.of.dir, &RecordToProve::Index(*last)) {
+            Ok(_) => return Ok(()),
+            Err(ProveError::Unknown | ProveError::Checkpoint) if Instant::now() < deadline => {
+                thread::sleep(ASK_AGAIN_AFTER);
+            }
+            Err(error) => return Err(failure(Exit::Failed, error)),
+        }
+    }
+}
+
+/// Why fetching and encrypting payloads stopped.
+#[derive(Debug, thiserror::Error)]
+enum PayloadsStopped {
+    #[error(transparent)]
+    Node(#[from] ClientError),
+    #[error(transparent)]
+    Package(#[from] PackageError),
+}
+
+fn add_payloads(
+    staged: &mut StagedExport,
+    recipients: &Recipients,
+    client: &AdminClient,
+) -> Result<(), Failure> {
+    let mut lines = 0_u64;
+    let totals = package::attach_payloads(staged, recipients, |sink| {
+        let filter = sink.filter().clone();
+        client.post_lines(&["audit", "payloads"], &filter, |line| {
+            lines += 1;
+            if lines.is_multiple_of(PROGRESS_EVERY) {
+                note(&format!("encrypted {lines} payloads so far"));
+            }
+            sink.line(line).map_err(PayloadsStopped::Package)
+        })
+    });
+    let totals = totals.map_err(|stopped| match stopped {
+        PayloadsStopped::Node(error) => error.into(),
+        PayloadsStopped::Package(error) => failure(Exit::Failed, error),
+    })?;
+    let s = if totals.included == 1 { "" } else { "s" };
+    let included = totals.included;
+    note(&format!(
+        "encrypted {included} payload{s} into {PAYLOADS_FILE}"
+    ));
+    if !totals.unavailable.is_empty() {
+        let reasons = totals.unavailable.iter();
+        let reasons: Vec<String> = reasons.map(|(why, n)| format!("{n} {why}")).collect();
+        warn(&format!(
+            "some payloads are not available, and the file says so: {}",
+            reasons.join(", ")
+        ));
+    } else if included == 0 {
+        warn("none of these calls has a captured payload; see `tollbook audit capture`");
+    }
+    Ok(())
+}
+
+fn not_exported(error: ExportError) -> Failure {
+    let exit = match &error {
+        ExportError::NotVerified(report) => exit_of(report, Strictness::Lenient),
+        ExportError::Reused { .. } | ExportError::Unknown { .. } => Exit::NotFound,
+        ExportError::Inside
+        | ExportError::Io { .. }
+        | ExportError::NotEmpty
+        | ExportError::Partial => Exit::Failed,
+    };
+    failure(exit, error)
+}

@@ -1,0 +1,33 @@
+//! `POST /api/v1/audit/census`: records how many audit records some grants have. A partial export
+//! includes that record as proof that none of their newest records is left out.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_state::CommandResult;
+use tollbook_state::command::{Command, GrantId, PAYLOADS};
+
+use super::api::{CensusRequest, CensusTaken};
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
+use super::{Plane, credentials, respond};
+
+pub(super) async fn take(
+    State(plane): State<Arc<Plane>>,
+    JsonBody(CensusRequest { grants }): JsonBody<CensusRequest>,
+) -> Result<Response, AdminRefusal> {
+    respond::catch_up(&plane).await?;
+    credentials::check_version(&plane, PAYLOADS)?;
+    // A text that is no ID has no records, like the ID of a grant that was removed.
+    let ids = grants.iter().map(|id| id.as_bytes().try_into().map(GrantId));
+    let grants = ids.flatten().collect();
+    let counted = plane.replica.commit(&Command::CensusOf { grants }).await?;
+    let CommandResult::Recorded { first, count } = counted else {
+        return problem::recorded(counted).and(Err(AdminRefusal::Internal));
+    };
+    let records = (first..first.saturating_add(count)).collect();
+    respond::object(StatusCode::OK, &CensusTaken { records }, None)
+}
