@@ -43,6 +43,7 @@ mod audit_files;
 mod backup;
 mod calls;
 mod capture;
+mod census;
 mod changes;
 mod cluster;
 mod console;
@@ -276,6 +277,7 @@ fn api() -> Router<Arc<Plane>> {
         .route("/cluster/drain", post(cluster::drain))
         .route("/cluster/authority", post(cluster::renew_authority))
         .route("/audit/capture", get(capture::show).put(capture::change))
+        .route("/audit/census", post(census::take))
         .route("/audit/records", get(audit::records))
         .route("/audit/openings", post(evidence::open))
         .route("/audit/erasures", post(evidence::erase))

@@ -2,4 +2,6 @@
 //! knows nothing about sockets, Raft or RocksDB.
 
 pub mod calls;
+pub mod history;
 pub mod package;
+pub mod recheck;

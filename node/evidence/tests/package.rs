@@ -1,5 +1,10 @@
 //! The encrypted payloads of an export.
 #![cfg(test)]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "a test's files need no durability"
+)]
+#![expect(deprecated, reason = "`age-keygen` makes classic keys by default")]
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;

@@ -452,7 +452,7 @@ impl Report {
                  too; pass your own copy with --trust",
             );
         }
-        say("policy decisions: verification never evaluates policies again (no action needed)");
+        say("policy decisions: run `tollbook audit recheck` on an export to check them");
         lines
     }
 

@@ -20,8 +20,10 @@ mod capture;
 mod disclosure;
 mod empty_search;
 mod evidence;
+mod history;
 mod proof;
 mod prune;
+mod recheck;
 mod record;
 mod witness;
 
@@ -44,6 +46,20 @@ pub(super) enum AuditCommand {
         tollbook audit show \"$ID\" --token-file auditor.token\n  \
         tollbook audit show \"$ID\" /backups/2027-01-31 --seal-key seal.key")]
     Show(calls::show::CallShowArgs),
+    /// List configuration changes, with the values before and after
+    ///
+    /// Asks a node, or reads a backup or a copy of the audit log. It does not verify the records.
+    #[command(after_help = "Examples:\n  \
+        tollbook audit changes --since 30d --object grant\n  \
+        tollbook audit changes /var/backups/tollbook --actor bob@example.com --format csv\n  \
+        tollbook audit changes --text 9756d717b0b1")]
+    Changes(history::ChangesArgs),
+    /// Show who could call which server and tools, under which policy, at one time
+    ///
+    /// Asks a node, or reads a backup or a copy of the audit log. Exits with 4, and says why, if
+    /// the audit log cannot give the whole answer.
+    #[command(after_help = "Example:\n  tollbook audit access --at 2026-04-01T12:00:00+02:00")]
+    Access(history::AccessArgs),
     /// Print the newest audit records
     #[command(after_help = "Example:\n  tollbook audit tail -n 50 --follow")]
     Tail(TailArgs),
@@ -61,12 +77,14 @@ pub(super) enum AuditCommand {
         tollbook audit report /var/lib/tollbook --grant ci-bot --from 30d \
         --format html > report.html")]
     Report(evidence::AuditReportArgs),
-    /// Export the audit log and a report to a folder for offline verification
+    /// Export audit records and a report to a folder for offline verification
     ///
-    /// The folder always holds the records of all grants. --grant, --from and --to filter only the
-    /// report.
-    #[command(after_help = "Example:\n  \
-        tollbook audit export /var/lib/tollbook evidence --from 2026-04-01 --to 2026-06-30")]
+    /// With --grant or --user, the folder has only their records, with proofs. Otherwise it has the
+    /// whole audit log, and --from and --to filter only the report and the payloads.
+    #[command(after_help = "Examples:\n  \
+        tollbook audit export /var/lib/tollbook evidence --from 2026-04-01 --to 2026-06-30\n  \
+        tollbook audit export /var/lib/tollbook evidence --user anna@example.com \
+        --payloads --recipient \"$AGE_KEY\" --token-file auditor.token")]
     Export(evidence::Export),
     /// Verify an audit log offline
     ///
@@ -76,6 +94,14 @@ pub(super) enum AuditCommand {
     #[command(after_help = "Example:\n  \
         tollbook audit verify /var/lib/tollbook --trust trust.policy --known saved.checkpoint")]
     Verify(AuditVerifyArgs),
+    /// Check offline that every allowed call complied with its policy
+    ///
+    /// Verifies an export, evaluates its calls again, and recomputes quotas, label counters and
+    /// approvals. Exits with 0 if every call is confirmed, 3 if one should not have passed or the
+    /// export was tampered with, and 4 if some calls cannot be checked.
+    #[command(after_help = "Example:\n  \
+        tollbook audit recheck evidence --identity auditor-key.txt --trust trust.policy")]
+    Recheck(recheck::RecheckArgs),
     /// Prove that one record is in the audit log
     ///
     /// Prints a C2SP tlog-proof, which can be checked without a copy of the audit log. Reads the
@@ -238,15 +264,18 @@ pub(super) struct AuditVerifyArgs {
 
 pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> {
     match audit {
+        AuditCommand::Access(access) => history::access(access, output),
         AuditCommand::Attach(attach) => evidence::attach(&attach),
         AuditCommand::Capture(args) => capture::run(args, output),
         AuditCommand::Calls(args) => calls::run(*args, output),
         AuditCommand::Show(args) => calls::show::run(args, output),
+        AuditCommand::Changes(changes) => history::changes(changes, output),
         AuditCommand::CheckDisclosure(check) => disclosure::check(&check),
         AuditCommand::CheckProof(check) => proof::check(&check),
         AuditCommand::Consistency(consistency) => proof::consistency(&consistency),
         AuditCommand::Disclose(disclose) => disclosure::disclose(disclose),
         AuditCommand::Export(export) => evidence::export(&export),
+        AuditCommand::Recheck(recheck) => recheck::run(recheck, output),
         AuditCommand::Report(report) => evidence::report(&report),
         AuditCommand::Erase(erase) => disclosure::erase(erase, output),
         AuditCommand::Prove(prove) => proof::prove(prove),

@@ -15,6 +15,8 @@ mod changes;
 mod clients;
 #[cfg(test)]
 mod dev;
+#[cfg(test)]
+mod export;
 mod hostile;
 #[cfg(test)]
 mod load;

@@ -100,6 +100,12 @@ fn the_examples_of_the_other_pages_work() {
 }
 
 #[test]
+fn a_real_log_has_readable_changes_and_passes_the_recheck() {
+    let script = root().join("node/cli/tests/docs/honest-log.md");
+    run(&script).unwrap_or_else(|errors| panic!("{errors}"));
+}
+
+#[test]
 #[ignore = "needs Node.js and npm packages in TOLLBOOK_PEERS; `make peers` runs it"]
 fn the_tutorial_reaches_a_real_server_with_a_real_client() {
     run(&root().join(NEEDS_NPM)).unwrap_or_else(|errors| panic!("{errors}"));

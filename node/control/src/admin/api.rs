@@ -13,7 +13,8 @@ mod server;
 mod tools;
 
 pub use self::audit_log::{
-    BookFile, BookFiles, CallCounts, CountRow, LiveCall, LiveCalls, RecordPage,
+    BookFile, BookFiles, CallCounts, CensusRequest, CensusTaken, CountRow, LiveCall, LiveCalls,
+    RecordPage,
 };
 pub use self::capture::{CaptureChange, CaptureStatus};
 pub use self::cluster::{

@@ -50,6 +50,7 @@ pub(super) struct RecordsWanted {
     tool: Option<String>,
     verdict: Option<String>,
     rule: Option<String>,
+    /// One kind of record, or several with commas between them.
     kind: Option<String>,
     call: Option<String>,
     /// In microseconds since the Unix epoch: the first instant that counts.
@@ -332,7 +333,7 @@ impl Filter {
                 found.is_some_and(|found| UserKey::matches(wanted, found))
             })
             && is(rule.as_deref(), fields.rule.as_deref())
-            && is(kind.as_deref(), Some(&fields.k))
+            && (kind.as_ref()).is_none_or(|kinds| kinds.split(',').any(|kind| kind == fields.k))
             && is(tool.as_deref(), fields.tool.as_deref())
             && is(verdict.as_deref(), fields.verdict.as_deref())
             && is(call.as_deref(), fields.call.as_deref())

@@ -22,7 +22,9 @@ pub(super) async fn take(
     respond::catch_up(&plane).await?;
     credentials::check_version(&plane, PAYLOADS)?;
     // A text that is no ID has no records, like the ID of a grant that was removed.
-    let ids = grants.iter().map(|id| id.as_bytes().try_into().map(GrantId));
+    let ids = grants
+        .iter()
+        .map(|id| id.as_bytes().try_into().map(GrantId));
     let grants = ids.flatten().collect();
     let counted = plane.replica.commit(&Command::CensusOf { grants }).await?;
     let CommandResult::Recorded { first, count } = counted else {

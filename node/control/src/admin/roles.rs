@@ -10,7 +10,9 @@ pub(super) fn needed(method: &Method, path: &str) -> Permission {
     let route = path.strip_prefix("/api/v1/").unwrap_or_default();
     match *route.split('/').collect::<Vec<_>>() {
         _ if reads && path == "/metrics" => Permission::Monitor,
-        ["session", "links"] | ["audit", "calls"] if method == Method::POST => Permission::Read,
+        ["session", "links"] | ["audit", "calls" | "census"] if method == Method::POST => {
+            Permission::Read
+        }
         ["audit", "payloads"] => Permission::ReadPayloads,
         ["status" | "health" | "me" | "openapi.json"] if reads => Permission::Monitor,
         ["admins" | "approvals" | "backup" | "cluster" | "seal"]

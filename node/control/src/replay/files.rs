@@ -167,6 +167,10 @@ impl KeptFiles {
 }
 
 #[cfg(test)]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a test's files need no durability"
+)]
 mod tests {
     use super::*;
 

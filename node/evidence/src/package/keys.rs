@@ -49,6 +49,10 @@ impl Recipients {
         Self::read(&keys.into_iter().collect::<Vec<_>>(), &[] as &[&Path])
     }
 
+    #[expect(
+        deprecated,
+        reason = "`age-keygen` and hardware keys still make classic keys"
+    )]
     fn add(&mut self, key: &str, place: String) -> Result<(), PackageError> {
         fn boxed<R: Recipient + std::str::FromStr + 'static>(
             key: &str,

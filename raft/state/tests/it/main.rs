@@ -13,6 +13,8 @@ mod cluster;
 #[cfg(test)]
 mod console;
 #[cfg(test)]
+mod described;
+#[cfg(test)]
 mod evidence;
 #[cfg(test)]
 mod forgetting;

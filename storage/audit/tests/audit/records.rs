@@ -646,8 +646,7 @@ fn longest_lists(long: &str) -> [String; 4] {
         window_start: Micros(u64::MAX),
         amount: u64::MAX,
     };
-    let reservations = vec![reservation; 1_000];
-    let some = Some(long);
+    let (reservations, some) = (vec![reservation; 1_000], Some(long));
     let intent = Record::Intent(IntentRecord {
         request: None,
         payload: None,
@@ -707,10 +706,8 @@ fn longest_lists(long: &str) -> [String; 4] {
         software: long,
         prior: some,
     });
-    let census = Record::Census(CensusRecord {
-        unused: &[],
-        grants: &vec![(long, u64::MAX); 1_000],
-    });
+    let (grants, unused) = (&vec![(long, u64::MAX); 1_000], &vec![long; 1_000]);
+    let census = Record::Census(CensusRecord { grants, unused });
     [intent, outcome, genesis, census].map(|record| encode(some, &record))
 }
 

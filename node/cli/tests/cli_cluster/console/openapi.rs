@@ -29,7 +29,7 @@ GET credentials/c; DELETE credentials/c; GET owners/ann; GET sign-ins; GET seal;
 POST owners/ann/review {"label":"l","reason":"r"}; POST seal/recovery-key; DELETE seal/recovery-key
 POST admins {"person":"eve","role":"reader"}; POST admins/eve/rotate {}; GET admins
 DELETE admins/eve; GET counts?by=tool&step=1m; GET audit/records; GET audit/pages; GET audit/live
-POST audit/calls {"filter":{"user":"ann"}}
+POST audit/calls {"filter":{"user":"ann"}}; POST audit/census {"grants":[]}
 GET audit/log; GET audit/log/checkpoint; GET audit/proofs/0; GET audit/report; GET backup
 GET backup/segments/0; POST audit/openings {"grant":"s","call":"CALL","path":"args"}
 POST audit/erasures {"grant":"s","day":"DAY"}; DELETE owners/ann; POST owners/ann/allow

@@ -108,3 +108,18 @@ pub struct BookFile {
     /// All of a note.
     pub text: Option<String>,
 }
+
+/// Asks for a signed count of some grants' audit records.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CensusRequest {
+    /// Grant IDs.
+    pub grants: Vec<String>,
+}
+
+/// The response to a [`CensusRequest`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CensusTaken {
+    /// The indices of the `census` records. Empty if the cluster knows none of the grants.
+    pub records: Vec<u64>,
+}

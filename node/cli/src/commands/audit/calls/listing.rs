@@ -220,7 +220,7 @@ fn payloads(row: &CallRow) -> [(&str, Option<&str>); 2] {
 }
 
 /// Always in quotes, so that another country's separator does not end the cell.
-fn push_csv_cell(cell: &str, out: &mut String) {
+pub(in crate::commands::audit) fn push_csv_cell(cell: &str, out: &mut String) {
     let cell = escape_line(cell);
     out.push('"');
     if cell.trim_start().starts_with(FORMULA_STARTS) {

@@ -3,10 +3,11 @@
 
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use http::Method;
+use tokio::time::Instant;
 
 use tollbook_audit::dir::{self, ProveError, RecordToProve};
 use tollbook_audit::evidence::{self, ExportError, PAYLOADS_FILE, StagedExport};

@@ -1,0 +1,416 @@
+//! `tollbook audit changes` and `access`: how the configuration changed, and what it allowed at one
+//! time.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use clap::builder::PossibleValuesParser;
+use clap::{Args, ValueEnum};
+use thiserror::Error;
+
+use tollbook_audit::Micros;
+use tollbook_audit::dir::{self, Records, RecordsError, VerifyOptions};
+use tollbook_audit::evidence::{EvidenceQuery, SignedRecords, When};
+use tollbook_audit::read::RecordKind;
+use tollbook_evidence::history::{
+    AccessRow, AccessTable, ChangeFilter, HISTORY_KINDS, History, RecordedChange,
+};
+
+use super::calls::push_csv_cell;
+use super::proof::failure;
+use crate::client::AdminClient;
+use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
+
+/// Rows of a table that are aligned together. A longer table repeats its header.
+const TABLE_ROWS_MAX: usize = 5_000;
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct ChangesArgs {
+    /// Start time, such as `1h`, `2026-04-01` or `2026-04-01T12:00:00+02:00`
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// End time; a date includes the whole day
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    /// User or admin token ID that made the change
+    #[arg(long, value_name = "USER")]
+    actor: Option<String>,
+    /// Kind of object. Sign-ins and counted labels are listed only if you name their kind
+    #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(RecordedChange::OBJECTS))]
+    object: Option<String>,
+    /// Name or ID of the object
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// Print the policy, tool definition or SSO rules whose digest begins with these digits
+    #[arg(long, value_name = "DIGEST", conflicts_with_all = ["since", "until", "actor", "object", "name", "format"])]
+    text: Option<String>,
+    #[command(flatten)]
+    of: HistoryArgs,
+}
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct AccessArgs {
+    /// Time, such as `3d` or `2026-04-01T12:00:00+02:00`; a date means its first instant
+    /// [default: now, or the end of the copy]
+    #[arg(long, value_name = "TIME")]
+    at: Option<String>,
+    #[command(flatten)]
+    of: HistoryArgs,
+}
+
+#[derive(Args, Debug)]
+struct HistoryArgs {
+    /// Backup, export or copy of an audit log, to read instead of asking a node
+    #[arg(value_name = "COPY", conflicts_with_all = ["dir", "addr"])]
+    copy: Option<PathBuf>,
+    /// Like --output, but also offers CSV
+    #[arg(long, value_enum, value_name = "FORMAT")]
+    format: Option<HistoryFormat>,
+    #[command(flatten)]
+    node: NodeArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum HistoryFormat {
+    Table,
+    Csv,
+    Json,
+    Jsonl,
+}
+
+#[derive(Debug, Error)]
+enum CopyError {
+    #[error("`{}` has no audit log; give a data directory, a backup or an export", .0.display())]
+    NoLog(PathBuf),
+    #[error("cannot read the audit log in `{}`; check it with `tollbook audit verify`", .0.display())]
+    Read(PathBuf, #[source] io::Error),
+}
+
+/// Where the records come from.
+enum HistorySource {
+    Node(Box<AdminClient>),
+    Copy(PathBuf),
+}
+
+impl HistoryArgs {
+    fn open(self, output: Output) -> Result<(HistorySource, HistoryFormat), Failure> {
+        let format = self.format.unwrap_or(match output {
+            Output::Table => HistoryFormat::Table,
+            Output::Json => HistoryFormat::Json,
+            Output::Jsonl => HistoryFormat::Jsonl,
+        });
+        let source = match self.copy {
+            Some(copy) => HistorySource::Copy(copy),
+            None => HistorySource::Node(Box::new(self.node.client()?)),
+        };
+        Ok((source, format))
+    }
+}
+
+type RecordSink<'a> = &'a mut dyn FnMut(u64, &[u8]) -> Result<(), Failure>;
+
+impl HistorySource {
+    /// Gives `each` at least the records of these kinds from that time on.
+    fn read(
+        &self,
+        kinds: &[RecordKind],
+        since: Micros,
+        each: RecordSink<'_>,
+    ) -> Result<(), Failure> {
+        match self {
+            Self::Node(client) => {
+                let kinds: Vec<_> = kinds.iter().map(|kind| kind.name()).collect();
+                let query = [("kind", kinds.join(",")), ("since", since.0.to_string())];
+                from_node(client, &query, each)
+            }
+            Self::Copy(copy) => from_copy(copy, since, each),
+        }
+    }
+
+    fn history(&self) -> Result<History, Failure> {
+        let mut history = match self {
+            Self::Copy(copy) if dir::is_partial(copy) => History::of_partial_export(),
+            Self::Copy(_) | Self::Node(_) => History::default(),
+        };
+        if let Self::Node(client) = self {
+            // A pruned log can begin with a record of any kind.
+            let first = from_node(client, &[], &mut |_, record| {
+                history.begins_with(record);
+                Err(Failure::Closed)
+            });
+            first.or_else(|error| matches!(error, Failure::Closed).then_some(()).ok_or(error))?;
+        }
+        self.read(&HISTORY_KINDS, Micros(0), &mut |index, record| {
+            history
+                .add(index, record)
+                .map_err(|error| failure(Exit::Failed, error))
+        })?;
+        Ok(history)
+    }
+}
+
+/// The node puts `index` before the other fields of each record, except of a seal.
+fn from_node(
+    client: &AdminClient,
+    query: &[(&str, String)],
+    each: RecordSink<'_>,
+) -> Result<(), Failure> {
+    client.lines(&["audit", "records"], query, |line| {
+        let text = String::from_utf8_lossy(line);
+        let parts = text
+            .strip_prefix("{\"index\":")
+            .and_then(|rest| rest.split_once(','));
+        match parts.and_then(|(index, rest)| Some((index.parse().ok()?, rest))) {
+            Some((index, rest)) => each(index, format!("{{{rest}").as_bytes()),
+            None => each(0, line),
+        }
+    })
+}
+
+fn from_copy(copy: &Path, since: Micros, each: RecordSink<'_>) -> Result<(), Failure> {
+    let unreadable = |error| failure(Exit::Failed, CopyError::Read(copy.to_owned(), error));
+    if dir::is_partial(copy) {
+        let report = dir::verify(copy, &VerifyOptions::default());
+        let mut records = SignedRecords::open(copy, &report).map_err(unreadable)?;
+        return records.try_for_each(|record| {
+            let (index, record) = record.map_err(unreadable)?;
+            each(index, &record)
+        });
+    }
+    if !dir::segments(copy).is_ok_and(|segments| !segments.is_empty()) {
+        return Err(failure(Exit::Failed, CopyError::NoLog(copy.to_owned())));
+    }
+    Records::since(copy, since)
+        .map_err(unreadable)?
+        .try_for_each(|record| {
+            let (index, record) =
+                record.map_err(|error: RecordsError| unreadable(io::Error::other(error)))?;
+            each(index, &record)
+        })
+}
+
+pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure> {
+    let times = EvidenceQuery::new(None, args.since.as_deref(), args.until.as_deref());
+    let times = times.map_err(|error| failure(Exit::Usage, error))?;
+    let (source, format) = args.of.open(output)?;
+    if let Some(digest) = args.text {
+        let history = source.history()?;
+        let (_, text) = history
+            .text(&digest)
+            .map_err(|error| failure(Exit::Failed, error))?;
+        out::text(&format!("{}\n", text.trim_end()))?;
+        return Ok(Exit::Done);
+    }
+    let filter = ChangeFilter {
+        since: times.from,
+        until: times.until,
+        actor: args.actor,
+        object: args.object,
+        name: args.name,
+    };
+    let mut listing = ChangeListing {
+        format,
+        rows: Vec::new(),
+        count: 0,
+    };
+    let mut servers = BTreeMap::new();
+    listing.begin()?;
+    source.read(
+        &[RecordKind::Admin],
+        filter.since.unwrap_or_default(),
+        &mut |index, record| {
+            if !RecordKind::Admin.is_of(record) {
+                return Ok(());
+            }
+            let change = RecordedChange::parse(index, record);
+            let change = change.map_err(|error| failure(Exit::Failed, error))?;
+            if change.object == "server" {
+                servers.insert(change.target.clone(), change.name.clone());
+            }
+            let server = servers.get(&change.target).map(String::as_str);
+            if filter.matches(&change, server) {
+                listing.push(&change, server)?;
+            }
+            Ok(())
+        },
+    )?;
+    listing.finish()?;
+    Ok(Exit::Done)
+}
+
+struct ChangeListing {
+    format: HistoryFormat,
+    rows: Vec<Vec<String>>,
+    count: u64,
+}
+
+impl ChangeListing {
+    fn begin(&self) -> Result<(), Failure> {
+        match self.format {
+            HistoryFormat::Csv => {
+                out::bytes(b"time,index,actor,action,object,target,name,revision,change\r\n")
+            }
+            HistoryFormat::Json => out::text("["),
+            HistoryFormat::Jsonl | HistoryFormat::Table => Ok(()),
+        }
+    }
+
+    fn push(&mut self, change: &RecordedChange, server: Option<&str>) -> Result<(), Failure> {
+        self.count += 1;
+        let name = match (change.object, server) {
+            ("pinning", Some(server)) => server.to_owned(),
+            ("tool", Some(server)) => format!("{server}/{}", change.name),
+            _ => change.subject().to_owned(),
+        };
+        match self.format {
+            HistoryFormat::Json if self.count > 1 => {
+                out::text(",").and_then(|()| out::json(change))
+            }
+            HistoryFormat::Json | HistoryFormat::Jsonl => out::json(change),
+            HistoryFormat::Csv => csv_line(&[
+                &change.time,
+                &change.index.to_string(),
+                &change.actor,
+                &change.action,
+                change.object,
+                &change.target,
+                &name,
+                &change.revision.to_string(),
+                &change.summary(),
+            ]),
+            HistoryFormat::Table => {
+                let (actor, action) = (change.actor.clone(), change.action.clone());
+                self.rows.push(vec![
+                    seconds(&change.time),
+                    actor,
+                    action,
+                    name,
+                    change.summary(),
+                ]);
+                self.flush(TABLE_ROWS_MAX)
+            }
+        }
+    }
+
+    fn flush(&mut self, least: usize) -> Result<(), Failure> {
+        if self.rows.len() < least {
+            return Ok(());
+        }
+        let heads = ["time", "actor", "action", "name", "change"];
+        out::list(
+            Output::Table,
+            &std::mem::take(&mut self.rows),
+            &heads,
+            Vec::clone,
+        )
+    }
+
+    fn finish(mut self) -> Result<(), Failure> {
+        if self.count == 0 {
+            note("no change matches; filters compare whole values");
+        }
+        if self.format == HistoryFormat::Json {
+            out::text("]\n")?;
+        }
+        self.flush(1)
+    }
+}
+
+/// An RFC 3339 time without its decimals.
+fn seconds(time: &str) -> String {
+    time.split_once('.')
+        .map_or_else(|| time.to_owned(), |(time, _)| format!("{time}Z"))
+}
+
+fn csv_line(cells: &[&str]) -> Result<(), Failure> {
+    let mut line = String::new();
+    for cell in cells {
+        line.extend((!line.is_empty()).then_some(','));
+        push_csv_cell(cell, &mut line);
+    }
+    out::bytes(format!("{line}\r\n").as_bytes())
+}
+
+pub(super) fn access(args: AccessArgs, output: Output) -> Result<Exit, Failure> {
+    let at = args.at.as_deref().map(When::read).transpose();
+    let at = at.map_err(|error| failure(Exit::Usage, error))?;
+    let (source, format) = args.of.open(output)?;
+    #[expect(clippy::disallowed_methods, reason = "a command has no node's clock")]
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    let mut history = source.history()?;
+    if let HistorySource::Node(_) = source {
+        history.reaches(Micros(
+            u64::try_from(now.unwrap_or_default().as_micros()).unwrap_or(0),
+        ));
+    }
+    let table = history.access(at.map_or_else(|| history.end(), |at| at.begin));
+    let printed = print_access(&table, format);
+    table.unknown.iter().for_each(|line| warn(line));
+    if table.grants.is_empty() && table.unknown.is_empty() {
+        note(&format!("no grant was active at {}", seconds(&table.at)));
+    }
+    if let Some(digest) = table.sso_rules.as_ref().and_then(|digest| digest.get(..12)) {
+        note(&format!(
+            "further users could have signed in by SSO; `tollbook audit changes --text {digest}` \
+             prints the rules"
+        ));
+    }
+    let exit = if table.unknown.is_empty() {
+        Exit::Done
+    } else {
+        Exit::Inconclusive
+    };
+    out::verdict(exit, printed)
+}
+
+fn print_access(table: &AccessTable, format: HistoryFormat) -> Result<(), Failure> {
+    let heads = [
+        "user",
+        "grant",
+        "server",
+        "policy",
+        "digest",
+        "tools",
+        "quarantined",
+        "expires",
+    ];
+    let cells = |row: &AccessRow| {
+        let digest = row.policy_digest.as_deref();
+        vec![
+            row.user.clone().unwrap_or_default(),
+            row.grant.clone(),
+            row.server.clone(),
+            row.policy.clone().unwrap_or_default(),
+            digest
+                .and_then(|digest| digest.get(..12))
+                .unwrap_or_default()
+                .to_owned(),
+            row.tools
+                .as_ref()
+                .map_or_else(|| "unknown".to_owned(), ToString::to_string),
+            row.quarantined.join(", "),
+            row.expires.as_deref().map(seconds).unwrap_or_default(),
+        ]
+    };
+    match format {
+        HistoryFormat::Json => out::json(table),
+        HistoryFormat::Jsonl => table.grants.iter().try_for_each(out::json),
+        HistoryFormat::Csv => {
+            out::bytes(format!("{}\r\n", heads.join(",")).as_bytes())?;
+            let mut rows = table.grants.iter().map(cells);
+            rows.try_for_each(|row| csv_line(&Vec::from_iter(row.iter().map(String::as_str))))
+        }
+        HistoryFormat::Table => out::list(Output::Table, &table.grants, &heads, |row| {
+            let dashed = |cell: String| {
+                if cell.is_empty() {
+                    "-".to_owned()
+                } else {
+                    cell
+                }
+            };
+            cells(row).into_iter().map(dashed).collect()
+        }),
+    }
+}

@@ -1,0 +1,277 @@
+//! Who could call which server and tools, under which policy, at one time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::Serialize;
+
+use tollbook_audit::{Micros, hex};
+use tollbook_policy::json::{Value, parse_syntax};
+use tollbook_policy::{Cause, DefaultAction, Policy, Verdict};
+
+use super::{ANY_SIZE, History, ObjectFields, ObjectKind, ObjectState, TextKind, rfc_3339};
+
+/// The tools that a policy lets through. Its rules may still deny single calls.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CallableTools {
+    /// Only these.
+    Only(BTreeSet<String>),
+    /// All of the server's tools but these.
+    AllExcept(BTreeSet<String>),
+}
+
+impl fmt::Display for CallableTools {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Only(names) | Self::AllExcept(names)) = self;
+        let list = Vec::from_iter(names.iter().map(String::as_str)).join(", ");
+        match self {
+            Self::Only(_) if names.is_empty() => f.write_str("none"),
+            Self::Only(_) => f.write_str(&list),
+            Self::AllExcept(_) if names.is_empty() => f.write_str("all"),
+            Self::AllExcept(_) => write!(f, "all except {list}"),
+        }
+    }
+}
+
+/// One grant that was active.
+#[derive(Clone, Debug, Serialize)]
+pub struct AccessRow {
+    /// The grant's owner.
+    pub user: Option<String>,
+    /// The grant's name.
+    pub grant: String,
+    /// The grant's ID.
+    pub grant_id: String,
+    /// The server's name.
+    pub server: String,
+    /// The server's ID.
+    pub server_id: String,
+    /// The policy's name. A grant without a policy can call nothing.
+    pub policy: Option<String>,
+    /// The policy's revision, if it is known.
+    pub policy_revision: Option<u64>,
+    /// The policy's digest, if it is known.
+    pub policy_digest: Option<String>,
+    /// None if the policy's text is not in the log.
+    pub tools: Option<CallableTools>,
+    /// The server's tools that were pending review, for some or all users.
+    pub quarantined: Vec<String>,
+    /// When the grant was to expire.
+    pub expires: Option<String>,
+}
+
+/// The answer for one time.
+#[derive(Clone, Debug, Serialize)]
+pub struct AccessTable {
+    /// The time, as RFC 3339.
+    pub at: String,
+    /// The active grants, ordered by user, server and name.
+    pub grants: Vec<AccessRow>,
+    /// What the log cannot say about that time. If this is empty, `grants` is complete.
+    pub unknown: Vec<String>,
+    /// The digest of the SSO rules, under which further users could have signed in.
+    pub sso_rules: Option<String>,
+}
+
+impl History {
+    /// The grants that were active at this time.
+    #[must_use]
+    pub fn access(&self, Micros(t): Micros) -> AccessTable {
+        let later = self
+            .times
+            .get(self.times.partition_point(|(of, _)| *of <= t));
+        let index = later.map_or(u64::MAX, |(_, index)| *index);
+        let rules = self.state(ObjectKind::SsoRules, "rules", index).0.fields();
+        let mut table = AccessTable {
+            at: rfc_3339(t),
+            grants: Vec::new(),
+            unknown: Vec::new(),
+            sso_rules: rules
+                .and_then(|rules| rules.get("digest"))
+                .map(String::from),
+        };
+        let (first, last) = self.span.unwrap_or((u64::MAX, 0));
+        if t < first {
+            table.sso_rules = None;
+            table.unknown.push(self.span.map_or_else(
+                || "the audit log has no records".to_owned(),
+                |_| {
+                    format!(
+                        "the audit log begins at {}; earlier access is unknown",
+                        rfc_3339(first)
+                    )
+                },
+            ));
+            return table;
+        }
+        if t > last {
+            let end = rfc_3339(last);
+            table.unknown.push(format!(
+                "the audit log ends at {end}; later changes are unknown"
+            ));
+        }
+        if self.is_partial {
+            table
+                .unknown
+                .push("this export has only some of the grants".to_owned());
+        } else if !self.is_complete() {
+            table.unknown.push(
+                "older records are gone, and no complete baseline replaces them; grants that have \
+                 no record here are missing"
+                    .to_owned(),
+            );
+        }
+        self.add_grants(&mut table, t, index);
+        table
+    }
+
+    fn add_grants(&self, table: &mut AccessTable, t: u64, index: u64) {
+        let mut tools = BTreeMap::new();
+        let mut undescribed = Vec::new();
+        let ids = self.objects.get(&ObjectKind::Grant).into_iter();
+        for id in ids.flat_map(BTreeMap::keys) {
+            match self.state(ObjectKind::Grant, id, index).0 {
+                ObjectState::Exists(grant) => match grant.is_active_at(t) {
+                    Ok(true) => table.grants.push(self.row(id, grant, index, &mut tools)),
+                    Ok(false) => {}
+                    Err(()) => undescribed.push(id.as_str()),
+                },
+                ObjectState::Absent => {}
+                ObjectState::Unknown => undescribed.push(id),
+            }
+        }
+        let key = |row: &AccessRow| (row.user.clone(), row.server.clone(), row.grant.clone());
+        table.grants.sort_by_cached_key(key);
+        if !undescribed.is_empty() {
+            table.unknown.push(format!(
+                "records from before version 0.4 do not name the owner, server and policy of \
+                 these grants, which may have been active: {}",
+                undescribed.join(", ")
+            ));
+        }
+        let without_text = table.grants.iter().filter(|row| row.tools.is_none());
+        let policies: BTreeSet<_> = without_text
+            .filter_map(|row| row.policy.as_deref())
+            .collect();
+        table.unknown.extend(policies.into_iter().map(|policy| {
+            format!("the audit log does not have the text that policy `{policy}` had at that time")
+        }));
+    }
+
+    fn row(
+        &self,
+        id: &str,
+        grant: &ObjectFields,
+        index: u64,
+        tools: &mut BTreeMap<String, Option<CallableTools>>,
+    ) -> AccessRow {
+        let field = |name| grant.get(name).map(String::from);
+        let server_id = field("server").unwrap_or_default();
+        let server = self.state(ObjectKind::Server, &server_id, index).0.fields();
+        let server = server.and_then(|server| server.get("name"));
+        let policy = grant.get("policy");
+        let revision =
+            policy.and_then(|name| self.state(ObjectKind::Policy, name, index).0.fields());
+        let digest = revision.and_then(|policy| policy.get("digest"));
+        let callable = digest.and_then(|digest| {
+            let known = tools.entry(digest.to_owned());
+            known.or_insert_with(|| self.callable(digest)).clone()
+        });
+        AccessRow {
+            user: field("owner"),
+            grant: field("name").unwrap_or_default(),
+            grant_id: id.to_owned(),
+            server: server
+                .or_else(|| grant.get("server_name"))
+                .unwrap_or_default()
+                .to_owned(),
+            policy: field("policy"),
+            policy_revision: revision.map(|policy| policy.revision),
+            policy_digest: digest.map(String::from),
+            tools: policy.map_or_else(|| Some(CallableTools::Only(BTreeSet::new())), |_| callable),
+            quarantined: self.quarantined(&server_id, index),
+            server_id,
+            expires: field("expires"),
+        }
+    }
+
+    fn callable(&self, digest: &str) -> Option<CallableTools> {
+        let text = self.text_of(TextKind::Policy, digest)?;
+        let policy = tollbook_policy::load(text).ok();
+        let policy = policy.filter(|policy| hex(&policy.digest()) == digest)?;
+        let json = parse_syntax(text.to_owned(), &ANY_SIZE).ok()?;
+        let named = json
+            .root()
+            .get("tools")
+            .into_iter()
+            .flat_map(Value::entries);
+        let hidden = json
+            .root()
+            .get("hide")
+            .into_iter()
+            .flat_map(Value::elements);
+        let names = named
+            .map(|(name, _)| name)
+            .chain(hidden)
+            .filter_map(Value::as_str);
+        let (allowed, denied) = names
+            .filter(|name| name != "*")
+            .map(String::from)
+            .partition(|name| may_pass(&policy, name));
+        Some(match policy.default_action() {
+            DefaultAction::Allow => CallableTools::AllExcept(denied),
+            DefaultAction::Deny => CallableTools::Only(allowed),
+        })
+    }
+
+    fn quarantined(&self, server: &str, index: u64) -> Vec<String> {
+        let prefix = format!("{server}/");
+        let all = self.objects.get(&ObjectKind::Tool).into_iter();
+        let keys = all.flat_map(|all| all.range(prefix.clone()..));
+        keys.map_while(|(key, _)| Some((key, key.strip_prefix(&prefix)?)))
+            .filter(|(key, _)| {
+                self.is_pinned(server, index) != Some(false) && self.is_held(key, index)
+            })
+            .map(|(_, tool)| tool.to_owned())
+            .collect()
+    }
+
+    /// Whether a server quarantines new and changed tools, if the log says so.
+    pub(crate) fn is_pinned(&self, server: &str, index: u64) -> Option<bool> {
+        match self.state(ObjectKind::Pinning, server, index).0 {
+            ObjectState::Exists(pinning) => Some(pinning.get("mode") != Some("note")),
+            ObjectState::Absent => Some(false),
+            ObjectState::Unknown => None,
+        }
+    }
+
+    /// Whether the last record about `SERVER/TOOL` put it in quarantine.
+    pub(crate) fn is_held(&self, key: &str, index: u64) -> bool {
+        let tool = self.state(ObjectKind::Tool, key, index).0.fields();
+        matches!(
+            tool.and_then(|tool| tool.get("state")),
+            Some("new" | "changed")
+        )
+    }
+}
+
+impl ObjectFields {
+    /// Of a grant. An error means that one of its times cannot be read.
+    fn is_active_at(&self, t: u64) -> Result<bool, ()> {
+        Ok(self.get("status") == Some("active")
+            && self.time("not_before")?.is_none_or(|start| start <= t)
+            && self.time("expires")?.is_none_or(|end| t < end))
+    }
+}
+
+/// Whether the policy neither hides the tool nor denies all of its calls.
+fn may_pass(policy: &Policy, tool: &str) -> bool {
+    let Verdict::Deny(Cause::Rule { rule, .. }) = policy.decide(tool, None) else {
+        return policy.shows(tool);
+    };
+    let row = usize::try_from(rule)
+        .ok()
+        .and_then(|at| policy.rules().get(at));
+    row.is_none_or(|row| !row.pointer.ends_with("/deny"))
+}

@@ -1,0 +1,200 @@
+//! One `admin` record as a readable change, and the filter of `tollbook audit changes`.
+
+use serde::{Deserialize, Serialize};
+
+use tollbook_audit::Micros;
+use tollbook_audit::record::summarize_fields;
+
+use super::{HistoryError, rfc_3339, user_key};
+
+/// One field of a changed object. An empty value is not set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ChangedField {
+    /// The field.
+    pub name: String,
+    /// Its value before the change.
+    pub before: String,
+    /// Its value after the change, which may be the same.
+    pub after: String,
+}
+
+/// One `admin` record.
+#[derive(Clone, Debug, Serialize)]
+pub struct RecordedChange {
+    /// The record's index.
+    pub index: u64,
+    /// Its time in microseconds since the Unix epoch.
+    pub t: u64,
+    /// The same as RFC 3339.
+    pub time: String,
+    /// Who made the change.
+    pub actor: String,
+    /// As in the record, such as `grant_put`.
+    pub action: String,
+    /// One of [`Self::OBJECTS`].
+    pub object: &'static str,
+    /// As in the record: usually the object's ID.
+    pub target: String,
+    /// As in the record: usually the object's name.
+    pub name: String,
+    /// The object's revision after the change.
+    pub revision: u64,
+    /// All of the object's fields; none before cluster version 14.
+    pub fields: Vec<ChangedField>,
+}
+
+#[derive(Deserialize)]
+struct AdminFields {
+    t: u64,
+    actor: String,
+    action: String,
+    target: String,
+    name: String,
+    revision: u64,
+    #[serde(default)]
+    fields: Vec<(String, String, String)>,
+}
+
+impl RecordedChange {
+    /// The kinds of object that a change can be about.
+    pub const OBJECTS: [&'static str; 16] = [
+        "capture",
+        "cluster",
+        "credential",
+        "grant",
+        "label",
+        "oauth",
+        "pinning",
+        "policy",
+        "proposal",
+        "role",
+        "server",
+        "sign_in",
+        "sso_rules",
+        "tool",
+        "two_person",
+        "user",
+    ];
+
+    /// Reads an `admin` record.
+    pub fn parse(index: u64, record: &[u8]) -> Result<Self, HistoryError> {
+        let record: AdminFields =
+            serde_json::from_slice(record).map_err(|_| HistoryError::Malformed(index))?;
+        let field = |(name, before, after)| ChangedField {
+            name,
+            before,
+            after,
+        };
+        Ok(Self {
+            index,
+            t: record.t,
+            time: rfc_3339(record.t),
+            object: object_of(&record.action),
+            actor: record.actor,
+            action: record.action,
+            target: record.target,
+            name: record.name,
+            revision: record.revision,
+            fields: record.fields.into_iter().map(field).collect(),
+        })
+    }
+
+    /// The name by which a reader knows the object.
+    #[must_use]
+    pub fn subject(&self) -> &str {
+        let is_in_target = [
+            "capture",
+            "label",
+            "pinning",
+            "proposal",
+            "role",
+            "two_person",
+        ];
+        if self.name.is_empty() || is_in_target.contains(&self.object) {
+            &self.target
+        } else {
+            &self.name
+        }
+    }
+
+    /// One line that says what changed, such as `policy: read-only -> support`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        if self.fields.is_empty() {
+            return match self.object {
+                "grant" | "policy" | "server" | "sso_rules" => {
+                    "(values were not recorded before version 0.4)".to_owned()
+                }
+                "credential" if self.action.starts_with("credential_") => {
+                    format!("owner: {}; version: {}", self.target, self.revision)
+                }
+                _ if self.subject() == self.name => String::new(),
+                _ => self.name.clone(),
+            };
+        }
+        let fields = self.fields.iter();
+        let fields: Vec<_> = fields.map(|f| (&f.name, &f.before, &f.after)).collect();
+        match summarize_fields(&fields) {
+            summary if !summary.is_empty() => summary,
+            _ if ["grant_rotate", "role_put"].contains(&&*self.action) => "new token".to_owned(),
+            _ => "(only values that are not recorded, such as secrets)".to_owned(),
+        }
+    }
+}
+
+fn object_of(action: &str) -> &'static str {
+    let (first, _) = action.split_once('_').unwrap_or((action, ""));
+    match (action, first) {
+        ("sign_in_rules", _) => "sso_rules",
+        ("tools_mode", _) => "pinning",
+        ("second_person" | "break_glass", _) => "two_person",
+        ("labels_add" | "owner_review", _) => "label",
+        (_, "capture") => "capture",
+        (_, "change") => "proposal",
+        (_, "credential" | "vault" | "recovery") => "credential",
+        (_, "grant") => "grant",
+        (_, "oauth") => "oauth",
+        (_, "owner") => "user",
+        (_, "policy") => "policy",
+        (_, "role") => "role",
+        (_, "server") => "server",
+        (_, "sign") => "sign_in",
+        (_, "tools") => "tool",
+        _ => "cluster",
+    }
+}
+
+/// Which changes are wanted. All conditions must hold.
+#[derive(Clone, Debug, Default)]
+pub struct ChangeFilter {
+    /// The first instant.
+    pub since: Option<Micros>,
+    /// The first instant that is no longer wanted.
+    pub until: Option<Micros>,
+    /// Who made the change, in any letter case.
+    pub actor: Option<String>,
+    /// One of [`RecordedChange::OBJECTS`]. Without it, sign-ins and counted labels are left out:
+    /// they are frequent, and change no configuration.
+    pub object: Option<String>,
+    /// The object's ID, or its name before or after the change.
+    pub name: Option<String>,
+}
+
+impl ChangeFilter {
+    /// Whether a change is wanted. `server` is the name of the server that is its target, if any.
+    #[must_use]
+    pub fn matches(&self, change: &RecordedChange, server: Option<&str>) -> bool {
+        let is_routine = change.object == "sign_in" || change.action == "labels_add";
+        let is_named = |name: &String| {
+            let mut fields = change.fields.iter();
+            [&change.target, &change.name].contains(&name)
+                || server == Some(name)
+                || fields.any(|field| field.name == "name" && field.before == *name)
+        };
+        self.since.is_none_or(|since| since.0 <= change.t)
+            && self.until.is_none_or(|until| change.t < until.0)
+            && (self.actor.as_ref()).is_none_or(|actor| user_key(actor) == user_key(&change.actor))
+            && (self.object.as_ref()).map_or(!is_routine, |object| object == change.object)
+            && self.name.as_ref().is_none_or(is_named)
+    }
+}

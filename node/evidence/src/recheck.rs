@@ -1,0 +1,126 @@
+//! Checks offline that the gateway enforced its policies: evaluates each allowed call again, and
+//! recomputes quotas, label counters and approvals from the records.
+//!
+//! It shares the policy evaluator with the gateway, but none of the code that admits calls. Where
+//! records are missing, every counter is a lower bound. So a violation is always real, and a call
+//! that may have been one is counted as not checked.
+
+mod approvals;
+mod checker;
+mod evaluate;
+mod labels;
+mod quotas;
+mod records;
+mod report;
+
+use std::io;
+use std::path::Path;
+
+use thiserror::Error;
+
+use tollbook_audit::dir::{self, VerifyOptions};
+use tollbook_audit::evidence::SignedRecords;
+use tollbook_audit::read::RecordKind;
+use tollbook_audit::report::{Report, Strictness};
+
+use self::checker::CallChecker;
+use self::quotas::ResumedCalls;
+pub use self::report::{
+    RecheckReport, RecheckResult, RecheckTotals, UncheckedCalls, UncheckedReason, Violation,
+    ViolationKind,
+};
+use crate::history::{History, HistoryError};
+use crate::package::{Identities, PackageError, PayloadReader};
+
+/// Records between two reports of progress.
+const PROGRESS_EVERY: u64 = 1 << 16;
+
+/// Why a recheck could not run to its end.
+#[derive(Debug, Error)]
+pub enum RecheckError {
+    /// The records cannot be read again, or have changed since they were verified.
+    #[error("cannot read the export's records")]
+    Records(#[from] io::Error),
+    /// The configuration cannot be reconstructed.
+    #[error(transparent)]
+    History(#[from] HistoryError),
+    /// The payloads cannot be decrypted.
+    #[error(transparent)]
+    Payloads(#[from] PackageError),
+}
+
+/// What a recheck tells its caller while it runs.
+#[derive(Debug)]
+pub enum RecheckEvent<'a> {
+    /// A call should not have passed. One call can have several violations.
+    Violation(&'a Violation),
+    /// So many percent of the records have been checked.
+    Progress(u64),
+}
+
+/// Verifies an export or a log, and then checks its allowed calls. Without `identities`, only calls
+/// whose decision does not depend on an argument's value can be checked.
+pub fn recheck(
+    export: &Path,
+    options: &VerifyOptions,
+    identities: Option<&Identities>,
+    tell: &mut dyn FnMut(RecheckEvent<'_>),
+) -> Result<RecheckReport, RecheckError> {
+    let verification = dir::verify(export, options);
+    if verification.exit_code(Strictness::Lenient) != 0 {
+        let totals = None;
+        return Ok(RecheckReport {
+            verification,
+            totals,
+        });
+    }
+    let payloads = identities.map(|identities| PayloadReader::open(export, identities));
+    let mut payloads = payloads.transpose()?.flatten();
+    let (history, resumed, records, intents) = first_pass(export, &verification)?;
+    let mut checker = CallChecker::new(&history, resumed, verification.partial.as_ref());
+    for (done, record) in (0..).zip(SignedRecords::open(export, &verification)?) {
+        let (index, record) = record?;
+        let payload = match &mut payloads {
+            Some(payloads) if RecordKind::Intent.is_of(&record) => payloads.arguments_of(index)?,
+            Some(_) | None => None,
+        };
+        for violation in checker.record(index, &record, payload)? {
+            tell(RecheckEvent::Violation(&violation));
+        }
+        if done > 0 && done % PROGRESS_EVERY == 0 {
+            tell(RecheckEvent::Progress(done * 100 / records));
+        }
+    }
+    let mut totals = checker.finish();
+    let of_intents = |(kind, count)| (kind == RecordKind::Intent).then_some(count);
+    let all = verification.kinds.iter().find_map(of_intents);
+    totals.add_unsigned(all.unwrap_or_default().saturating_sub(intents));
+    let totals = Some(totals);
+    Ok(RecheckReport {
+        verification,
+        totals,
+    })
+}
+
+/// Reads what a call's check needs from later records: the baseline after a prune, and whether the
+/// call is resumed. Also counts the signed records, and the intents among them.
+fn first_pass(
+    export: &Path,
+    verification: &Report,
+) -> Result<(History, ResumedCalls, u64, u64), RecheckError> {
+    let mut history = match verification.partial {
+        Some(_) => History::of_partial_export(),
+        None => History::default(),
+    };
+    let (mut resumed, mut records, mut intents) = (ResumedCalls::default(), 0, 0);
+    for record in SignedRecords::open(export, verification)? {
+        let (index, record) = record?;
+        history.add(index, &record)?;
+        records += 1;
+        if RecordKind::Intent.is_of(&record) {
+            intents += 1;
+            resumed.note(&record);
+        }
+    }
+    Ok((history, resumed, records, intents))
+}

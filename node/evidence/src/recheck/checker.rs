@@ -1,0 +1,461 @@
+//! Takes the records in order, and runs every check on each allowed call.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use tollbook_audit::partial::PartialFacts;
+use tollbook_audit::read::RecordKind;
+use tollbook_policy::{Ask, Deferred, Policy};
+
+use super::approvals::{ApprovalLedger, ApprovalNeed, REQUEST_LIFE_US, RequestKey, request_key};
+use super::evaluate::{self, CallArguments, CallEvaluator};
+use super::labels::{LABEL_SPAN_US, LabelLedger};
+use super::quotas::{CallCharges, QuotaCoverage, QuotaHold, QuotaLedger, ResumedCalls};
+use super::records::{CUT, CheckedIntent, CheckedOutcome, parse};
+use super::report::{CallFindings, RecheckTotals, UncheckedReason, Violation, ViolationKind};
+use crate::calls::PayloadLine;
+use crate::history::{
+    History, HistoryError, ObjectFields, ObjectKind, ObjectState, RecordedChange, rfc_3339,
+    user_key,
+};
+
+/// A grant between two of its records.
+#[derive(Debug)]
+struct GrantAtIndex<'h> {
+    /// The index of its next record.
+    until: u64,
+    state: &'h ObjectState,
+    /// From when and until when it is valid; none if that is unknown.
+    validity: Option<(u64, u64)>,
+    /// Whose label counters it adds to; none if that is unknown.
+    account: Option<String>,
+    coverage: QuotaCoverage,
+}
+
+/// What an allowed call's outcome may give back.
+#[derive(Debug)]
+struct UnsettledCall {
+    index: u64,
+    t: u64,
+    holds: Vec<QuotaHold>,
+    labels: Vec<String>,
+    request: Option<RequestKey>,
+}
+
+#[derive(Debug)]
+pub(super) struct CallChecker<'h> {
+    history: &'h History,
+    partial: Option<&'h PartialFacts>,
+    evaluator: CallEvaluator<'h>,
+    quotas: QuotaLedger,
+    labels: LabelLedger,
+    /// Until this time, label counters may lack what an unchecked call added.
+    labels_unknown_until: u64,
+    approvals: ApprovalLedger,
+    grants: HashMap<String, Rc<GrantAtIndex<'h>>>,
+    open: HashMap<Box<str>, UnsettledCall>,
+    totals: RecheckTotals,
+}
+
+/// Users and grants share one table of label counters, and a user can be named like a grant.
+fn account_of(owner: Option<&str>, grant: &str) -> String {
+    owner.map_or_else(
+        || format!("grant {grant}"),
+        |owner| format!("user {}", user_key(owner)),
+    )
+}
+
+impl<'h> CallChecker<'h> {
+    pub(super) fn new(
+        history: &'h History,
+        resumed: ResumedCalls,
+        partial: Option<&'h PartialFacts>,
+    ) -> Self {
+        Self {
+            history,
+            partial,
+            evaluator: CallEvaluator::new(history),
+            quotas: QuotaLedger::new(resumed),
+            labels: LabelLedger::default(),
+            labels_unknown_until: 0,
+            approvals: ApprovalLedger::default(),
+            grants: HashMap::new(),
+            open: HashMap::new(),
+            totals: RecheckTotals::default(),
+        }
+    }
+
+    pub(super) fn finish(self) -> RecheckTotals {
+        RecheckTotals {
+            has_unknown_roles: self.approvals.has_unknown_roles,
+            ..self.totals
+        }
+    }
+
+    /// Takes the next record, with its payload if it is an intent.
+    pub(super) fn record(
+        &mut self,
+        index: u64,
+        record: &[u8],
+        payload: Option<PayloadLine>,
+    ) -> Result<Vec<Violation>, HistoryError> {
+        if RecordKind::Intent.is_of(record) {
+            return Ok(self.intent(index, &parse(index, record)?, payload));
+        } else if RecordKind::Outcome.is_of(record) {
+            self.outcome(index, &parse(index, record)?);
+        } else if RecordKind::Approval.is_of(record) {
+            self.approvals.decided(parse(index, record)?);
+        } else if RecordKind::Admin.is_of(record) {
+            self.change(&RecordedChange::parse(index, record)?);
+        }
+        Ok(Vec::new())
+    }
+
+    fn intent(
+        &mut self,
+        index: u64,
+        intent: &CheckedIntent<'_>,
+        payload: Option<PayloadLine>,
+    ) -> Vec<Violation> {
+        if &*intent.verdict != "allow" {
+            self.totals.denied += 1;
+            if intent.request.is_some() {
+                let arguments = evaluate::arguments(intent, payload);
+                self.approvals
+                    .asked(intent, evaluate::digest_of(&arguments));
+            }
+            return Vec::new();
+        }
+        let mut found = CallFindings::default();
+        let grant = self.grant(&intent.grant, index);
+        let mut call = UnsettledCall {
+            index,
+            t: intent.t,
+            holds: Vec::new(),
+            labels: Vec::new(),
+            request: request_key(intent),
+        };
+        if let Some(policy) = self.policy_of((index, intent), &grant, &mut found) {
+            let arguments = evaluate::arguments(intent, payload);
+            call.holds = self.evaluate((index, intent), &policy, &grant, arguments, &mut found);
+            call.labels = self.count_labels(intent, &policy);
+        } else {
+            call.holds = self.quotas.charge_as_recorded(intent);
+            self.labels_unknown_until = intent.t.saturating_add(LABEL_SPAN_US);
+        }
+        if let Some(key) = &call.request {
+            self.approvals.used(key, &intent.call);
+        }
+        if !call.holds.is_empty() || !call.labels.is_empty() || call.request.is_some() {
+            self.open.insert(Box::from(&*intent.call), call);
+        }
+        self.count(index, intent, found)
+    }
+
+    /// Checks the call's grant, and returns the policy that its record names, if that is known.
+    fn policy_of(
+        &mut self,
+        (index, intent): (u64, &CheckedIntent<'_>),
+        grant: &GrantAtIndex<'_>,
+        found: &mut CallFindings,
+    ) -> Option<Rc<Policy>> {
+        if self.history.is_before_upgrade(index) {
+            found.cannot_check(UncheckedReason::BeforeUpgrade);
+            return None;
+        }
+        match (grant.state, grant.validity) {
+            (ObjectState::Absent, _) => {
+                found.violates(ViolationKind::Grant, "the grant did not exist");
+            }
+            (ObjectState::Exists(fields), Some(validity)) => {
+                check_grant(intent, fields, validity, found);
+            }
+            (ObjectState::Exists(_) | ObjectState::Unknown, _) => {
+                found.cannot_check(UncheckedReason::Grant);
+            }
+        }
+        let Some(named) = &intent.policy else {
+            found.violates(ViolationKind::Grant, "it was allowed without a policy");
+            return None;
+        };
+        let active = self
+            .history
+            .state(ObjectKind::Policy, &named.name, index)
+            .0
+            .fields();
+        match active {
+            Some(active) if active.get("digest") == Some(&*named.digest) => {}
+            // A partial export may lack the record of the revision that the call names.
+            Some(active) if self.partial.is_none() || active.revision >= named.revision => {
+                let reason = format!(
+                    "it was not evaluated under the active text of policy `{}`",
+                    &*named.name
+                );
+                found.violates(ViolationKind::Grant, reason);
+            }
+            Some(_) | None => found.cannot_check(UncheckedReason::PolicyText),
+        }
+        let policy = self.evaluator.policy(&named.digest);
+        if policy.is_none() {
+            found.cannot_check(UncheckedReason::PolicyText);
+        }
+        policy
+    }
+
+    /// Evaluates the rules, then those that read label counters or require approval, then the limits.
+    fn evaluate(
+        &mut self,
+        (index, intent): (u64, &CheckedIntent<'_>),
+        policy: &Policy,
+        grant: &GrantAtIndex<'_>,
+        arguments: CallArguments,
+        found: &mut CallFindings,
+    ) -> Vec<QuotaHold> {
+        let digest = intent
+            .request
+            .as_ref()
+            .and_then(|_| evaluate::digest_of(&arguments));
+        let permit = self
+            .evaluator
+            .permit((index, intent), policy, arguments, found);
+        if intent.payload_missing.is_some() && policy.capture(intent.tool.as_deref()).required {
+            let reason = "the rule `/audit/required` denies a call whose arguments are not stored";
+            found.violates(ViolationKind::Rule, reason);
+        }
+        let possible = match (&permit, intent.tool.as_deref()) {
+            (Some(_), _) => Vec::new(),
+            (None, Some(tool)) if !tool.ends_with(CUT) => policy.possible_charges(tool),
+            (None, _) => return self.quotas.charge_as_recorded(intent),
+        };
+        let deferred = permit.as_ref().map_or(&[][..], |permit| permit.deferred());
+        if let Some((rule, ask)) = self.deferred(intent, policy, grant, deferred, found) {
+            let from = grant.coverage.own_from;
+            let need = ApprovalNeed {
+                rule,
+                ask,
+                arguments: digest,
+                may_be_earlier: from > 0 && intent.t < from.saturating_add(REQUEST_LIFE_US),
+            };
+            self.approvals
+                .check((index, intent), need, self.history, found);
+        }
+        let charges = CallCharges {
+            limits: policy.limits(),
+            charges: permit
+                .as_ref()
+                .map_or(&possible[..], |permit| permit.charges()),
+            are_arguments_known: permit.is_some(),
+        };
+        self.quotas.charge(intent, charges, grant.coverage, found)
+    }
+
+    /// Reports rules that deny by label counters. Returns the approval that the others require.
+    fn deferred<'p>(
+        &self,
+        intent: &CheckedIntent<'_>,
+        policy: &'p Policy,
+        grant: &GrantAtIndex<'_>,
+        rules: &[Deferred],
+        found: &mut CallFindings,
+    ) -> Option<(&'p str, Ask)> {
+        rules.first()?;
+        let account = account_of(intent.owner.as_deref(), &intent.grant);
+        let from = match intent.owner {
+            Some(_) => grant.coverage.all_from,
+            None => Some(grant.coverage.own_from),
+        };
+        let is_exact = self.labels_unknown_until <= intent.t
+            && from.is_some_and(|from| from == 0 || from.saturating_add(LABEL_SPAN_US) <= intent.t);
+        let mut needed: Option<(&str, Ask)> = None;
+        for rule in rules {
+            let name = policy
+                .rules()
+                .get(rule.rule as usize)
+                .map_or("", |row| &row.rule);
+            let mut seen = rule.seen.iter();
+            if !seen.all(|(label, least)| self.labels.total(&account, label, intent.t) >= *least) {
+                if !is_exact {
+                    found.cannot_check(UncheckedReason::Labels);
+                }
+            } else if let Some(ask) = rule.ask.filter(|_| !rule.indeterminate) {
+                let (_, all) = needed.get_or_insert((name, ask));
+                (all.seconds, all.people) =
+                    (all.seconds.min(ask.seconds), all.people.max(ask.people));
+            } else if rule.seen.is_empty() {
+                found.violates(ViolationKind::Rule, format!("the rule `{name}` denies it"));
+            } else {
+                let reason = format!(
+                    "the rule `{name}` denies it after the labelled data that its user had received"
+                );
+                found.violates(ViolationKind::Label, reason);
+            }
+        }
+        needed
+    }
+
+    /// A call that can return labelled data counts one byte under each label when it is admitted.
+    fn count_labels(&mut self, intent: &CheckedIntent<'_>, policy: &Policy) -> Vec<String> {
+        let tool = intent.tool.as_deref();
+        if tool.is_none() && !matches!(&*intent.method, "resources/read" | "prompts/get") {
+            return Vec::new();
+        }
+        let labels: Vec<String> = policy.inspection(tool).labels().map(String::from).collect();
+        for label in &labels {
+            let account = account_of(intent.owner.as_deref(), &intent.grant);
+            self.labels.add(&account, label, intent.t, 1);
+        }
+        labels
+    }
+
+    fn outcome(&mut self, index: u64, outcome: &CheckedOutcome<'_>) {
+        if let Some(call) = self.open.remove(&*outcome.call) {
+            if let Some(key) = call.request.filter(|_| outcome.frees_approval()) {
+                self.approvals.freed(&key, &outcome.call);
+            }
+            if outcome.may_be_unsent()
+                && let Some(account) = &self.grant(&outcome.grant, index).account
+            {
+                for label in &call.labels {
+                    self.labels.refund(account, label, (call.index, call.t));
+                }
+            }
+            self.quotas.settle(outcome, call.holds);
+        }
+        for (label, bytes) in &outcome.seen {
+            self.add_seen(&outcome.grant, label, (index, outcome.t), *bytes);
+        }
+    }
+
+    fn change(&mut self, change: &RecordedChange) {
+        let (target, index) = (&*change.target, change.index);
+        if change.action == "labels_add" {
+            for label in change.name.split(',') {
+                self.add_seen(target, label, (index, change.t), change.revision);
+            }
+        } else if change.action == "owner_review"
+            && let Some((label, _reason)) = change.name.split_once(": ")
+        {
+            self.labels
+                .reset(&account_of(Some(target), ""), label, index);
+            self.labels.reset(&account_of(None, target), label, index);
+        }
+    }
+
+    fn add_seen(&mut self, grant: &str, label: &str, (index, t): (u64, u64), bytes: u64) {
+        match &self.grant(grant, index).account {
+            Some(account) => self.labels.add(account, label, t, bytes),
+            None => self.labels_unknown_until = t.saturating_add(LABEL_SPAN_US),
+        }
+    }
+
+    fn grant(&mut self, id: &str, index: u64) -> Rc<GrantAtIndex<'h>> {
+        if let Some(known) = self.grants.get(id).filter(|known| index <= known.until) {
+            return Rc::clone(known);
+        }
+        let (state, until) = self.history.state(ObjectKind::Grant, id, index);
+        let validity = state.fields().and_then(|grant| {
+            let (start, end) = (grant.time("not_before").ok()?, grant.time("expires").ok()?);
+            Some((start.unwrap_or(0), end.unwrap_or(u64::MAX)))
+        });
+        let grant = Rc::new(GrantAtIndex {
+            until,
+            state,
+            validity,
+            account: state
+                .fields()
+                .map(|grant| account_of(grant.get("owner"), id)),
+            coverage: self.coverage(id),
+        });
+        self.grants.insert(id.to_owned(), Rc::clone(&grant));
+        grant
+    }
+
+    fn coverage(&self, grant: &str) -> QuotaCoverage {
+        let (is_created, from) = (
+            self.history.has_creation_of(grant),
+            self.history.calls_known_from(),
+        );
+        let Some(partial) = self.partial else {
+            let own_from = if is_created { 0 } else { from };
+            return QuotaCoverage {
+                own_from,
+                all_from: Some(from),
+            };
+        };
+        let run = partial.grants.get(grant);
+        // A restore begins each grant's sequence again, but keeps its counters.
+        let own_from = match partial.selection.from {
+            _ if is_created && run.is_some_and(|run| run.first_gs == 1) => 0,
+            Some(start) if run.is_some_and(|run| !run.is_start_pruned) => start.0.max(from),
+            Some(_) | None if run.is_some_and(|run| run.first_gs == 1) => from,
+            Some(_) | None => u64::MAX,
+        };
+        QuotaCoverage {
+            own_from,
+            all_from: None,
+        }
+    }
+
+    fn count(
+        &mut self,
+        index: u64,
+        intent: &CheckedIntent<'_>,
+        found: CallFindings,
+    ) -> Vec<Violation> {
+        if !found.violations.is_empty() {
+            self.totals.violating += 1;
+        } else if found.unchecked.is_empty() {
+            self.totals.confirmed += 1;
+        } else {
+            self.totals.unchecked += 1;
+            for reason in found.unchecked {
+                let calls = self.totals.reasons.entry(reason).or_default();
+                calls.calls += 1;
+                calls
+                    .first_call
+                    .get_or_insert_with(|| (*intent.call).to_owned());
+            }
+        }
+        let violation = |(kind, reason)| Violation {
+            call: (*intent.call).to_owned(),
+            index,
+            time: rfc_3339(intent.t),
+            grant: (*intent.label).to_owned(),
+            user: intent.owner.as_deref().map(String::from),
+            server: (*intent.server_name).to_owned(),
+            tool: intent.tool.as_deref().unwrap_or(&intent.method).to_owned(),
+            kind,
+            reason,
+        };
+        found.violations.into_iter().map(violation).collect()
+    }
+}
+
+/// Compares a call with the record that describes its grant.
+fn check_grant(
+    intent: &CheckedIntent<'_>,
+    grant: &ObjectFields,
+    (start, end): (u64, u64),
+    found: &mut CallFindings,
+) {
+    let policy = intent.policy.as_ref().map(|policy| &*policy.name);
+    let fault = if grant.get("status") != Some("active") {
+        "the grant was revoked"
+    } else if grant.revision < intent.grant_revision {
+        // A partial export may lack the record of the revision that the call names.
+        return found.cannot_check(UncheckedReason::Grant);
+    } else if intent.t < start {
+        "the grant was not yet valid"
+    } else if intent.t >= end {
+        "the grant had expired"
+    } else if grant.get("server") != Some(&*intent.server) {
+        "the grant is for another server"
+    } else if grant.get("owner") != intent.owner.as_deref().filter(|owner| !owner.is_empty()) {
+        "the grant belongs to another user"
+    } else if policy.is_some() && grant.get("policy") != policy {
+        "it was not evaluated under the grant's policy"
+    } else {
+        return;
+    };
+    found.violates(ViolationKind::Grant, fault);
+}

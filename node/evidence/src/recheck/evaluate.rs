@@ -1,0 +1,275 @@
+//! Evaluates one call again, under the policy and the tool definition that its record names.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use tollbook_audit::commitment::{ARGUMENTS, commit};
+use tollbook_audit::{hex, unhex};
+use tollbook_policy::json::{self, Json, Spare};
+use tollbook_policy::{
+    Cause, MethodVerdict, Permit, Pin, Policy, Schema, ToolDefinition, Verdict, call_digest,
+};
+
+use super::records::{CUT, CheckedIntent};
+use super::report::{CallFindings, UncheckedReason, ViolationKind};
+use crate::calls::PayloadLine;
+use crate::history::{ANY_SIZE, History, ObjectKind, TextKind};
+
+/// Compiled policies and definitions that are kept, of each. Beyond that they are compiled again.
+const COMPILED_MAX: usize = 4096;
+/// A call that was evaluated just before a server's first tool list, or before pinning was turned
+/// on, can be recorded this long after it.
+const IN_FLIGHT_US: u64 = 60_000_000;
+
+/// A call's arguments as JSON text, or why they are unknown.
+pub(super) type CallArguments = Result<String, UncheckedReason>;
+
+/// The arguments of a tool call, if the payload is the one that the signed record commits to.
+pub(super) fn arguments(intent: &CheckedIntent<'_>, payload: Option<PayloadLine>) -> CallArguments {
+    if !intent.has_arguments() {
+        return Ok("{}".to_owned());
+    }
+    let Some(payload) = payload.filter(|_| intent.payload.is_some()) else {
+        return Err(match intent.payload_missing.as_deref() {
+            Some("too_large") => UncheckedReason::TooLarge,
+            Some(_) => UncheckedReason::Erased,
+            None if intent.payload.is_some() => UncheckedReason::NotExported,
+            None => UncheckedReason::NotCaptured,
+        });
+    };
+    let Some(value) = payload.value else {
+        return Err(match payload.missing.as_deref() {
+            Some("erased") => UncheckedReason::Erased,
+            Some("expired") => UncheckedReason::Expired,
+            Some(_) | None => UncheckedReason::PayloadLost,
+        });
+    };
+    let opening = payload.opening.as_deref().and_then(unhex);
+    let commitment = opening.map(|opening| commit(&opening, value.as_bytes()));
+    if payload.path != ARGUMENTS || commitment.is_none() || commitment != intent.commitment() {
+        return Err(UncheckedReason::PayloadMismatch);
+    }
+    Ok(value)
+}
+
+/// The same for arguments that differ only in spacing and in the order of keys.
+pub(super) fn digest_of(arguments: &CallArguments) -> Option<[u8; 32]> {
+    let arguments = arguments.as_ref().ok()?;
+    let params = json::parse(format!("{{\"arguments\":{arguments}}}"), &ANY_SIZE).ok()?;
+    Some(call_digest(params.root()))
+}
+
+#[derive(Debug)]
+struct RecordedDefinition {
+    name: String,
+    schema: Option<Schema>,
+}
+
+#[derive(Debug)]
+pub(super) struct CallEvaluator<'h> {
+    history: &'h History,
+    /// By digest; none where the text is missing or has another digest.
+    policies: HashMap<String, Option<Rc<Policy>>>,
+    definitions: HashMap<String, Option<Rc<RecordedDefinition>>>,
+    spare: Spare,
+}
+
+fn cached<T>(
+    cache: &mut HashMap<String, Option<Rc<T>>>,
+    digest: &str,
+    compile: impl FnOnce() -> Option<T>,
+) -> Option<Rc<T>> {
+    if let Some(known) = cache.get(digest) {
+        return known.as_ref().map(Rc::clone);
+    }
+    if cache.len() >= COMPILED_MAX {
+        cache.clear();
+    }
+    let compiled = compile().map(Rc::new);
+    cache.insert(digest.to_owned(), compiled.as_ref().map(Rc::clone));
+    compiled
+}
+
+impl<'h> CallEvaluator<'h> {
+    pub(super) fn new(history: &'h History) -> Self {
+        Self {
+            history,
+            policies: HashMap::new(),
+            definitions: HashMap::new(),
+            spare: Spare::default(),
+        }
+    }
+
+    pub(super) fn policy(&mut self, digest: &str) -> Option<Rc<Policy>> {
+        cached(&mut self.policies, digest, || {
+            let text = self.history.text_of(TextKind::Policy, digest)?;
+            tollbook_policy::load(text)
+                .ok()
+                .filter(|policy| hex(&policy.digest()) == digest)
+        })
+    }
+
+    fn definition(&mut self, digest: &str) -> Option<Rc<RecordedDefinition>> {
+        cached(&mut self.definitions, digest, || {
+            let text = self.history.text_of(TextKind::Tool, digest)?;
+            let tool = ToolDefinition::read(text.to_owned());
+            let tool = tool.filter(|tool| hex(&tool.hash()) == digest)?;
+            let compile = |schema: json::Value<'_>| Schema::compile(schema.raw(), &mut 0).ok();
+            Some(RecordedDefinition {
+                name: tool.name().into_owned(),
+                schema: tool.input_schema().and_then(compile),
+            })
+        })
+    }
+
+    /// The policy's permit, unless it denies the call or cannot be evaluated.
+    pub(super) fn permit(
+        &mut self,
+        (index, intent): (u64, &CheckedIntent<'_>),
+        policy: &Policy,
+        arguments: CallArguments,
+        found: &mut CallFindings,
+    ) -> Option<Permit> {
+        let Some(tool) = intent.tool.as_deref() else {
+            return permit_for_method(policy, &intent.method, found);
+        };
+        if tool.ends_with(CUT) {
+            found.cannot_check(UncheckedReason::Unreadable);
+            return None;
+        }
+        let definition = intent
+            .tool_definition
+            .as_deref()
+            .map(|digest| self.definition(digest));
+        let definition = definition.map(|known| known.filter(|known| known.name == tool));
+        let is_missing = matches!(definition, Some(None));
+        if is_missing && policy.needs_schema(tool) && policy.shows(tool) {
+            found.cannot_check(UncheckedReason::Definition);
+            return None;
+        }
+        self.check_pinning((index, intent), policy, is_missing, found);
+        let json = self.parse(intent, policy, arguments, found)?;
+        let schema = definition
+            .as_ref()
+            .and_then(|known| known.as_ref()?.schema.as_ref());
+        let verdict = policy.decide_pinned(tool, Some(json.root()), Pin::Free(schema));
+        self.spare.recycle(json);
+        match verdict {
+            Verdict::Allow(permit) => Some(permit),
+            Verdict::Deny(cause) => {
+                report_denial(policy, tool, cause, found);
+                None
+            }
+        }
+    }
+
+    /// The arguments, or a stand-in that the policy evaluates in the same way, if the record's keys
+    /// and clear values are enough for that.
+    fn parse(
+        &mut self,
+        intent: &CheckedIntent<'_>,
+        policy: &Policy,
+        arguments: CallArguments,
+        found: &mut CallFindings,
+    ) -> Option<Json> {
+        let tool = intent.tool.as_deref()?;
+        let text = arguments.or_else(|reason| {
+            if reason == UncheckedReason::PayloadMismatch {
+                found.cannot_check(reason);
+            }
+            policy
+                .stand_in(tool, intent.keys().as_deref(), &intent.clear())
+                .ok_or(reason)
+        });
+        let json = text.and_then(|text| {
+            json::read(text, &ANY_SIZE, &mut self.spare).map_err(|_| UncheckedReason::Unreadable)
+        });
+        json.inspect_err(|reason| found.cannot_check(*reason)).ok()
+    }
+
+    /// Users can be shown different definitions of one tool, and no record says who was shown which.
+    /// So only a tool without any accepted definition is provably not callable.
+    fn check_pinning(
+        &self,
+        (index, intent): (u64, &CheckedIntent<'_>),
+        policy: &Policy,
+        is_text_missing: bool,
+        found: &mut CallFindings,
+    ) {
+        let (history, server) = (self.history, &*intent.server);
+        let tool = intent.tool.as_deref().unwrap_or_default();
+        let is_pinned = history.is_pinned(server, index);
+        if is_pinned == Some(false) {
+            return;
+        }
+        if is_text_missing {
+            found.cannot_check(UncheckedReason::Definition);
+        }
+        let needs_listing = intent.tool_definition.is_none()
+            && matches!(
+                policy.decide_pinned(tool, None, Pin::Unlisted),
+                Verdict::Deny(Cause::Pin { .. })
+            );
+        if needs_listing {
+            let listed = history
+                .first_listed(server)
+                .filter(|listed| *listed <= intent.t);
+            let pinned = history.changed_at(ObjectKind::Pinning, server, index);
+            let since = listed
+                .zip(pinned)
+                .map(|(listed, pinned)| listed.max(pinned));
+            if is_pinned.is_some()
+                && since.is_some_and(|t| t.saturating_add(IN_FLIGHT_US) < intent.t)
+            {
+                let reason = "the tool had no accepted definition, and the policy does not name it";
+                return found.violates(ViolationKind::Tool, reason);
+            }
+            if listed.is_some() || !history.is_complete() || history.calls_known_from() > 0 {
+                found.cannot_check(UncheckedReason::Pinning);
+            }
+        }
+        if history.is_held(&[server, "/", tool].concat(), index) {
+            found.cannot_check(UncheckedReason::Pinning);
+        }
+    }
+}
+
+fn permit_for_method(policy: &Policy, method: &str, found: &mut CallFindings) -> Option<Permit> {
+    match policy.method(method) {
+        MethodVerdict::Allow(permit) => return Some(permit),
+        MethodVerdict::Pass => {}
+        MethodVerdict::Call | MethodVerdict::Deny(_) | MethodVerdict::Drop => {
+            found.violates(ViolationKind::Rule, "the policy does not allow this method");
+        }
+    }
+    None
+}
+
+fn report_denial(policy: &Policy, tool: &str, cause: Cause, found: &mut CallFindings) {
+    let rule = policy.explain(cause, tool).rule;
+    let (kind, reason) = match cause {
+        Cause::Hidden => (ViolationKind::Tool, "the policy hides the tool".to_owned()),
+        Cause::Default | Cause::Pin { .. } => (
+            ViolationKind::Tool,
+            "the policy does not list the tool".to_owned(),
+        ),
+        Cause::Schema {
+            misfit: Some(misfit),
+            ..
+        } => (
+            ViolationKind::Schema,
+            format!(
+                "the arguments do not fit the tool's schema (`{}`)",
+                misfit.keyword
+            ),
+        ),
+        Cause::Schema { misfit: None, .. } => (
+            ViolationKind::Schema,
+            format!("the rule `{rule}` requires a schema, and the tool had none"),
+        ),
+        Cause::Method { .. } | Cause::NoPolicy | Cause::Rule { .. } => {
+            (ViolationKind::Rule, format!("the rule `{rule}` denies it"))
+        }
+    };
+    found.violates(kind, reason);
+}

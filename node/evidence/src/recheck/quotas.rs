@@ -1,0 +1,295 @@
+//! Recomputes quota counters from the policy's charges, and compares them with the reservations.
+
+use std::collections::HashMap;
+
+use jiff::tz::Offset;
+use jiff::{Timestamp, civil};
+
+use tollbook_policy::{Charge, LimitRow, Window};
+
+use super::records::{CheckedIntent, CheckedOutcome, RecordedAmount};
+use super::report::{CallFindings, UncheckedReason, ViolationKind};
+use crate::history::user_key;
+
+/// Calls with several input rounds that are followed. Later ones are reported as not checked.
+const RESUMED_MAX: usize = 1 << 20;
+
+/// What one call holds of one counter.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QuotaHold {
+    counter: usize,
+    window_start: u64,
+    amount: u64,
+}
+
+/// The calls that a later input round resumes, with what each holds once it has ended.
+#[derive(Debug, Default)]
+pub(super) struct ResumedCalls(HashMap<Box<str>, Option<Vec<QuotaHold>>>);
+
+impl ResumedCalls {
+    /// Takes an intent. A quote inside a string is escaped, so the search finds only the field.
+    pub(super) fn note(&mut self, intent: &[u8]) {
+        let text = str::from_utf8(intent).unwrap_or_default();
+        if text.contains(",\"resumes\":\"")
+            && self.0.len() < RESUMED_MAX
+            && let Some((_, rest)) = text.split_once(",\"resumes\":\"")
+            && let Some((call, _)) = rest.split_once('"')
+        {
+            self.0.insert(call.into(), None);
+        }
+    }
+}
+
+/// How much of a grant's and other grants' past the records have.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QuotaCoverage {
+    /// The grant's own calls are all there from this time on.
+    pub(super) own_from: u64,
+    /// All grants' calls are there from this time on; none in a partial export.
+    pub(super) all_from: Option<u64>,
+}
+
+/// The charges of one call.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CallCharges<'a> {
+    pub(super) limits: &'a [LimitRow],
+    pub(super) charges: &'a [Charge],
+    /// If not, a charge without an amount is believed to be what the record says.
+    pub(super) are_arguments_known: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct QuotaLedger {
+    /// A place in `used` for each scope, account, window and counter name.
+    ids: HashMap<String, usize>,
+    /// The start of each counter's newest window, and what is used of it.
+    used: Vec<(u64, u64)>,
+    resumed: ResumedCalls,
+    key: String,
+}
+
+impl QuotaLedger {
+    pub(super) fn new(resumed: ResumedCalls) -> Self {
+        Self {
+            resumed,
+            ..Self::default()
+        }
+    }
+
+    /// Charges an allowed call. Returns what it holds, including what an earlier round held.
+    pub(super) fn charge(
+        &mut self,
+        intent: &CheckedIntent<'_>,
+        call: CallCharges<'_>,
+        coverage: QuotaCoverage,
+        found: &mut CallFindings,
+    ) -> Vec<QuotaHold> {
+        let earlier = intent.resumes.as_deref().map(|call| self.take_round(call));
+        let is_round_known = !matches!(earlier, Some(None));
+        if !is_round_known {
+            found.cannot_check(UncheckedReason::EarlierCalls);
+        }
+        let mut earlier = earlier.flatten().unwrap_or_default();
+        let mut recorded: Vec<&RecordedAmount<'_>> = intent.reservations.iter().collect();
+        let mut holds = Vec::new();
+        for charge in call.charges {
+            let Some(limit) = call.limits.get(charge.limit as usize) else {
+                continue;
+            };
+            let window_start = window_start(limit.window, intent.t);
+            let names = (limit.scope.name(), limit.window.name(), &*limit.counter);
+            let counter = self.id(intent, names);
+            let is_it = |one: &&RecordedAmount<'_>| {
+                one.names() == names && one.window_start == window_start
+            };
+            let at = recorded.iter().position(is_it);
+            let reserved = at.and_then(|at| recorded.get(at)).map(|one| one.amount);
+            let due = match charge.amount {
+                Some(amount) if is_round_known => {
+                    let paid = take_held(&mut earlier, counter, amount, &mut holds);
+                    if paid > 0 && paid == amount {
+                        continue;
+                    }
+                    amount - paid
+                }
+                None if call.are_arguments_known => {
+                    let reason = format!("the limit `{}` cannot read its amount", limit.rule);
+                    found.violates(ViolationKind::Quota, reason);
+                    continue;
+                }
+                Some(_) | None => {
+                    take_held(&mut earlier, counter, u64::MAX, &mut holds);
+                    let Some(reserved) = reserved else { continue };
+                    reserved
+                }
+            };
+            if let Some(at) = at {
+                recorded.remove(at);
+            }
+            let hold = QuotaHold {
+                counter,
+                window_start,
+                amount: due,
+            };
+            let total = self.add(hold);
+            holds.push(hold);
+            check(limit, (due, reserved.unwrap_or(0), total), found);
+            if let Some(reason) = coverage.gap(names.0, intent, window_start) {
+                found.cannot_check(reason);
+            }
+        }
+        holds
+    }
+
+    /// Counts what a call's record says, where its policy is unknown.
+    pub(super) fn charge_as_recorded(&mut self, intent: &CheckedIntent<'_>) -> Vec<QuotaHold> {
+        let earlier = intent
+            .resumes
+            .as_deref()
+            .and_then(|call| self.take_round(call));
+        let mut holds = earlier.unwrap_or_default();
+        for one in &intent.reservations {
+            let hold = QuotaHold {
+                counter: self.id(intent, one.names()),
+                window_start: one.window_start,
+                amount: one.amount,
+            };
+            self.add(hold);
+            holds.push(hold);
+        }
+        holds
+    }
+
+    /// Ends a call. A refund counts only for a call that was not sent, and only up to its holds.
+    pub(super) fn settle(&mut self, outcome: &CheckedOutcome<'_>, mut holds: Vec<QuotaHold>) {
+        if outcome.may_be_unsent() && !outcome.refunds.is_empty() {
+            for hold in holds.drain(..) {
+                let counter = self.used.get_mut(hold.counter);
+                if let Some((_, used)) = counter.filter(|(start, _)| *start == hold.window_start) {
+                    *used = used.saturating_sub(hold.amount);
+                }
+            }
+        }
+        if let Some(round) = self.resumed.0.get_mut(&*outcome.call) {
+            *round = Some(holds);
+        }
+    }
+
+    /// What an earlier round holds. It pays for one further round only.
+    fn take_round(&mut self, call: &str) -> Option<Vec<QuotaHold>> {
+        self.resumed.0.get_mut(call)?.as_mut().map(std::mem::take)
+    }
+
+    fn id(
+        &mut self,
+        intent: &CheckedIntent<'_>,
+        (scope, window, counter): (&str, &str, &str),
+    ) -> usize {
+        let owner = intent
+            .owner
+            .as_deref()
+            .filter(|_| scope == "owner")
+            .map(user_key);
+        let (tag, account) = match (scope, &owner, &intent.policy) {
+            ("owner", Some(owner), _) => ("user", owner.as_str()),
+            ("policy", _, Some(policy)) => (scope, &*policy.name),
+            ("server", ..) => (scope, &*intent.server),
+            _ => (scope, &*intent.grant),
+        };
+        self.key.clear();
+        self.key
+            .extend([tag, "\0", window, "\0", counter, "\0", account]);
+        self.ids.get(&self.key).copied().unwrap_or_else(|| {
+            self.ids.insert(self.key.clone(), self.used.len());
+            self.used.push((0, 0));
+            self.used.len() - 1
+        })
+    }
+
+    /// Returns the counter's new total. The log's time never goes back, so a window never returns.
+    fn add(&mut self, hold: QuotaHold) -> u64 {
+        let Some((start, used)) = self.used.get_mut(hold.counter) else {
+            return hold.amount;
+        };
+        if *start != hold.window_start {
+            (*start, *used) = (hold.window_start, 0);
+        }
+        *used = used.saturating_add(hold.amount);
+        *used
+    }
+}
+
+impl RecordedAmount<'_> {
+    fn names(&self) -> (&str, &str, &str) {
+        (&self.scope, &self.window, &self.counter)
+    }
+}
+
+impl QuotaCoverage {
+    /// Why a counter may be higher than these records say.
+    fn gap(
+        self,
+        scope: &str,
+        intent: &CheckedIntent<'_>,
+        window_start: u64,
+    ) -> Option<UncheckedReason> {
+        let is_own = scope == "grant" || (scope == "owner" && intent.owner.is_none());
+        match if is_own {
+            Some(self.own_from)
+        } else {
+            self.all_from
+        } {
+            None => Some(UncheckedReason::SharedQuota),
+            Some(from) => (window_start < from).then_some(UncheckedReason::EarlierCalls),
+        }
+    }
+}
+
+fn check(limit: &LimitRow, (due, reserved, total): (u64, u64, u64), found: &mut CallFindings) {
+    let (rule, max, window) = (&limit.rule, limit.max, limit.window.name());
+    if total > max {
+        let reason =
+            format!("the limit `{rule}` allows {max} per {window}, and this call made it {total}");
+        found.violates(ViolationKind::Quota, reason);
+    } else if reserved < due {
+        let reason = format!("the limit `{rule}` was charged {reserved} instead of {due}");
+        found.violates(ViolationKind::Quota, reason);
+    }
+}
+
+/// Moves up to `amount` of an earlier round's largest hold on this counter to `holds`.
+fn take_held(
+    earlier: &mut [QuotaHold],
+    counter: usize,
+    amount: u64,
+    holds: &mut Vec<QuotaHold>,
+) -> u64 {
+    let same = earlier.iter_mut().filter(|hold| hold.counter == counter);
+    let Some(hold) = same.max_by_key(|hold| hold.amount) else {
+        return 0;
+    };
+    let amount = amount.min(hold.amount);
+    hold.amount -= amount;
+    holds.push(QuotaHold { amount, ..*hold });
+    amount
+}
+
+/// The first microsecond of the calendar window, in UTC, that holds this time.
+fn window_start(window: Window, t: u64) -> u64 {
+    const MINUTE_US: u64 = 60_000_000;
+    const DAY_US: u64 = 24 * 60 * MINUTE_US;
+    match window {
+        Window::Minute => t - t % MINUTE_US,
+        Window::Hour => t - t % (60 * MINUTE_US),
+        Window::Day => t - t % DAY_US,
+        Window::Month => {
+            let time = i64::try_from(t)
+                .ok()
+                .and_then(|t| Timestamp::from_microsecond(t).ok());
+            let day = time
+                .map(|time| Offset::UTC.to_datetime(time))
+                .map_or(1, civil::DateTime::day);
+            (t - t % DAY_US).saturating_sub(u64::from(day.unsigned_abs() - 1) * DAY_US)
+        }
+    }
+}

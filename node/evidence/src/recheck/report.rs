@@ -1,0 +1,338 @@
+//! What a recheck finds, and how it is printed.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::Serialize;
+use serde_json::json;
+
+use tollbook_audit::report::{Report, Strictness};
+
+/// Why a call should not have passed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ViolationKind {
+    /// Its grant was not active, or is for another server, owner or policy.
+    Grant,
+    /// A rule of its policy denies it.
+    Rule,
+    /// Its tool is hidden, or not listed by the policy or the server.
+    Tool,
+    /// Its arguments do not fit the tool's schema.
+    Schema,
+    /// It exceeded a quota, or was not charged in full.
+    Quota,
+    /// A rule about data labels denies it.
+    Label,
+    /// It had no valid approval.
+    Approval,
+}
+
+/// One reason why one call should not have passed. It never holds an argument's value, except for
+/// quota amounts, which the records show too.
+#[derive(Clone, Debug, Serialize)]
+pub struct Violation {
+    /// The call's ID.
+    pub call: String,
+    /// The index of its intent.
+    pub index: u64,
+    /// Its time, as RFC 3339.
+    pub time: String,
+    /// The grant's name.
+    pub grant: String,
+    /// The grant's owner.
+    pub user: Option<String>,
+    /// The server's name.
+    pub server: String,
+    /// The tool, or else the method.
+    pub tool: String,
+    /// Which check failed.
+    pub kind: ViolationKind,
+    /// The same as a sentence.
+    pub reason: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "violation: call {} (record {}, {}): `{}` called `{}` on `{}`, but {}",
+            self.call, self.index, self.time, self.grant, self.tool, self.server, self.reason
+        )
+    }
+}
+
+/// Why a part of a call's check was impossible.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "`explanation` describes each variant")]
+pub enum UncheckedReason {
+    Unsigned,
+    BeforeUpgrade,
+    Grant,
+    PolicyText,
+    Definition,
+    Pinning,
+    NotCaptured,
+    TooLarge,
+    NotExported,
+    Erased,
+    Expired,
+    PayloadLost,
+    PayloadMismatch,
+    Unreadable,
+    SharedQuota,
+    EarlierCalls,
+    Labels,
+    ApprovalRecords,
+    ApprovedArguments,
+}
+
+impl UncheckedReason {
+    /// What is missing, and what to do about it.
+    #[must_use]
+    pub const fn explanation(self) -> &'static str {
+        match self {
+            Self::Unsigned => "no checkpoint signs their records yet; export again later",
+            Self::BeforeUpgrade => "they were made before the cluster was upgraded to 0.4",
+            Self::Grant => "no record describes their grant at that time",
+            Self::PolicyText => {
+                "their policy's text is missing, does not match its digest, or needs a newer version"
+            }
+            Self::Definition => "their tool's definition is missing, or does not match its digest",
+            Self::Pinning => "the records do not say whether their tool was quarantined for them",
+            Self::NotCaptured => {
+                "the policy reads their arguments, which were not captured; see `tollbook audit \
+                 capture`"
+            }
+            Self::TooLarge => "their arguments were over the capture limit",
+            Self::NotExported => {
+                "the policy reads their arguments; export with `--payloads`, and pass `--identity`"
+            }
+            Self::Erased => "the key for their arguments was erased",
+            Self::Expired => "their arguments were deleted after the retention period",
+            Self::PayloadLost => {
+                "their arguments were missing, damaged or not decryptable on the exporting node; \
+                 export from another node"
+            }
+            Self::PayloadMismatch => {
+                "the exported arguments are not those that the signed record commits to; export again"
+            }
+            Self::Unreadable => {
+                "their tool's name is truncated, or their arguments are not strict JSON"
+            }
+            Self::SharedQuota => "they share a quota with other grants; recheck a whole export",
+            Self::EarlierCalls => "their quota also counts calls from before the first record",
+            Self::Labels => "a rule reads label counters, which include calls that are not here",
+            Self::ApprovalRecords => "their approval was requested before the first record",
+            Self::ApprovedArguments => {
+                "their arguments cannot be compared with the approved ones, since one is missing"
+            }
+        }
+    }
+}
+
+/// The calls that one reason applies to.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct UncheckedCalls {
+    /// How many.
+    pub calls: u64,
+    /// The ID of the first, as an example.
+    pub first_call: Option<String>,
+}
+
+/// The counts of a recheck. Each allowed call is confirmed, violating or unchecked.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct RecheckTotals {
+    /// Calls that the gateway denied. They did not pass, so they are not evaluated.
+    pub denied: u64,
+    /// Allowed calls that passed every check.
+    pub confirmed: u64,
+    /// Allowed calls that should not have passed.
+    pub violating: u64,
+    /// Other calls, of which at least one check was impossible.
+    pub unchecked: u64,
+    /// Why. One call can have several reasons.
+    #[serde(skip)]
+    pub reasons: BTreeMap<UncheckedReason, UncheckedCalls>,
+    /// Approvers whose role no record shows.
+    #[serde(skip)]
+    pub has_unknown_roles: bool,
+}
+
+impl RecheckTotals {
+    pub(super) fn add_unsigned(&mut self, calls: u64) {
+        if calls > 0 {
+            self.unchecked += calls;
+            self.reasons
+                .entry(UncheckedReason::Unsigned)
+                .or_default()
+                .calls = calls;
+        }
+    }
+}
+
+/// The one word that a recheck ends in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecheckResult {
+    /// Every allowed call passed every check.
+    Enforced,
+    /// At least one call should not have passed.
+    Violated,
+    /// No violation was found, but some calls could not be checked.
+    Incomplete,
+    /// The export failed verification, so no call was checked.
+    Unverified,
+}
+
+/// The verification of an export, and the check of its calls.
+#[derive(Debug)]
+pub struct RecheckReport {
+    /// As from `tollbook audit verify`.
+    pub verification: Report,
+    /// None if the verification failed.
+    pub totals: Option<RecheckTotals>,
+}
+
+impl RecheckReport {
+    /// The result.
+    #[must_use]
+    pub const fn result(&self) -> RecheckResult {
+        match &self.totals {
+            None => RecheckResult::Unverified,
+            Some(totals) if totals.violating > 0 => RecheckResult::Violated,
+            Some(totals) if totals.unchecked > 0 => RecheckResult::Incomplete,
+            Some(_) => RecheckResult::Enforced,
+        }
+    }
+
+    /// As for `tollbook audit verify`: 0, 3 for a negative result, or 4 for an inconclusive one.
+    #[must_use]
+    pub const fn exit_code(&self) -> u8 {
+        match self.result() {
+            RecheckResult::Enforced => 0,
+            RecheckResult::Violated => 3,
+            RecheckResult::Incomplete => 4,
+            RecheckResult::Unverified => self.verification.exit_code(Strictness::Lenient),
+        }
+    }
+
+    const fn word(&self) -> &'static str {
+        match self.result() {
+            RecheckResult::Enforced => "enforced",
+            RecheckResult::Violated => "violated",
+            RecheckResult::Incomplete => "incomplete",
+            RecheckResult::Unverified => "unverified",
+        }
+    }
+
+    /// What no result of this recheck says anything about.
+    #[must_use]
+    pub fn out_of_scope(&self) -> Vec<&'static str> {
+        let mut lines = vec![
+            "calls that bypassed the gateway, response filtering, and whether denials were justified",
+        ];
+        if self.verification.partial.is_some() {
+            lines.push(
+                "other grants, and whether this partial export has every change to its own grants \
+                 and tools",
+            );
+        }
+        if self
+            .totals
+            .as_ref()
+            .is_some_and(|totals| totals.has_unknown_roles)
+        {
+            lines.push("whether the approvers had their role: these records do not show it");
+        }
+        lines
+    }
+
+    /// The report as JSON, without the violations.
+    #[must_use]
+    pub fn to_json(&self) -> serde_json::Value {
+        let reasons = self.totals.iter().flat_map(|totals| &totals.reasons);
+        let reasons = reasons.map(|(reason, of)| {
+            json!({
+                "reason": reason,
+                "explanation": reason.explanation(),
+                "calls": of.calls,
+                "first_call": of.first_call,
+            })
+        });
+        let verification = serde_json::from_str::<serde_json::Value>(&self.verification.to_json());
+        json!({
+            "result": self.word(),
+            "calls": self.totals,
+            "not_checked": reasons.collect::<Vec<_>>(),
+            "out_of_scope": self.out_of_scope(),
+            "verification": verification.ok(),
+        })
+    }
+}
+
+impl fmt::Display for RecheckReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (word, log) = (self.word(), &self.verification);
+        let Some(totals) = &self.totals else {
+            return writeln!(
+                f,
+                "{log}{word}: the export failed verification, so no call was checked"
+            );
+        };
+        let calls = |count: u64| format!("{count} call{}", if count == 1 { "" } else { "s" });
+        match (totals.violating, totals.unchecked) {
+            (0, 0) => writeln!(f, "{word}: every allowed call complied with its policy")?,
+            (0, count) => writeln!(
+                f,
+                "{word}: no violation found, but {} could not be checked in full",
+                calls(count)
+            )?,
+            (count, _) => writeln!(f, "{word}: {} should not have passed", calls(count))?,
+        }
+        writeln!(
+            f,
+            "calls: {} confirmed, {} in violation, {} not checked, {} denied by the gateway",
+            totals.confirmed, totals.violating, totals.unchecked, totals.denied
+        )?;
+        for (reason, of) in &totals.reasons {
+            let first = of
+                .first_call
+                .as_ref()
+                .map(|call| format!(" (first: {call})"));
+            let (count, first) = (calls(of.calls), first.unwrap_or_default());
+            writeln!(f, "not checked: {count}{first}: {}", reason.explanation())?;
+        }
+        for line in self.out_of_scope() {
+            writeln!(f, "out of scope: {line}")?;
+        }
+        writeln!(f, "audit log: {}", log.verdict.name())?;
+        log.exceptions()
+            .iter()
+            .try_for_each(|line| writeln!(f, "  warning: {line}"))?;
+        let limits = log.not_checked();
+        let mut limits = limits
+            .iter()
+            .filter(|line| !line.starts_with("policy decisions"));
+        limits.try_for_each(|line| writeln!(f, "  not checked: {line}"))
+    }
+}
+
+/// What the checks of one call have found so far.
+#[derive(Debug, Default)]
+pub(super) struct CallFindings {
+    pub(super) violations: Vec<(ViolationKind, String)>,
+    pub(super) unchecked: Vec<UncheckedReason>,
+}
+
+impl CallFindings {
+    pub(super) fn violates(&mut self, kind: ViolationKind, reason: impl Into<String>) {
+        self.violations.push((kind, reason.into()));
+    }
+
+    pub(super) fn cannot_check(&mut self, reason: UncheckedReason) {
+        if !self.unchecked.contains(&reason) {
+            self.unchecked.push(reason);
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! What a history knows of the configuration at one time, and what it says that it does not know.
+
+use serde_json::{Value, json};
+
+use tollbook_audit::{Micros, hex};
+use tollbook_evidence::history::{History, TextError};
+
+const POLICY: &str = r#"{"version": "1", "default": "deny",
+  "tools": {"read": {}, "drop": {"deny": true}}}"#;
+
+/// Each record is its kind and its fields. Its index is also its time.
+fn history(first: u64, records: &[(&str, Value)]) -> History {
+    let mut history = History::default();
+    for (index, (kind, fields)) in (first..).zip(records) {
+        let fields = fields.to_string();
+        let record = format!(
+            r#"{{"v":2,"k":"{kind}","t":{index},{}"#,
+            fields.strip_prefix('{').unwrap()
+        );
+        history.add(index, record.as_bytes()).unwrap();
+    }
+    history
+}
+
+fn digest() -> String {
+    hex(&tollbook_policy::load(POLICY).unwrap().digest())
+}
+
+fn admin(action: &str, target: &str, revision: u64, fields: &Value) -> (&'static str, Value) {
+    let record = json!({
+        "actor": "a", "action": action, "target": target, "name": target, "revision": revision,
+        "fields": fields,
+    });
+    ("admin", record)
+}
+
+fn baseline(object: &str, target: &str, fields: &Value) -> (&'static str, Value) {
+    (
+        "baseline",
+        json!({"object": object, "target": target, "revision": 1, "fields": fields}),
+    )
+}
+
+fn text(digest: &str, part: u32, chunk: &str) -> (&'static str, Value) {
+    (
+        "text",
+        json!({"of": "policy", "digest": digest, "part": part, "parts": 2, "chunk": chunk}),
+    )
+}
+
+fn users(history: &History, t: u64) -> (Vec<String>, String) {
+    let table = history.access(Micros(t));
+    (
+        table
+            .grants
+            .into_iter()
+            .filter_map(|row| row.user)
+            .collect(),
+        table.unknown.join("; "),
+    )
+}
+
+#[test]
+fn a_pruned_log_is_explained_by_later_records() {
+    let (start, end) = POLICY.split_at(9);
+    let revoked = json!([["owner", "carl", "carl"], ["status", "active", "revoked"]]);
+    let records = [
+        ("seal", json!({"node": 1})),
+        admin("grant_revoke", "g2", 2, &revoked),
+        baseline("begin", "log", &json!([])),
+        baseline("policy", "p", &json!([["digest", digest()]])),
+        text(&digest(), 1, start),
+        text(&digest(), 2, end),
+        baseline(
+            "grant",
+            "g1",
+            &json!([["owner", "anna"], ["policy", "p"], ["status", "active"]]),
+        ),
+        baseline("end", "log", &json!([])),
+    ];
+    let whole = history(100, &records);
+    assert_eq!(
+        users(&whole, 100),
+        (vec!["anna".into(), "carl".into()], String::new())
+    );
+    assert_eq!(users(&whole, 101), (vec!["anna".into()], String::new()));
+    assert_eq!(
+        whole.access(Micros(101)).grants[0]
+            .tools
+            .as_ref()
+            .unwrap()
+            .to_string(),
+        "read"
+    );
+    assert!(users(&whole, 99).1.contains("earlier access is unknown"));
+    assert!(users(&whole, 200).1.contains("later changes are unknown"));
+    assert!(
+        users(&history(100, &records[..7]), 101)
+            .1
+            .contains("no complete baseline")
+    );
+}
+
+#[test]
+fn a_grant_from_before_the_upgrade_is_unknown_until_a_record_describes_it() {
+    let history = history(
+        0,
+        &[
+            ("genesis", json!({"node": 1})),
+            admin("grant_put", "g1", 1, &json!([])),
+            admin("grant_put", "g1", 2, &json!([])),
+            baseline(
+                "grant",
+                "g1",
+                &json!([["owner", "anna"], ["status", "active"]]),
+            ),
+        ],
+    );
+    assert_eq!(users(&history, 0), (vec![], String::new()));
+    assert!(users(&history, 1).1.ends_with("may have been active: g1"));
+    assert_eq!(users(&history, 2), (vec!["anna".into()], String::new()));
+}
+
+#[test]
+fn a_text_is_returned_only_whole_and_under_its_own_digest() {
+    let (start, end) = POLICY.split_at(9);
+    let parts = |digest: &str| [text(digest, 1, start), text(digest, 2, end)];
+    assert_eq!(
+        history(0, &parts(&digest()))
+            .text(digest().get(..8).unwrap())
+            .unwrap()
+            .1,
+        POLICY
+    );
+    let cut = history(0, &parts(&digest())[1..]);
+    assert!(matches!(cut.text(&digest()), Err(TextError::NotFound(_))));
+    assert!(matches!(
+        history(0, &parts("00")).text("00"),
+        Err(TextError::Mismatch(_))
+    ));
+}
