@@ -26,6 +26,9 @@ use crate::wire::{self, PeerAnswer, PeerRequest};
 /// For the answer to an append that was sent: a follower answers when its disk has it, so a slow
 /// sync must not look like a dead peer.
 const APPEND_ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+/// The slowest link that appends allow for. Without the extra time, an entry with a large payload
+/// would be sent again for ever, and no later entry would reach that peer.
+const APPEND_BYTES_PER_SECOND_MIN: u64 = 2 << 20;
 /// For the answer to one piece of a snapshot, and to the last one, which installs it.
 const PIECE_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 const SNAPSHOT_INSTALLED_WITHIN: Duration = Duration::from_secs(60);
@@ -365,22 +368,23 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
 {
     let Channel { send, receive } = opened;
-    // How many are sent and not answered: an answer is waited for only then, and not for ever.
+    // The timeout of each append that is sent and not answered. Only those are waited for.
     let (sent, unanswered) = tokio::sync::mpsc::channel(crate::transport::CHANNEL_MESSAGES);
     let peers = network.peers.clone();
     let pump = stream::once(async move {
         let mut input = input;
         while let Some(append) = input.next().await {
             let message = PeerRequest::Append(append).encode(&peers.header());
-            if sent.send(()).await.is_err() || send.send(message).await.is_err() {
+            let within = append_timeout(message.len());
+            if sent.send(within).await.is_err() || send.send(message).await.is_err() {
                 break;
             }
         }
     });
     let answers = stream::unfold(Some((receive, unanswered)), move |state| async move {
         let (mut receive, mut unanswered) = state?;
-        let () = unanswered.recv().await?;
-        let answer = tokio::time::timeout(APPEND_ANSWERED_WITHIN, receive.recv()).await;
+        let within = unanswered.recv().await?;
+        let answer = tokio::time::timeout(within, receive.recv()).await;
         let node = network.node;
         let read = match answer {
             Err(_) => Err(LinkError::Late { node }),
@@ -396,6 +400,11 @@ where
     stream::select(pump.map(|()| None), answers.map(Some))
         .filter_map(std::future::ready)
         .boxed()
+}
+
+/// For an append of this size to arrive and be answered.
+fn append_timeout(bytes: usize) -> Duration {
+    APPEND_ANSWERED_WITHIN + Duration::from_secs(bytes as u64 / APPEND_BYTES_PER_SECOND_MIN)
 }
 
 fn ended(node: NodeId) -> LinkError {
@@ -421,5 +430,18 @@ fn failed(error: &LinkError) -> NetworkFailure {
         LinkError::Broken { .. } | LinkError::Late { .. } => {
             RPCError::Network(NetworkError::new(error))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollbook_state::limits::PAYLOAD_BYTES;
+
+    use super::{Duration, append_timeout};
+
+    #[test]
+    fn an_append_with_the_largest_payload_has_time_to_cross_a_slow_link() {
+        assert_eq!(append_timeout(48 << 10), Duration::from_secs(2));
+        assert_eq!(append_timeout(PAYLOAD_BYTES), Duration::from_secs(10));
     }
 }
