@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use tollbook_state::codec::encode_batch_of;
@@ -22,7 +22,8 @@ use crate::error::CommitError;
 use crate::forward::LeaderRoute;
 use crate::limits::{
     BATCH_BYTES_LIMIT, BATCH_COMMANDS_LIMIT, BATCHES_IN_FLIGHT_LIMIT, BATCHES_TOLD_APART,
-    COMMAND_BYTES_LIMIT, GATHER_TURNS, QUEUED_COMMANDS_LIMIT,
+    COMMAND_BYTES_LIMIT, GATHER_TURNS, QUEUED_BYTES_LIMIT, QUEUED_COMMANDS_LIMIT,
+    SMALL_COMMAND_BYTES,
 };
 use crate::stats::{StatCounters, add};
 use crate::waiters::{ResultSender, Waiters, fail};
@@ -32,12 +33,17 @@ use crate::waiters::{ResultSender, Waiters, fail};
 pub(crate) struct Queued {
     command: Vec<u8>,
     answer: ResultSender,
+    /// A large command's share of the queue's bytes, until it is proposed.
+    _room: Option<OwnedSemaphorePermit>,
 }
 
 /// Where commands are put.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandQueue {
     queue: mpsc::Sender<Queued>,
+    /// Bytes that large commands may still take. A command stays queued after its call has timed
+    /// out, so the limit on calls does not bound them.
+    room: Arc<Semaphore>,
     counters: Arc<StatCounters>,
 }
 
@@ -65,7 +71,15 @@ impl Future for Committing {
 impl CommandQueue {
     pub(crate) fn new(counters: Arc<StatCounters>) -> (Self, mpsc::Receiver<Queued>) {
         let (queue, queued) = mpsc::channel(QUEUED_COMMANDS_LIMIT);
-        (Self { queue, counters }, queued)
+        let room = Arc::new(Semaphore::new(QUEUED_BYTES_LIMIT));
+        (
+            Self {
+                queue,
+                room,
+                counters,
+            },
+            queued,
+        )
     }
 
     /// Encodes the command on the caller's thread and queues it, or refuses.
@@ -82,19 +96,32 @@ impl CommandQueue {
                 answer: Err(refused),
             };
         }
-        let refused = match self.queue.try_send(Queued { command, answer }) {
-            Ok(()) => {
-                return Committing {
-                    answer: Ok(answered),
-                };
-            }
-            Err(mpsc::error::TrySendError::Full(_)) => CommitError::QueueFull,
-            Err(mpsc::error::TrySendError::Closed(_)) => CommitError::Stopping,
-        };
-        add(&self.counters.refused, 1);
-        Committing {
-            answer: Err(refused),
+        let queued = self.push(command, answer);
+        if queued.is_err() {
+            add(&self.counters.refused, 1);
         }
+        Committing {
+            answer: queued.map(|()| answered),
+        }
+    }
+
+    fn push(&self, command: Vec<u8>, answer: ResultSender) -> Result<(), CommitError> {
+        let room = if command.len() > SMALL_COMMAND_BYTES {
+            let bytes = u32::try_from(command.len()).unwrap_or(u32::MAX);
+            let taken = Arc::clone(&self.room).try_acquire_many_owned(bytes);
+            Some(taken.map_err(|_| CommitError::QueueFull)?)
+        } else {
+            None
+        };
+        let queued = Queued {
+            command,
+            answer,
+            _room: room,
+        };
+        self.queue.try_send(queued).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => CommitError::QueueFull,
+            mpsc::error::TrySendError::Closed(_) => CommitError::Stopping,
+        })
     }
 }
 
@@ -237,7 +264,21 @@ mod tests {
         Queued {
             command: vec![0; bytes],
             answer: oneshot::channel().0,
+            _room: None,
         }
+    }
+
+    #[test]
+    fn large_commands_are_limited_by_their_bytes_and_leave_room_for_small_ones() {
+        let (queue, mut waiting) = CommandQueue::new(Arc::default());
+        let push = |bytes: usize| queue.push(vec![0; bytes], oneshot::channel().0);
+        for _ in 0..QUEUED_BYTES_LIMIT / COMMAND_BYTES_LIMIT {
+            assert_eq!(push(COMMAND_BYTES_LIMIT), Ok(()));
+        }
+        assert_eq!(push(SMALL_COMMAND_BYTES + 1), Err(CommitError::QueueFull));
+        assert_eq!(push(SMALL_COMMAND_BYTES), Ok(()));
+        drop(waiting.try_recv().unwrap());
+        assert_eq!(push(COMMAND_BYTES_LIMIT), Ok(()));
     }
 
     proptest! {

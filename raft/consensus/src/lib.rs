@@ -88,6 +88,10 @@ pub mod limits {
 
     /// Commands that wait for their batch. More are refused.
     pub const QUEUED_COMMANDS_LIMIT: usize = 16_384;
+    /// Bytes of the large commands among them, such as those with payloads. More are refused.
+    pub const QUEUED_BYTES_LIMIT: usize = 512 << 20;
+    /// A command up to this size does not count as large, so large ones never displace it.
+    pub const SMALL_COMMAND_BYTES: usize = 16 << 10;
     /// Commands in one entry.
     pub const BATCH_COMMANDS_LIMIT: usize = tollbook_state::limits::BATCH_COMMANDS;
     /// Bytes of commands in one entry, but for a larger command, which goes alone.
