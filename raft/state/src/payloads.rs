@@ -5,13 +5,13 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{CaptureSetting, Captured, Micros};
 use crate::effects::{CommandResult, PayloadWrite, Rejection};
 use crate::genesis::too_large;
 use crate::limits;
 use crate::rows::Row;
+use crate::{GATE_ACTOR, State};
 use tollbook_audit::limits::{PAYLOAD_BYTES_MAX, PAYLOAD_FILE_BYTES_MAX, PAYLOAD_FILE_SPAN_US_MAX};
 use tollbook_audit::record::{PayloadRef, RecordedPayload};
 
@@ -77,7 +77,12 @@ impl State {
         if let Err(rejection) = checked {
             return CommandResult::Rejected(rejection);
         }
-        let changed = self.capture() != setting;
+        // The gateway only supplies the first setting, perhaps from a node that is catching up. It
+        // must not undo an administrator's choice, or expire stored payloads.
+        let shortens = setting.retention_us < self.capture().retention_us;
+        let is_late = self.capture.is_some() || (shortens && self.payload_file.is_some());
+        let is_ignored = is_late && actor == GATE_ACTOR;
+        let changed = !is_ignored && self.capture() != setting;
         if changed {
             let old = self.capture_fields();
             self.capture = Some(setting);

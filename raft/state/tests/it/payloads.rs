@@ -12,7 +12,7 @@ use tollbook_state::command::{
     Batch, CaptureSetting, Captured, Cause, Ciphertext, Command, Controls, Element, Handle,
     Inspected, IntentField, LASTING, NotCaptured, OutcomeField, PAYLOADS, Status,
 };
-use tollbook_state::{CommandResult, PayloadWrite, Rejection};
+use tollbook_state::{CommandResult, GATE_ACTOR, PayloadWrite, Rejection};
 
 use crate::world::{HOUR, World, allow, call, deny, ended, intent};
 
@@ -196,4 +196,27 @@ fn a_change_of_the_setting_is_recorded_once() {
             .count(),
         1
     );
+}
+
+#[test]
+fn the_gateway_sets_only_the_first_setting_and_expires_no_payload_with_it() {
+    let short = CaptureSetting {
+        retention_us: 1_000_000,
+        ..CaptureSetting::OFF
+    };
+    let by_gateway = || Command::CapturePut {
+        actor: GATE_ACTOR.into(),
+        setting: short,
+    };
+    for (earlier, expected) in [
+        (vec![], short),
+        (vec![capture_put()], CaptureSetting::NEW_CLUSTER),
+        (vec![asked(vec![allow(1, vec![])])], CaptureSetting::OFF),
+    ] {
+        let mut world = World::of_version(PAYLOADS);
+        for command in earlier.into_iter().chain([by_gateway()]) {
+            world.run(vec![command]);
+        }
+        assert_eq!(world.state.capture(), expected);
+    }
 }
