@@ -20,7 +20,8 @@ pub(crate) struct CaptureSetup {
     gate: Arc<Gate>,
     /// This node has just created the cluster.
     is_new: bool,
-    captures_for_replay: bool,
+    /// This node's `replay.retention`.
+    replay_retention: Option<Duration>,
 }
 
 impl CaptureSetup {
@@ -30,7 +31,7 @@ impl CaptureSetup {
             vault: Arc::clone(vault),
             gate: Arc::clone(gate),
             is_new: membership::begins(config) && gate.replica.read(is_new),
-            captures_for_replay: config.rehearsal.keep.is_some(),
+            replay_retention: config.rehearsal.keep,
         }
     }
 
@@ -67,10 +68,10 @@ impl CaptureSetup {
         if replica.read(State::version) < PAYLOADS {
             return Ok(());
         }
-        if self.is_new && !replica.read(State::has_capture_setting) {
+        if let Some(setting) = replica.read(|state| self.first_setting(state)) {
             let put = Command::CapturePut {
                 actor: GATE_ACTOR.to_owned(),
-                setting: CaptureSetting::NEW_CLUSTER,
+                setting,
             };
             replica.commit(&put).await?;
         }
@@ -78,16 +79,53 @@ impl CaptureSetup {
             replica.read(State::capture).level > CaptureLevel::None
                 || self.gate.any_policy_captures()
         };
-        if self.captures_for_replay || (members.status().leads && is_on()) {
+        if self.replay_retention.is_some() || (members.status().leads && is_on()) {
             self.vault.begin_payloads(members, GATE_ACTOR).await?;
         }
         Ok(())
     }
+
+    /// None if the cluster has a setting, or keeps the default.
+    fn first_setting(&self, state: &State) -> Option<CaptureSetting> {
+        if state.has_capture_setting() {
+            None
+        } else if self.is_new {
+            Some(CaptureSetting::NEW_CLUSTER)
+        } else {
+            let retention = self.replay_retention.filter(|_| !began_here(state));
+            retention.map(for_replay)
+        }
+    }
+}
+
+/// The setting of an upgraded cluster that stored arguments for replay. It retains them as long as
+/// it did before, and not for the default period.
+fn for_replay(retention: Duration) -> CaptureSetting {
+    CaptureSetting {
+        retention_us: retention.as_secs().max(1).saturating_mul(1_000_000),
+        ..CaptureSetting::OFF
+    }
+}
+
+/// Whether this release created the cluster, and not from a backup.
+fn began_here(state: &State) -> bool {
+    let genesis = state.genesis();
+    genesis.is_some_and(|genesis| genesis.software == SOFTWARE && genesis.prior.is_none())
 }
 
 /// Neither upgraded nor restored. It also holds if the first start was interrupted.
 fn is_new(state: &State) -> bool {
-    let genesis = state.genesis();
-    genesis.is_some_and(|genesis| genesis.software == SOFTWARE && genesis.prior.is_none())
-        && (state.version() == 1 || state.servers().next().is_none())
+    began_here(state) && (state.version() == 1 || state.servers().next().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CaptureLevel, Duration, for_replay};
+
+    #[test]
+    fn an_upgraded_cluster_keeps_its_replay_retention_and_captures_no_more() {
+        let setting = for_replay(Duration::from_hours(1));
+        assert_eq!(setting.level, CaptureLevel::None);
+        assert_eq!(setting.retention_us, 3_600_000_000);
+    }
 }
