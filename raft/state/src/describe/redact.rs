@@ -16,7 +16,7 @@ const SECRET_FLAGS: [&str; 9] = [
     "header",
     "key",
     "pass",
-    "pwd",
+    "pw",
     "secret",
     "token",
 ];
@@ -55,15 +55,24 @@ pub(super) fn url(url: &str) -> String {
     };
     let mut segments = rest.split('/');
     let authority = segments.next().unwrap_or_default();
-    // In a password, an unescaped `/` or `?` would end the authority too early.
-    if url.contains('@') && !authority.contains('@') {
+    let host = authority.rsplit('@').next().unwrap_or_default();
+    // In a password, an unescaped `/` or `?` would end the authority too early. After a plain host
+    // name, `/@` begins a package's scope.
+    let later = url.matches('@').count() > authority.matches('@').count();
+    let is_scope = !authority.contains([':', '@'])
+        && authority.contains('.')
+        && url.matches('@').count() == rest.matches("/@").count();
+    // A connection string can have its password right after the host, as in `db;password=…`.
+    let is_host = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
+    let has_options = authority.contains([';', ',']) && authority.contains('=');
+    if (later && !is_scope) || has_options || !host.chars().all(is_host) {
         return format!("{scheme}://{HIDDEN}");
     }
-    let host = authority.rsplit('@').next().unwrap_or_default();
     let mut shown = format!("{scheme}://{host}");
     for segment in segments {
         let inner = segment.strip_prefix('{').and_then(|s| s.strip_suffix('}'));
-        let is_kept = is_name(segment) || inner.is_some_and(is_reference);
+        let name = segment.strip_prefix('@').unwrap_or(segment);
+        let is_kept = is_name(name) || inner.is_some_and(is_reference);
         shown.extend(["/", if is_kept { segment } else { HIDDEN }]);
     }
     shown.push_str(query);
@@ -144,6 +153,13 @@ mod tests {
             ("https://h/s/Zk9a77Qx/mcp", "https://h/s/[redacted]/mcp"),
             ("https://h/s/{stored:a}/mcp", "https://h/s/{stored:a}/mcp"),
             ("no url", "[redacted]"),
+            ("http://[::1]:80/mcp", "http://[::1]:80/mcp"),
+            ("https://h.example/@a/mcp", "https://h.example/@a/mcp"),
+            ("https://u.v:pw/@h.example/mcp", "https://[redacted]"),
+            ("https://u:p@ss/word@h/mcp", "https://[redacted]"),
+            ("sqlserver://db:1433;password=Abc", "sqlserver://[redacted]"),
+            ("sqlserver://db;password=p@ss", "sqlserver://[redacted]"),
+            ("redis://db:6379,password=abc", "redis://[redacted]"),
         ] {
             assert_eq!(url(given), shown);
         }
@@ -166,6 +182,7 @@ mod tests {
             ("s --api-key abc --port 80", "s --api-key # --port 80"),
             ("s --token=abc --dir=/a", "s --token=# --dir=/a"),
             ("s -p abc -pabc", "s -p # #"),
+            ("s --db-pw red-horse", "s --db-pw #"),
             ("s sk-Ab12Cd34 password A=b", "s # # #"),
             ("s postgres://u:pw@db/shop", "s postgres://db/shop"),
         ] {
