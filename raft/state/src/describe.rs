@@ -150,7 +150,7 @@ impl State {
                 Vec::from([
                     ("url", redact::url(&connector.url)),
                     ("accounts", accounts.into()),
-                    ("settings", connector.settings.clone()),
+                    ("settings", redact::oauth_settings(&connector.settings)),
                 ])
             })
     }

@@ -79,6 +79,44 @@ pub(super) fn url(url: &str) -> String {
     shown
 }
 
+/// The issuer, client and permissions in an OAuth client's settings. The extra parameters of the
+/// authorization request are an administrator's free text, and the issuer's metadata is longer than
+/// a field can be, so both are left out.
+pub(super) fn oauth_settings(json: &str) -> String {
+    // A parameter can have any name, also that of a setting.
+    let parameters = json_field(json, "parameters").unwrap_or("{}");
+    let json = &json.replacen(&format!("\"parameters\":{parameters}"), "", 1);
+    let issuer = json_field(json, "issuer").map(|issuer| url(issuer.trim_matches('"')));
+    let mut shown = Vec::from_iter(issuer.map(|issuer| format!("issuer={issuer}")));
+    for name in ["client_id", "client_credentials", "scopes", "networks"] {
+        let value = json_field(json, name).filter(|value| !["[]", "false"].contains(value));
+        shown.extend(value.map(|value| format!("{name}={}", value.replace('"', ""))));
+    }
+    if parameters != "{}" {
+        shown.push(format!("parameters={HIDDEN}"));
+    }
+    shown.join(" ")
+}
+
+/// The text of the first field with this name in compact JSON.
+fn json_field<'j>(json: &'j str, name: &str) -> Option<&'j str> {
+    let (_, rest) = json.split_once(&format!("\"{name}\":"))?;
+    let (mut depth, mut is_quoted, mut is_escaped) = (0_usize, false, false);
+    for (at, byte) in rest.bytes().enumerate() {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_quoted = !is_quoted,
+            _ if is_quoted => {}
+            b',' | b'}' if depth == 0 => return rest.get(..at),
+            b'[' | b'{' => depth = depth.saturating_add(1),
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    None
+}
+
 /// A program with its flags, and with the arguments that look like paths, packages or URLs.
 pub(super) fn command(words: &[String]) -> String {
     let mut shown: Vec<String> = words.first().cloned().into_iter().collect();
@@ -163,6 +201,21 @@ mod tests {
         ] {
             assert_eq!(url(given), shown);
         }
+    }
+
+    #[test]
+    fn oauth_settings_keep_the_client_and_hide_extra_parameters() {
+        let settings = concat!(
+            r#"{"metadata":{"issuer":"https://id.example","scopes_supported":["a","b","c"]},"#,
+            r#""client_id":"gateway","client_credentials":false,"scopes":["a","b"],"#,
+            r#""parameters":{"key":"x\"},y","networks":"canary"},"networks":["10.0.0.0/8"]}"#,
+        );
+        assert_eq!(
+            oauth_settings(settings),
+            "issuer=https://id.example client_id=gateway scopes=[a,b] networks=[10.0.0.0/8] \
+             parameters=[redacted]"
+        );
+        assert_eq!(oauth_settings("{}"), "");
     }
 
     #[test]
