@@ -228,6 +228,13 @@ impl History {
         self.span = time_of(record).map(|t| (t, t));
     }
 
+    /// Notes the time of the log's newest record, where [`Self::add`] gets only some kinds.
+    pub fn ends_with(&mut self, record: &[u8]) {
+        if let Some(t) = time_of(record) {
+            self.reaches(Micros(t));
+        }
+    }
+
     /// The last time of which all changes are known.
     #[must_use]
     pub fn end(&self) -> Micros {

@@ -25,6 +25,8 @@ use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
 /// Rows of a table that are aligned together. A longer table repeats its header.
 const TABLE_ROWS_MAX: usize = 5_000;
+/// How far this machine's clock may be ahead of the newest record of a node that is up to date.
+const CLOCK_SKEW_US_MAX: u64 = 60_000_000;
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct ChangesArgs {
@@ -141,6 +143,11 @@ impl HistorySource {
                 Err(Failure::Closed)
             });
             first.or_else(|error| matches!(error, Failure::Closed).then_some(()).ok_or(error))?;
+            // With a quorum, this is no older than the record of the reading above.
+            from_node(client, &[("last", "1".to_owned())], &mut |_, record| {
+                history.ends_with(record);
+                Ok(())
+            })?;
         }
         self.read(&HISTORY_KINDS, Micros(0), &mut |index, record| {
             history
@@ -339,13 +346,13 @@ pub(super) fn access(args: AccessArgs, output: Output) -> Result<Exit, Failure> 
     let (source, format) = args.of.open(output)?;
     #[expect(clippy::disallowed_methods, reason = "a command has no node's clock")]
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let mut history = source.history()?;
-    if let HistorySource::Node(_) = source {
-        history.reaches(Micros(
-            u64::try_from(now.unwrap_or_default().as_micros()).unwrap_or(0),
-        ));
-    }
-    let table = history.access(at.map_or_else(|| history.end(), |at| at.begin));
+    let now = Micros(u64::try_from(now.unwrap_or_default().as_micros()).unwrap_or(0));
+    let history = source.history()?;
+    let latest = match source {
+        HistorySource::Node(_) => present(history.end(), now),
+        HistorySource::Copy(_) => history.end(),
+    };
+    let table = history.access(at.map_or(latest, |at| at.begin));
     let printed = print_access(&table, format);
     table.unknown.iter().for_each(|line| warn(line));
     if table.grants.is_empty() && table.unknown.is_empty() {
@@ -363,6 +370,16 @@ pub(super) fn access(args: AccessArgs, output: Output) -> Result<Exit, Failure> 
         Exit::Inconclusive
     };
     out::verdict(exit, printed)
+}
+
+/// The time that stands for "now" on a node whose log ends at `end`. A node that is cut off from
+/// its cluster gets a later time, so that the answer says what it cannot know.
+const fn present(end: Micros, now: Micros) -> Micros {
+    if now.0.saturating_sub(end.0) > CLOCK_SKEW_US_MAX {
+        now
+    } else {
+        end
+    }
 }
 
 fn print_access(table: &AccessTable, format: HistoryFormat) -> Result<(), Failure> {
@@ -412,5 +429,24 @@ fn print_access(table: &AccessTable, format: HistoryFormat) -> Result<(), Failur
             };
             cells(row).into_iter().map(dashed).collect()
         }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_whose_log_ended_long_ago_does_not_know_the_present() {
+        let mut history = History::default();
+        history.begins_with(br#"{"v":2,"k":"seal","t":5,"node":1}"#);
+        history.ends_with(br#"{"v":2,"k":"access","t":9,"node":1}"#);
+        let is_stale = |now| {
+            let table = history.access(present(history.end(), Micros(now)));
+            let mut lines = table.unknown.iter();
+            lines.any(|line| line.contains("later changes are unknown"))
+        };
+        assert_eq!(history.end().0, 9);
+        assert!(!is_stale(0) && !is_stale(1_000_000) && is_stale(3_600_000_000));
     }
 }
