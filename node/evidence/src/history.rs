@@ -241,6 +241,19 @@ impl History {
         Micros(self.span.map_or(0, |(_, last)| last))
     }
 
+    /// Each server's ID, with the last name that a record gives it.
+    #[must_use]
+    pub fn server_names(&self) -> BTreeMap<String, String> {
+        let name = |step: &ObjectStep| {
+            let fields = step.after.fields().or_else(|| step.before.fields())?;
+            fields.get("name").map(String::from)
+        };
+        let servers = self.objects.get(&ObjectKind::Server).into_iter().flatten();
+        servers
+            .filter_map(|(id, steps)| Some((id.clone(), steps.iter().rev().find_map(name)?)))
+            .collect()
+    }
+
     /// The one recorded text whose digest begins with these hex digits.
     pub fn text(&self, digest: &str) -> Result<(TextKind, &str), TextError> {
         self.texts.find(digest)

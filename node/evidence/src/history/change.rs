@@ -189,6 +189,7 @@ impl ChangeFilter {
             let mut fields = change.fields.iter();
             [&change.target, &change.name].contains(&name)
                 || server == Some(name)
+                || (change.object == "role" && user_key(name) == user_key(&change.target))
                 || fields.any(|field| field.name == "name" && field.before == *name)
         };
         self.since.is_none_or(|since| since.0 <= change.t)

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use tollbook_audit::{Micros, hex};
-use tollbook_evidence::history::{History, TextError};
+use tollbook_evidence::history::{ChangeFilter, History, RecordedChange, TextError};
 
 const POLICY: &str = r#"{"version": "1", "default": "deny",
   "tools": {"read": {}, "drop": {"deny": true}}}"#;
@@ -138,4 +138,26 @@ fn a_text_is_returned_only_whole_and_under_its_own_digest() {
         history(0, &parts("00")).text("00"),
         Err(TextError::Mismatch(_))
     ));
+}
+
+#[test]
+fn a_server_is_named_by_a_baseline_or_by_its_removal() {
+    let records = [
+        admin("server_remove", "s1", 1, &json!([["name", "old", ""]])),
+        baseline("server", "s2", &json!([["name", "shop"]])),
+    ];
+    let names = history(100, &records).server_names();
+    assert_eq!(json!(names), json!({"s1": "old", "s2": "shop"}));
+}
+
+#[test]
+fn the_roles_of_a_user_are_found_in_any_letter_case() {
+    let (_, mut record) = admin("role_put", "Ida", 0, &json!([]));
+    record["t"] = json!(1);
+    let change = RecordedChange::parse(1, record.to_string().as_bytes()).unwrap();
+    let named = |name: &str| ChangeFilter {
+        name: Some(name.into()),
+        ..ChangeFilter::default()
+    };
+    assert!(named("ida").matches(&change, None) && !named("ina").matches(&change, None));
 }

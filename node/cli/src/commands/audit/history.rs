@@ -222,7 +222,14 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
         rows: Vec::new(),
         count: 0,
     };
-    let mut servers = BTreeMap::new();
+    // Changes of tools and pinning have only their server's ID. Its name can be in a record before
+    // `--since`, or in the baseline after a prune.
+    let is_of_server = |object: &String| object == "tool" || object == "pinning";
+    let mut servers = if filter.name.is_some() && filter.object.as_ref().is_none_or(is_of_server) {
+        source.history()?.server_names()
+    } else {
+        BTreeMap::new()
+    };
     listing.begin()?;
     source.read(
         &[RecordKind::Admin],
@@ -269,6 +276,7 @@ impl ChangeListing {
         let name = match (change.object, server) {
             ("pinning", Some(server)) => server.to_owned(),
             ("tool", Some(server)) => format!("{server}/{}", change.name),
+            ("tool", None) => format!("{}/{}", change.target, change.name),
             _ => change.subject().to_owned(),
         };
         match self.format {
