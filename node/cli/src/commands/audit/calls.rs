@@ -144,6 +144,9 @@ fn explain(query: &CallQuery, end: &SearchEnd) {
         ));
     }
     if end.calls > 0 {
+        if let Some(text) = incomplete(end) {
+            note(&text);
+        }
         return;
     }
     let has_period = query.filter.since.or(query.filter.until).is_some();
@@ -161,12 +164,32 @@ fn explain(query: &CallQuery, end: &SearchEnd) {
     note(&format!("no call matches{}", not_searched(end)));
 }
 
-fn not_searched(end: &SearchEnd) -> String {
-    match end.first_record {
-        0 => String::new(),
-        first => format!(
-            "; the records before index {first} were not searched, because they are pruned or not \
+fn incomplete(end: &SearchEnd) -> Option<String> {
+    let first = end.first_record;
+    (first > 0).then(|| {
+        format!(
+            "the records before index {first} were not searched, because they are pruned or not \
              here"
-        ),
+        )
+    })
+}
+
+fn not_searched(end: &SearchEnd) -> String {
+    incomplete(end).map_or_else(String::new, |text| format!("; {text}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_with_rows_says_which_records_were_not_searched() {
+        let end = |first_record| SearchEnd {
+            calls: 3,
+            first_record,
+            ..SearchEnd::default()
+        };
+        assert_eq!(incomplete(&end(0)), None);
+        assert!(incomplete(&end(70)).unwrap().contains("before index 70"));
     }
 }
