@@ -590,3 +590,22 @@ fn a_whole_export_leaves_out_the_payload_files_and_begins_with_a_summary() {
         assert!(summary.contains(text), "{text}");
     }
 }
+
+#[test]
+fn an_export_of_a_grant_without_an_owner_has_its_label_resets() {
+    let mut bank = Bank::new();
+    let (id, call) = ("Solo00000001", call_id(1));
+    bank.admin("grant_put", id, "solo", "");
+    bank.admin("owner_review", id, "public: checked", "");
+    bank.admin("owner_review", OTHER[2], "public: not ours", "");
+    let intent = r#""label":"solo","client":"","server":"shop","server_name":"shop","method":"tools/call","tool":"pay","verdict":"allow","policy":{"name":"shop","revision":1,"digest":"shop"},"grant_revision":1,"server_revision":1"#;
+    bank.numbered("intent", &call, id, intent);
+    let solo = [id, "solo", "", "shop"];
+    bank.outcome(solo, &call);
+    bank.census(&[solo]);
+    let exports = bank.signed("ownerless");
+    let report = exports.export(&of_grant("solo")).unwrap();
+    assert_eq!(outcome_of(&report), VALID, "{report}");
+    let records = exports.text("partial/records.jsonl");
+    assert!(records.contains("public: checked") && !records.contains("not ours"));
+}

@@ -12,7 +12,7 @@ use crate::read::{RecordKind, RecordText, RecordView};
 pub(super) enum Referent {
     /// A tool definition or a policy text.
     Digest(String),
-    /// The grant's owner, without letter case.
+    /// The grant's owner, or the ID of a grant without one, without letter case.
     Owner(String),
     Policy(String),
     /// A request for approval.
@@ -89,7 +89,8 @@ pub(super) fn referents(
     let raw = |name| fields.text(name).map(|text| String::from(text.raw()));
     let policy = view.under.and_then(|under| under.policy);
     let is_call = view.kind == RecordKind::Intent;
-    let owner = fields.text("owner").filter(|_| is_call);
+    // A grant without an owner has label counters of its own, and their reset names its ID.
+    let owner = fields.text("owner").or(view.grant).filter(|_| is_call);
     [
         view.under
             .map(|under| Referent::Server(under.server.raw().into())),
