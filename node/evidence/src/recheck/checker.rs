@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
+use tollbook_audit::Micros;
 use tollbook_audit::partial::PartialFacts;
 use tollbook_audit::read::RecordKind;
 use tollbook_policy::{Ask, Deferred, Policy};
@@ -117,8 +118,13 @@ impl<'h> CallChecker<'h> {
         intent: &CheckedIntent<'_>,
         payload: Option<PayloadLine>,
     ) -> Vec<Violation> {
+        // A record that only proves an edge of the period comes without its payload, and without
+        // the changes and approvals that followed the period. It still counts for later calls.
+        let is_in_period = self
+            .partial
+            .is_none_or(|partial| partial.selection.covers(Micros(intent.t)));
         if &*intent.verdict != "allow" {
-            self.totals.denied += 1;
+            self.totals.denied += u64::from(is_in_period);
             if intent.request.is_some() {
                 let arguments = evaluate::arguments(intent, payload);
                 self.approvals
@@ -148,6 +154,9 @@ impl<'h> CallChecker<'h> {
         }
         if !call.holds.is_empty() || !call.labels.is_empty() || call.request.is_some() {
             self.open.insert(Box::from(&*intent.call), call);
+        }
+        if !is_in_period {
+            return Vec::new();
         }
         self.count(index, intent, found)
     }

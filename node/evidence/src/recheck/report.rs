@@ -8,6 +8,8 @@ use serde_json::json;
 
 use tollbook_audit::report::{Report, Strictness};
 
+use crate::history::rfc_3339;
+
 /// Why a call should not have passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -302,6 +304,14 @@ impl fmt::Display for RecheckReport {
                 .map(|call| format!(" (first: {call})"));
             let (count, first) = (calls(of.calls), first.unwrap_or_default());
             writeln!(f, "not checked: {count}{first}: {}", reason.explanation())?;
+        }
+        if let Some(partial) = &log.partial {
+            let (from, until) = (partial.selection.from, partial.selection.until);
+            for (side, edge) in [("before", from), ("at or after", until)] {
+                if let Some(edge) = edge {
+                    writeln!(f, "out of scope: calls {side} {}", rfc_3339(edge.0))?;
+                }
+            }
         }
         for line in self.out_of_scope() {
             writeln!(f, "out of scope: {line}")?;

@@ -497,3 +497,24 @@ fn no_call_of_a_tampered_export_is_checked() {
         (RecheckResult::Unverified, 3)
     );
 }
+
+#[test]
+fn the_call_that_proves_the_end_of_a_period_is_not_checked() {
+    let mut s = Scenario::new();
+    s.browse(49);
+    s.log.wait(SECOND);
+    s.log.until = Some(Micros(s.log.now()));
+    // The export ends before this reset, which the next call relies on.
+    s.log
+        .admin(("owner_review", "anna", "public: reviewed"), 50, &[]);
+    s.run(TestCall {
+        is_uncaptured: true,
+        ..call("send", "{}")
+    });
+    let (report, found) = s.recheck(Some(ANNA));
+    assert!(found.is_empty(), "{found:?}");
+    assert_eq!(report.exit_code(), 0, "{report}");
+    let edge = "out of scope: calls at or after 2026-05-28T00:02:01";
+    assert!(report.to_string().contains(edge), "{report}");
+    assert_eq!(report.totals.unwrap().confirmed, 1);
+}

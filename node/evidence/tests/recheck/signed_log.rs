@@ -55,6 +55,8 @@ pub(crate) struct SignedLog {
     definitions: BTreeMap<String, String>,
     /// The revision and digest of the one policy, `main`.
     pub(crate) policy: (u64, String),
+    /// The end of the period that is exported.
+    pub(crate) until: Option<Micros>,
 }
 
 fn put(path: &Path, text: &str) {
@@ -108,6 +110,7 @@ impl SignedLog {
             grants: BTreeMap::new(),
             definitions: BTreeMap::new(),
             policy: (0, String::new()),
+            until: None,
         };
         log.write(frames);
         log.admin(("server_put", SERVER, "shop"), 1, &[("name", "", "shop")]);
@@ -351,7 +354,8 @@ impl SignedLog {
         }
         self.wait(1);
         self.payloads.flush().expect("the folder is writable");
-        let query = EvidenceQuery::new(grant, None, None).expect("the query has no times");
+        let mut query = EvidenceQuery::new(grant, None, None).expect("the query has no times");
+        query.until = self.until;
         let staged = stage_export(
             &self.dir,
             out,
