@@ -181,7 +181,7 @@ pub enum RecheckResult {
     Enforced,
     /// At least one call should not have passed.
     Violated,
-    /// No violation was found, but some calls could not be checked.
+    /// No violation was found, but some calls could not be checked, or may be left out.
     Incomplete,
     /// The export failed verification, so no call was checked.
     Unverified,
@@ -199,18 +199,20 @@ pub struct RecheckReport {
 impl RecheckReport {
     /// The result.
     #[must_use]
-    pub const fn result(&self) -> RecheckResult {
+    pub fn result(&self) -> RecheckResult {
         match &self.totals {
             None => RecheckResult::Unverified,
             Some(totals) if totals.violating > 0 => RecheckResult::Violated,
-            Some(totals) if totals.unchecked > 0 => RecheckResult::Incomplete,
+            Some(totals) if totals.unchecked > 0 || self.may_lack_calls() => {
+                RecheckResult::Incomplete
+            }
             Some(_) => RecheckResult::Enforced,
         }
     }
 
     /// As for `tollbook audit verify`: 0, 3 for a negative result, or 4 for an inconclusive one.
     #[must_use]
-    pub const fn exit_code(&self) -> u8 {
+    pub fn exit_code(&self) -> u8 {
         match self.result() {
             RecheckResult::Enforced => 0,
             RecheckResult::Violated => 3,
@@ -219,7 +221,13 @@ impl RecheckReport {
         }
     }
 
-    const fn word(&self) -> &'static str {
+    /// Whether a partial export could lack a grant's newest calls without a trace.
+    fn may_lack_calls(&self) -> bool {
+        let partial = self.verification.partial.as_ref();
+        partial.is_some_and(|partial| partial.unproven_ends() > 0)
+    }
+
+    fn word(&self) -> &'static str {
         match self.result() {
             RecheckResult::Enforced => "enforced",
             RecheckResult::Violated => "violated",
@@ -284,6 +292,11 @@ impl fmt::Display for RecheckReport {
         };
         let calls = |count: u64| format!("{count} call{}", if count == 1 { "" } else { "s" });
         match (totals.violating, totals.unchecked) {
+            (0, 0) if self.may_lack_calls() => writeln!(
+                f,
+                "{word}: no violation found, but nothing proves that the newest calls are \
+                 included; ask for an export from a running node"
+            )?,
             (0, 0) => writeln!(f, "{word}: every allowed call complied with its policy")?,
             (0, count) => writeln!(
                 f,

@@ -518,3 +518,15 @@ fn the_call_that_proves_the_end_of_a_period_is_not_checked() {
     assert!(report.to_string().contains(edge), "{report}");
     assert_eq!(report.totals.unwrap().confirmed, 1);
 }
+
+#[test]
+fn a_partial_export_that_may_lack_its_last_calls_is_incomplete() {
+    let mut s = Scenario::new();
+    s.run(call("browse", "{}"));
+    assert_eq!(s.recheck(None).0.result(), RecheckResult::Enforced);
+    // No census says how many records the grant has.
+    let (report, _) = s.recheck(Some(ANNA));
+    assert_eq!((report.exit_code(), reasons(&report)), (4, Vec::new()));
+    let first_line = "incomplete: no violation found, but nothing proves that the newest calls";
+    assert!(report.to_string().starts_with(first_line), "{report}");
+}
