@@ -1,6 +1,6 @@
 //! Takes the records in order, and runs every check on each allowed call.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 use tollbook_audit::Micros;
@@ -19,6 +19,9 @@ use crate::history::{
     History, HistoryError, ObjectFields, ObjectKind, ObjectState, RecordedChange, rfc_3339,
     user_key,
 };
+
+/// Ended SSO sign-ins that are kept. Beyond that, calls under a sign-in are not checked.
+const ENDED_SIGN_INS_MAX: usize = 1 << 22;
 
 /// A grant between two of its records.
 #[derive(Debug)]
@@ -54,6 +57,7 @@ pub(super) struct CallChecker<'h> {
     labels_unknown_until: u64,
     approvals: ApprovalLedger,
     grants: HashMap<String, Rc<GrantAtIndex<'h>>>,
+    ended_sign_ins: HashSet<Box<str>>,
     open: HashMap<Box<str>, UnsettledCall>,
     totals: RecheckTotals,
 }
@@ -81,6 +85,7 @@ impl<'h> CallChecker<'h> {
             labels_unknown_until: 0,
             approvals: ApprovalLedger::default(),
             grants: HashMap::new(),
+            ended_sign_ins: HashSet::new(),
             open: HashMap::new(),
             totals: RecheckTotals::default(),
         }
@@ -133,6 +138,7 @@ impl<'h> CallChecker<'h> {
             return Vec::new();
         }
         let mut found = CallFindings::default();
+        self.check_sign_in(intent, &mut found);
         let grant = self.grant(&intent.grant, index);
         let mut call = UnsettledCall {
             index,
@@ -159,6 +165,18 @@ impl<'h> CallChecker<'h> {
             return Vec::new();
         }
         self.count(index, intent, found)
+    }
+
+    /// A grant from SSO stays active when one of its sign-ins ends.
+    fn check_sign_in(&self, intent: &CheckedIntent<'_>, found: &mut CallFindings) {
+        let Some(sign_in) = intent.sign_in.as_deref() else {
+            return;
+        };
+        if self.ended_sign_ins.contains(sign_in) {
+            found.violates(ViolationKind::Grant, "its SSO sign-in had ended");
+        } else if self.ended_sign_ins.len() >= ENDED_SIGN_INS_MAX {
+            found.cannot_check(UncheckedReason::Grant);
+        }
     }
 
     /// Checks the call's grant, and returns the policy that its record names, if that is known.
@@ -347,6 +365,11 @@ impl<'h> CallChecker<'h> {
             self.labels
                 .reset(&account_of(Some(target), ""), label, index);
             self.labels.reset(&account_of(None, target), label, index);
+        } else if let Some("end" | "closed" | "denied" | "expired" | "reused") =
+            change.action.strip_prefix("sign_in_")
+            && self.ended_sign_ins.len() < ENDED_SIGN_INS_MAX
+        {
+            self.ended_sign_ins.insert(target.into());
         }
     }
 

@@ -58,6 +58,7 @@ pub(super) struct CheckedIntent<'a> {
     commitments: Option<&'a RawValue>,
     clear: Option<&'a RawValue>,
     pub(super) resumes: Option<BorrowedText<'a>>,
+    pub(super) sign_in: Option<BorrowedText<'a>>,
     pub(super) request: Option<BorrowedText<'a>>,
     pub(super) payload: Option<&'a RawValue>,
     pub(super) payload_missing: Option<BorrowedText<'a>>,

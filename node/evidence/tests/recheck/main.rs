@@ -530,3 +530,17 @@ fn a_partial_export_that_may_lack_its_last_calls_is_incomplete() {
     let first_line = "incomplete: no violation found, but nothing proves that the newest calls";
     assert!(report.to_string().starts_with(first_line), "{report}");
 }
+
+#[test]
+fn a_call_under_an_ended_sign_in_is_found() {
+    let mut s = Scenario::new();
+    let under = |id| TestCall {
+        sign_in: Some(id),
+        ..call("browse", "{}")
+    };
+    s.run(under("SignIn000001"));
+    s.log.admin(("sign_in_end", "SignIn000001", "anna"), 0, &[]);
+    s.run(under("SignIn000002"));
+    let id = s.run(under("SignIn000001"));
+    s.assert_finds(&id, ViolationKind::Grant, "sign-in had ended");
+}

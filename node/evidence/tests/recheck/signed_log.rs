@@ -40,6 +40,7 @@ pub(crate) struct TestCall<'a> {
     pub(crate) reservations: &'a [Reservation<'a>],
     pub(crate) request: Option<&'a str>,
     pub(crate) resumes: Option<&'a str>,
+    pub(crate) sign_in: Option<&'a str>,
 }
 
 pub(crate) struct SignedLog {
@@ -298,7 +299,7 @@ impl SignedLog {
             rpc_id: Some(&commitment),
             from: Some("192.0.2.1"),
             resumes: call.resumes,
-            sign_in: None,
+            sign_in: call.sign_in,
             request: call.request,
             payload: (!call.is_uncaptured).then_some(stored),
         };
