@@ -54,7 +54,7 @@ pub(super) struct OversightTotals {
     erasures: u64,
 }
 
-/// Requests that an approver decided.
+/// Approvers' decisions. One request can have several.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ReviewCounts {
     pub(super) approved: u64,
@@ -188,13 +188,14 @@ fn changes(totals: &OversightTotals) -> Vec<String> {
 fn approvals(totals: &OversightTotals, is_filtered: bool) -> Vec<String> {
     let line = |counts: ReviewCounts, what: &str| {
         (counts.approved + counts.rejected > 0).then(|| {
-            let (approved, rejected) = (plural(counts.approved, what), count(counts.rejected));
-            format!("Approvers approved {approved} and rejected {rejected}.")
+            let approvals = plural(counts.approved, "approval");
+            let rejections = plural(counts.rejected, "rejection");
+            format!("Approvers gave {approvals} and {rejections} for {what}.")
         })
     };
     let lines = [
-        line(totals.calls, "call"),
-        line(totals.policy_changes, "change"),
+        line(totals.calls, "calls"),
+        line(totals.policy_changes, "changes"),
     ];
     let mut lines: Vec<String> = lines.into_iter().flatten().collect();
     if lines.is_empty() {

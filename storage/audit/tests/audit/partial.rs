@@ -251,7 +251,7 @@ fn an_export_of_one_grant_verifies_and_names_no_other() {
     again.write(Format::Csv, &mut csv).unwrap();
     assert_eq!(String::from_utf8(csv).unwrap(), exports.text("report.csv"));
     let html = exports.text("report.html");
-    assert!(html.contains("Approvers approved 1 call and rejected 0."));
+    assert!(html.contains("Approvers gave 1 approval and 0 rejections for calls."));
     assert!(html.contains("Not covered. They concern the whole gateway"));
 }
 
@@ -582,7 +582,7 @@ fn a_whole_export_leaves_out_the_payload_files_and_begins_with_a_summary() {
     let (summary, _) = html.split_once("</section>").unwrap();
     for text in [
         "10 changes: 3 to grants, 2 to policies, 2 to servers and tools, 3 to users and roles.",
-        "Approvers approved 2 calls and rejected 0.",
+        "Approvers gave 2 approvals and 0 rejections for calls.",
         "root: to fix other-bot",
         "Calls by server",
         "Signature",
