@@ -245,7 +245,9 @@ impl<'h> CallChecker<'h> {
         let permit = self
             .evaluator
             .permit((index, intent), policy, arguments, found);
-        if intent.payload_missing.is_some() && policy.capture(intent.tool.as_deref()).required {
+        let is_unstored = intent.payload_missing.is_some()
+            || (intent.has_arguments() && intent.payload.is_none());
+        if is_unstored && policy.capture(intent.tool.as_deref()).required {
             let reason = "the rule `/audit/required` denies a call whose arguments are not stored";
             found.violates(ViolationKind::Rule, reason);
         }

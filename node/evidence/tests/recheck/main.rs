@@ -544,3 +544,16 @@ fn a_call_under_an_ended_sign_in_is_found() {
     let id = s.run(under("SignIn000001"));
     s.assert_finds(&id, ViolationKind::Grant, "sign-in had ended");
 }
+
+#[test]
+fn a_call_whose_required_capture_was_skipped_is_found() {
+    let mut s = Scenario::new();
+    let required = POLICY.replace(r#""hide""#, r#""audit": {"required": true}, "hide""#);
+    s.log.apply_policy(&required);
+    s.run(call("browse", r#"{"page":1}"#));
+    let id = s.run(TestCall {
+        is_uncaptured: true,
+        ..call("browse", r#"{"page":2}"#)
+    });
+    s.assert_finds(&id, ViolationKind::Rule, "/audit/required");
+}
