@@ -30,7 +30,7 @@ const POLICY: &str = r#"{"version": "1", "default": "deny", "tools": {"refund": 
   "schema": "closed",
   "require": [{"conditions": [{"path": "args.amount", "op": "gt", "value": 0}]}],
   "deny_if": [{"conditions": [{"path": "args.amount", "op": "gt", "value": 5000}]}],
-  "limits": [{"counter": "sum", "window": "day", "max": 1000000000000,
+  "limits": [{"counter": "sum", "window": "day", "scope": "grant", "max": 1000000000000,
               "increment_from": "args.amount"}]}}}"#;
 const TOOL: &str = r#"{"name": "refund", "inputSchema": {"type": "object", "required": ["amount"],
   "properties": {"amount": {"type": "integer"}, "order": {"type": "string"},

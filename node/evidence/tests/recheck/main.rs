@@ -31,7 +31,8 @@ const POLICY: &str = r#"{"version": "1", "default": "allow", "hide": ["wipe"], "
     {"conditions": [{"path": "args.amount", "op": "gt", "value": 5000}]},
     {"conditions": [{"path": "args.amount", "op": "gt", "value": 100}], "ask": "1h", "approvers": 2}]},
   "tip": {"limits": [
-    {"counter": "tips", "window": "hour", "max": 10, "increment_from": "args.amount"}]},
+    {"counter": "tips", "window": "hour", "scope": "grant", "max": 10,
+     "increment_from": "args.amount"}]},
   "post": {"limits": [{"counter": "posts", "window": "hour", "max": 1, "scope": "server"}]},
   "browse": {"labels": ["public"]},
   "send": {"deny_if": [{"conditions": [{"path": "seen.public", "op": "gte", "value": 50}]}]}}}"#;
