@@ -1,5 +1,5 @@
-//! How fast `tollbook audit recheck` is: builds an honest export of many calls, and checks it on one
-//! thread in a process of its own, whose CPU time and memory are then counted alone.
+//! How fast `tollbook audit recheck` is: builds an honest export of many calls, and checks it on
+//! one thread in a process of its own, whose CPU time and memory are then counted alone.
 
 #![expect(
     clippy::print_stdout,
@@ -108,7 +108,8 @@ fn check(dir: &Path) -> Result<(), Box<dyn Error>> {
     let status = fs::read_to_string("/proc/self/status")?;
     let memory = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     println!(
-        "{calls} calls verified, decrypted and confirmed in {seconds:.2} s of CPU: {:.0} calls a second",
+        "{calls} calls verified, decrypted and confirmed in {seconds:.2} s of CPU: \
+         {:.0} calls a second",
         calls as f64 / seconds
     );
     println!("peak memory: {}", memory.unwrap_or_default().trim());

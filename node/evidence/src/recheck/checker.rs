@@ -229,7 +229,7 @@ impl<'h> CallChecker<'h> {
         policy
     }
 
-    /// Evaluates the rules, then those that read label counters or require approval, then the limits.
+    /// Evaluates the rules, then those about label counters or approval, then the limits.
     fn evaluate(
         &mut self,
         (index, intent): (u64, &CheckedIntent<'_>),

@@ -99,7 +99,8 @@ impl UncheckedReason {
             Self::BeforeUpgrade => "they were made before the cluster was upgraded to 0.4",
             Self::Grant => "no record describes their grant at that time",
             Self::PolicyText => {
-                "their policy's text is missing, does not match its digest, or needs a newer version"
+                "their policy's text is missing, does not match its digest, or needs a newer \
+                 version"
             }
             Self::Definition => "their tool's definition is missing, or does not match its digest",
             Self::Pinning => "the records do not say whether their tool was quarantined for them",
@@ -118,7 +119,8 @@ impl UncheckedReason {
                  export from another node"
             }
             Self::PayloadMismatch => {
-                "the exported arguments are not those that the signed record commits to; export again"
+                "the exported arguments are not those that the signed record commits to; export \
+                 again"
             }
             Self::Unreadable => {
                 "their tool's name is truncated, or their arguments are not strict JSON"
@@ -240,7 +242,8 @@ impl RecheckReport {
     #[must_use]
     pub fn out_of_scope(&self) -> Vec<&'static str> {
         let mut lines = vec![
-            "calls that bypassed the gateway, response filtering, and whether denials were justified",
+            "calls that bypassed the gateway, response filtering, and whether denials were \
+             justified",
         ];
         if self.verification.partial.is_some() {
             lines.push(

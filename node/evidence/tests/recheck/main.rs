@@ -29,7 +29,8 @@ const CARL: &str = "CarlGrant001";
 const POLICY: &str = r#"{"version": "1", "default": "allow", "hide": ["wipe"], "tools": {
   "refund": {"schema": "closed", "deny_if": [
     {"conditions": [{"path": "args.amount", "op": "gt", "value": 5000}]},
-    {"conditions": [{"path": "args.amount", "op": "gt", "value": 100}], "ask": "1h", "approvers": 2}]},
+    {"conditions": [{"path": "args.amount", "op": "gt", "value": 100}],
+     "ask": "1h", "approvers": 2}]},
   "tip": {"limits": [
     {"counter": "tips", "window": "hour", "scope": "grant", "max": 10,
      "increment_from": "args.amount"}]},

@@ -77,9 +77,14 @@ impl Bank {
     fn intent(&mut self, [id, name, owner, shop]: TestGrant) -> String {
         self.calls += 1;
         let call = call_id(self.calls);
-        let rest = format!(
-            r#""label":"{name}","owner":"{owner}","client":"","server":"{shop}","server_name":"{shop}","method":"tools/call","tool":"pay","verdict":"allow","policy":{{"name":"{shop}","revision":1,"digest":"{shop}"}},"grant_revision":1,"server_revision":1"#
-        );
+        let rest = [
+            format!(r#""label":"{name}","owner":"{owner}","client":"","server":"{shop}""#),
+            format!(r#""server_name":"{shop}","method":"tools/call","tool":"pay""#),
+            r#""verdict":"allow""#.to_owned(),
+            format!(r#""policy":{{"name":"{shop}","revision":1,"digest":"{shop}"}}"#),
+            r#""grant_revision":1,"server_revision":1"#.to_owned(),
+        ]
+        .join(",");
         self.numbered("intent", &call, id, &rest);
         call
     }
@@ -109,7 +114,10 @@ impl Bank {
     fn busy() -> Self {
         let mut bank = Self::new();
         bank.call(&[MINE, OTHER, SECOND, MINE, OTHER, OTHER, MINE]);
-        let approval = r#""request":"r1","person":"boss","decision":"approve","call_digest":"0","policy_digest":"0""#;
+        let approval = concat!(
+            r#""request":"r1","person":"boss","decision":"approve","#,
+            r#""call_digest":"0","policy_digest":"0""#
+        );
         for [id, ..] in [MINE, OTHER] {
             let rest = format!(r#""grant":"{id}",{approval}"#);
             bank.add("approval", Some(&call_id(1)), &rest);
@@ -598,7 +606,12 @@ fn an_export_of_a_grant_without_an_owner_has_its_label_resets() {
     bank.admin("grant_put", id, "solo", "");
     bank.admin("owner_review", id, "public: checked", "");
     bank.admin("owner_review", OTHER[2], "public: not ours", "");
-    let intent = r#""label":"solo","client":"","server":"shop","server_name":"shop","method":"tools/call","tool":"pay","verdict":"allow","policy":{"name":"shop","revision":1,"digest":"shop"},"grant_revision":1,"server_revision":1"#;
+    let intent = concat!(
+        r#""label":"solo","client":"","server":"shop","server_name":"shop","#,
+        r#""method":"tools/call","tool":"pay","verdict":"allow","#,
+        r#""policy":{"name":"shop","revision":1,"digest":"shop"},"#,
+        r#""grant_revision":1,"server_revision":1"#
+    );
     bank.numbered("intent", &call, id, intent);
     let solo = [id, "solo", "", "shop"];
     bank.outcome(solo, &call);
