@@ -9,6 +9,7 @@ use crate::command::{
     APPROVAL_TERMS, Batch, Command, IntentField, IntentParts, LASTING, Micros, OutcomeField,
     OutcomeParts,
 };
+use crate::describe;
 use crate::effects::{CommandResult, Effects, Receipts, Rejection, Write};
 use crate::limits;
 use crate::planted::{self, Bug};
@@ -284,7 +285,13 @@ impl State {
                 accepted: true,
             }),
         );
-        self.admin_event(entry, actor, "clock_accept", "");
+        let accepted = describe::single("clock", describe::time(Some(stamp)));
+        self.described_record(
+            entry,
+            (actor, "clock_accept"),
+            ("log", ""),
+            &(Vec::new(), accepted),
+        );
         self.recorded_since(entry, first)
     }
 

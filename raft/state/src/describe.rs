@@ -13,7 +13,10 @@ use tollbook_audit::record::{TextRecord, text_chunks};
 use tollbook_audit::{Record, hex};
 
 use crate::audit_log::Entry;
-use crate::command::{GrantId, Micros, OnChange, PAYLOADS, ServerId, Staff, Transport, Upstream};
+use crate::command::{
+    GrantId, JoinTokenId, Micros, OnChange, PAYLOADS, ServerId, Staff, Transport, Upstream,
+};
+use crate::rows::VaultRow;
 use crate::{State, text, windows};
 
 /// An object's fields by name. An object that does not exist has none, and an empty value means
@@ -64,7 +67,28 @@ pub(crate) fn digest(digest: Option<&[u8; 32]>) -> Fields {
     single("digest", text::hex_option(digest).unwrap_or_default())
 }
 
-fn time(time: Option<Micros>) -> String {
+/// A stored credential, which does not exist at version 0.
+pub(crate) fn credential(user: Option<&str>, version: u64) -> Fields {
+    if version == 0 {
+        return Fields::new();
+    }
+    Vec::from([
+        ("user", user.unwrap_or_default().into()),
+        ("version", version.to_string()),
+    ])
+}
+
+pub(crate) fn vault(vault: Option<&VaultRow>) -> Fields {
+    vault.map_or_else(Fields::new, |vault| {
+        let shown = if vault.shown { "shown" } else { "not_shown" };
+        Vec::from([
+            ("data_key", vault.newest().unwrap_or(0).to_string()),
+            ("recovery_key", shown.into()),
+        ])
+    })
+}
+
+pub(crate) fn time(time: Option<Micros>) -> String {
     time.map(windows::rfc_3339).unwrap_or_default()
 }
 
@@ -153,6 +177,22 @@ impl State {
                     ("settings", redact::oauth_settings(&connector.settings)),
                 ])
             })
+    }
+
+    pub(crate) fn join_token_fields(&self, id: &JoinTokenId) -> Fields {
+        let Some(token) = self.join_tokens.get(id) else {
+            return Fields::new();
+        };
+        let mut fields = single("expires", time(Some(token.expires)));
+        if let Some(joined) = &token.joined {
+            fields.extend([
+                ("node", joined.node.to_string()),
+                ("node_name", joined.name.clone()),
+                ("verifier_key", joined.verifier_key.clone()),
+                ("refusals", token.refusals.to_string()),
+            ]);
+        }
+        fields
     }
 
     pub(crate) fn two_person_fields(&self) -> Fields {

@@ -3,6 +3,7 @@
 use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{Join, JoinTokenId, JoinTokenPut};
+use crate::describe::Fields;
 use crate::effects::{Bound, CommandResult, JoinRefusal, Rejection};
 use crate::genesis::{line, too_large};
 use crate::grants::AdminChange;
@@ -59,7 +60,8 @@ impl State {
             before: None,
             after,
         };
-        self.change(entry, &change);
+        let fields = (Fields::new(), self.join_token_fields(&put.id));
+        self.described_change(entry, &fields, &change);
         CommandResult::Put {
             revision,
             changed: true,
@@ -107,7 +109,7 @@ impl State {
 
     fn join_done(&mut self, entry: &mut Entry, node: u32, join: Join) {
         let row = Row::JoinToken(join.id);
-        let before = self.row_digest(&row);
+        let (before, old) = (self.row_digest(&row), self.join_token_fields(&join.id));
         let token = self.join_tokens.get_mut(&join.id);
         token.expect("the caller has seen it").joined = Some(JoinedNode {
             node,
@@ -128,11 +130,12 @@ impl State {
             before,
             after,
         };
-        self.change(entry, &change);
+        self.described_change(entry, &(old, self.join_token_fields(&join.id)), &change);
     }
 
     /// Somebody else holds a token that was used: worth a record, but not any number of them.
     fn join_refused(&mut self, entry: &mut Entry, join: &Join) {
+        let old = self.join_token_fields(&join.id);
         let Some(token) = self.join_tokens.get_mut(&join.id) else {
             return;
         };
@@ -151,7 +154,7 @@ impl State {
             before: None,
             after: None,
         };
-        self.change(entry, &change);
+        self.described_change(entry, &(old, self.join_token_fields(&join.id)), &change);
     }
 
     /// Names and keys of members are theirs, and those of a node that joined and is no member yet

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{Account, Charge, Counter, CounterKey, LASTING, LimitRow, Micros, Scope};
+use crate::describe;
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
 use crate::limits;
@@ -240,12 +241,18 @@ impl State {
         }
         let first = self.next_index(entry);
         let count = u64::try_from(counters.len()).unwrap_or(u64::MAX);
+        let side = |count: usize| describe::single("counters", format!("{count}"));
+        let (old, mut raised) = (side(self.counters.len()), 0_usize);
         for Counter { key, used } in counters {
             entry.touch(Row::Counter(key.clone()));
             let now = self.counters.entry(key).or_default();
+            raised = raised.saturating_add(usize::from(used > *now));
             *now = used.max(*now);
         }
-        self.admin_event(entry, actor, "counters_put", &format!("{count} counters"));
+        let mut fields = (old, side(self.counters.len()));
+        fields.1.push(("raised", format!("{raised}")));
+        let name = format!("{count} counters");
+        self.described_record(entry, (actor, "counters_put"), ("log", &name), &fields);
         self.recorded_since(entry, first)
     }
 

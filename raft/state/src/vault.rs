@@ -9,6 +9,7 @@ use crate::audit_log::Entry;
 use crate::command::{
     CredentialId, CredentialPut, GrantId, OAUTH_OPTIONS, Resealed, VaultCommand, VaultKeyPut,
 };
+use crate::describe::{self, BeforeAndAfter};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
 use crate::grants::AdminChange;
@@ -244,6 +245,7 @@ impl State {
             return CommandResult::Rejected(rejection);
         }
         let first = self.next_index(entry);
+        let old = self.user_fields(owner);
         let live = self
             .grants
             .values()
@@ -262,7 +264,8 @@ impl State {
         }
         self.person_remove(entry, owner);
         self.role_remove(entry, actor, owner);
-        self.vault_record(entry, actor, "owner_remove", owner, 0);
+        let fields = (old, self.user_fields(owner));
+        self.vault_record(entry, actor, "owner_remove", owner, 0, &fields);
         self.recorded_since(entry, first)
     }
 
@@ -285,6 +288,7 @@ impl State {
         if keys > 1 || !is_same || newest.checked_add(1) != Some(put.key.number) {
             return CommandResult::Conflict { revision };
         }
+        let old = describe::vault(self.vault.as_ref());
         let vault = self.vault.get_or_insert_with(|| VaultRow {
             id: put.vault,
             keys: Vec::new(),
@@ -297,7 +301,9 @@ impl State {
         entry.touch(Row::Vault);
         entry.changed.vault = true;
         let revision = revision.saturating_add(1);
-        self.vault_record(entry, &put.actor, "vault_rotate", "", revision);
+        let mut new = describe::vault(self.vault.as_ref());
+        new.extend(put.leaked.then(|| ("reason", "leaked".into())));
+        self.vault_record(entry, &put.actor, "vault_rotate", "", revision, &(old, new));
         CommandResult::Put {
             revision,
             changed: true,
@@ -362,6 +368,7 @@ impl State {
 
     /// From here on the recovery key is shown to nobody.
     fn recovery_shown(&mut self, entry: &mut Entry, actor: &str) -> CommandResult {
+        let old = describe::vault(self.vault.as_ref());
         let Some(vault) = self.vault.as_mut() else {
             return CommandResult::NotFound;
         };
@@ -374,7 +381,8 @@ impl State {
         }
         vault.shown = true;
         entry.touch(Row::Vault);
-        self.vault_record(entry, actor, "recovery_shown", "", revision);
+        let fields = (old, describe::vault(self.vault.as_ref()));
+        self.vault_record(entry, actor, "recovery_shown", "", revision, &fields);
         CommandResult::Put {
             revision,
             changed: true,
@@ -394,8 +402,14 @@ impl State {
         entry.changed.vault = true;
         // No digest of the row: it would be one of the value.
         let (target, before, after) = (owner.unwrap_or(SHARED), None, None);
-        self.change(
+        let (old, new) = match self.credentials.get(&id) {
+            Some(_) => (revision.saturating_sub(1), revision),
+            None => (revision, 0),
+        };
+        let side = |version| describe::credential(owner, version);
+        self.described_change(
             entry,
+            &(side(old), side(new)),
             &AdminChange {
                 actor,
                 action,
@@ -415,10 +429,12 @@ impl State {
         action: &str,
         name: &str,
         revision: u64,
+        fields: &BeforeAndAfter,
     ) {
         let (target, before, after) = ("vault", None, None);
-        self.change(
+        self.described_change(
             entry,
+            fields,
             &AdminChange {
                 actor,
                 action,

@@ -135,6 +135,11 @@ impl RecordedChange {
         let fields = self.fields.iter();
         let fields: Vec<_> = fields.map(|f| (&f.name, &f.before, &f.after)).collect();
         match summarize_fields(&fields) {
+            // Their `name` says what was proposed or reset, or why.
+            summary if ["label", "proposal"].contains(&self.object) => {
+                let parts = [self.name.as_str(), summary.as_str()].into_iter();
+                Vec::from_iter(parts.filter(|part| !part.is_empty())).join("; ")
+            }
             summary if !summary.is_empty() => summary,
             _ if ["grant_rotate", "role_put"].contains(&&*self.action) => "new token".to_owned(),
             _ => "(only values that are not recorded, such as secrets)".to_owned(),

@@ -3,6 +3,7 @@
 
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use super::ConsoleTables;
 use crate::applying::{Applying, applied, within};
@@ -16,7 +17,7 @@ use crate::rows::Row;
 use crate::rows::console::{BrokenGlass, ChangeRequest, ConsoleRow};
 use crate::rows::tools::ApprovalStatus;
 use crate::users::may_be_same_user;
-use crate::{State, limits, policies};
+use crate::{State, describe, limits, policies};
 
 impl ConsoleTables {
     pub(super) fn insert_change(&mut self, request: ChangeRequest) -> ConsoleRow {
@@ -254,8 +255,29 @@ impl State {
             ProposedChange::Setting(_, setting) => format!("second-person {}", setting.name()),
         };
         let after = request.change.policy().map(|put| put.digest.0);
-        self.change(
+        let side = |status: &str| {
+            let mut fields = Vec::from([
+                ("status", String::from(status)),
+                ("author", request.change.actor().into()),
+                ("expires", describe::time(Some(request.until))),
+            ]);
+            fields.extend(match &request.change {
+                ProposedChange::Policy(put) => describe::digest(Some(&put.digest.0)),
+                ProposedChange::Setting(_, setting) => describe::single("mode", setting.name()),
+            });
+            fields
+        };
+        let fields = if request.status == ApprovalStatus::Waiting {
+            (Vec::new(), side("pending"))
+        } else {
+            (
+                side("pending"),
+                side(reason.map_or("approved", |_| "rejected")),
+            )
+        };
+        self.described_change(
             entry,
+            &fields,
             &AdminChange {
                 actor,
                 action,

@@ -1,6 +1,6 @@
 //! SSO rules, and the users who have signed in, were removed, or were allowed again.
 
-use alloc::string::String;
+use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
@@ -214,6 +214,7 @@ impl State {
     /// A name that was removed is free for any account afterwards.
     pub(super) fn owner_allow(&mut self, entry: &mut Entry, actor: &str, owner: &str) -> Applying {
         let mut person = self.person(owner).ok_or(CommandResult::NotFound)?.clone();
+        let old = self.user_fields(owner);
         let (removed, stored) = (person.removed, key(&person.owner));
         person.grants.retain(|_, grant| !self.is_revoked(grant));
         if removed {
@@ -223,6 +224,26 @@ impl State {
         if removed {
             self.oauth.people.remove(&stored);
         }
-        Ok(self.admin_record(entry, actor, "owner_allow", "people", owner))
+        let fields = (old, self.user_fields(owner));
+        Ok(self.described_record(entry, (actor, "owner_allow"), ("people", owner), &fields))
+    }
+
+    pub(crate) fn user_fields(&self, owner: &str) -> describe::Fields {
+        let person = self.person(owner);
+        let is_removed = person.is_some_and(|person| person.removed);
+        let status = if is_removed { "removed" } else { "allowed" };
+        let grants = self.grants.values().filter(|grant| {
+            grant.revoked_at.is_none() && self.is_owned_by(grant.owner.as_deref(), owner)
+        });
+        let credentials = self.credentials.iter();
+        let credentials = credentials.filter(|one| self.is_owned_by(one.owner.as_deref(), owner));
+        let by_sso = person.into_iter().flat_map(|person| person.grants.values());
+        let blocked = by_sso.filter(|grant| self.is_revoked(grant));
+        Vec::from([
+            ("status", status.into()),
+            ("grants", grants.count().to_string()),
+            ("credentials", credentials.count().to_string()),
+            ("blocked_servers", blocked.count().to_string()),
+        ])
     }
 }

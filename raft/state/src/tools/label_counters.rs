@@ -19,7 +19,7 @@ use crate::grants::AdminChange;
 use crate::rows::tools::ToolRow;
 use crate::rows::{Grant, OpenCall, Row};
 use crate::users::{USER_KEYS, keyed, may_be_same_user};
-use crate::{GATE_ACTOR, State, limits, text};
+use crate::{GATE_ACTOR, State, describe, limits, text};
 
 /// What one owner has received under one label.
 #[derive(Debug, Serialize, Deserialize)]
@@ -317,8 +317,10 @@ impl State {
             }
         });
         let name = &format!("{label}: {reason}");
-        self.change(
+        let side = |bytes: u64| describe::single("bytes", format!("{bytes}"));
+        self.described_change(
             entry,
+            &(side(revision), side(0)),
             &AdminChange {
                 actor,
                 action: "owner_review",

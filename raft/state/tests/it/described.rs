@@ -5,9 +5,10 @@ use serde_json::{Value, json};
 use tollbook_state::Pruned;
 use tollbook_state::command::{
     Command, Definition, GrantId, GrantPut, Listing, Micros, PAYLOADS, PolicyDigest, PolicyPut,
-    ToolCommand,
+    ToolCommand, VaultCommand,
 };
 
+use crate::vault::{key, put};
 use crate::world::{SERVER, World, grant_put, node_start, policy_put};
 
 fn objects(world: &World) -> Vec<String> {
@@ -175,4 +176,45 @@ fn a_prune_is_followed_by_a_baseline() {
     });
     assert_eq!(objects(&world), [&before[..], &before[..]].concat());
     assert_eq!(world.last()["object"], "end");
+}
+
+#[test]
+fn changes_of_keys_credentials_and_users_have_fields_from_version_14_on() {
+    let actor = || String::from("admin");
+    let set = |old| Command::Vault(VaultCommand::CredentialPut(put(1, "a", 1, old)));
+    for version in [PAYLOADS - 1, PAYLOADS] {
+        let mut world = World::of_version(version);
+        let remove = VaultCommand::CredentialRemove {
+            actor: actor(),
+            name: "a".into(),
+            owner: None,
+        };
+        let offboard = VaultCommand::OwnerRemove {
+            actor: actor(),
+            owner: "ann".into(),
+        };
+        let shown = VaultCommand::RecoveryShown { actor: actor() };
+        let counters = Command::CountersPut {
+            actor: actor(),
+            counters: Vec::new(),
+        };
+        for (command, field) in [
+            (key(1), ["data_key", "", "1"]),
+            (
+                Command::Vault(shown),
+                ["recovery_key", "not_shown", "shown"],
+            ),
+            (set(0), ["version", "", "1"]),
+            (set(1), ["version", "1", "2"]),
+            (Command::Vault(remove), ["version", "2", ""]),
+            (Command::Vault(offboard), ["status", "allowed", "removed"]),
+            (counters, ["raised", "", "0"]),
+        ] {
+            world.one(command);
+            let record = world.of_kind("admin").pop().unwrap();
+            let fields = record["fields"].as_array();
+            let found = fields.map(|fields| fields.contains(&json!(field)));
+            assert_eq!(found, (version == PAYLOADS).then_some(true), "{record}");
+        }
+    }
 }
