@@ -12,6 +12,7 @@ use tollbook_evidence::calls::{
 
 use self::listing::CallListing;
 pub(super) use self::listing::push_csv_cell;
+pub(super) use self::source::named_copy;
 use self::source::{CallSource, CallSourceArgs};
 use super::proof;
 use crate::commands::{Exit, Failure, Output, note, warn};

@@ -18,7 +18,7 @@ use tollbook_evidence::history::{
     AccessRow, AccessTable, ChangeFilter, HISTORY_KINDS, History, RecordedChange,
 };
 
-use super::calls::push_csv_cell;
+use super::calls::{named_copy, push_csv_cell};
 use super::proof::failure;
 use crate::client::AdminClient;
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
@@ -103,7 +103,7 @@ impl HistoryArgs {
             Output::Json => HistoryFormat::Json,
             Output::Jsonl => HistoryFormat::Jsonl,
         });
-        let source = match self.copy {
+        let source = match self.copy.or_else(|| named_copy(&self.node)) {
             Some(copy) => HistorySource::Copy(copy),
             None => HistorySource::Node(Box::new(self.node.client()?)),
         };
@@ -131,6 +131,26 @@ impl HistorySource {
         }
     }
 
+    /// Says which changes from that time on cannot be listed.
+    fn left_out(&self, since: Micros) -> Result<Option<&'static str>, Failure> {
+        let mut text = None;
+        let mut first = |_: u64, record: &[u8]| -> Result<(), Failure> {
+            text = before_first(record, since);
+            Err(Failure::Closed)
+        };
+        let read = match self {
+            Self::Copy(copy) if dir::is_partial(copy) => {
+                return Ok(Some(
+                    "a partial export has only the changes that concern its grants",
+                ));
+            }
+            Self::Copy(copy) => from_copy(copy, Micros(0), &mut first),
+            Self::Node(client) => from_node(client, &[], &mut first),
+        };
+        read.or_else(|error| matches!(error, Failure::Closed).then_some(()).ok_or(error))?;
+        Ok(text)
+    }
+
     fn history(&self) -> Result<History, Failure> {
         let mut history = match self {
             Self::Copy(copy) if dir::is_partial(copy) => History::of_partial_export(),
@@ -156,6 +176,16 @@ impl HistorySource {
         })?;
         Ok(history)
     }
+}
+
+/// A note if the period reaches back beyond `first`, the oldest record that can be read.
+fn before_first(first: &[u8], since: Micros) -> Option<&'static str> {
+    let mut history = History::default();
+    history.begins_with(first);
+    (!RecordKind::Genesis.is_of(first) && since.0 <= history.end().0).then_some(
+        "older changes are not listed, because the oldest records are pruned or not here; ask \
+         another node, or read an older backup",
+    )
 }
 
 /// The node puts `index` before the other fields of each record, except of a seal.
@@ -230,6 +260,7 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
     } else {
         BTreeMap::new()
     };
+    let left_out = source.left_out(filter.since.unwrap_or_default())?;
     listing.begin()?;
     source.read(
         &[RecordKind::Admin],
@@ -251,6 +282,9 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
         },
     )?;
     listing.finish()?;
+    if let Some(text) = left_out {
+        note(text);
+    }
     Ok(Exit::Done)
 }
 
@@ -443,6 +477,16 @@ fn print_access(table: &AccessTable, format: HistoryFormat) -> Result<(), Failur
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn changes_before_the_oldest_record_are_said_to_be_left_out() {
+        let pruned = br#"{"v":2,"k":"seal","t":5,"node":1}"#;
+        assert!(before_first(pruned, Micros(0)).is_some());
+        assert!(before_first(pruned, Micros(5)).is_some());
+        assert_eq!(before_first(pruned, Micros(6)), None);
+        let whole = br#"{"v":2,"k":"genesis","t":5,"node":1}"#;
+        assert_eq!(before_first(whole, Micros(0)), None);
+    }
 
     #[test]
     fn a_node_whose_log_ended_long_ago_does_not_know_the_present() {

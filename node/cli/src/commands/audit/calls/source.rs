@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use sha2::{Digest as _, Sha256};
 
-use tollbook_audit::dir::log_dir;
+use tollbook_audit::dir::{is_partial, log_dir};
 use tollbook_audit::{hex, layout};
 use tollbook_control::offline::backup::{STATE, read_state};
 use tollbook_control::payload::Decryptor;
@@ -40,13 +40,16 @@ pub(super) enum CallSource {
     Files(CallLog, Option<Box<DecryptingReader>>),
 }
 
+/// A `--dir` that holds a log but no node can only mean its files.
+pub(in crate::commands) fn named_copy(node: &NodeArgs) -> Option<PathBuf> {
+    let named = node.local_dir().map(|dir| dir.root().to_owned());
+    named.filter(|dir| (has_log(dir) || is_partial(dir)) && !dir.join("tollbook.toml").exists())
+}
+
 impl CallSource {
     pub(super) fn open(copy: Option<PathBuf>, args: CallSourceArgs) -> Result<Self, Failure> {
         let key = opens(args.seal_key.as_deref(), args.recovery_key.as_deref())?;
-        // A `--dir` that holds a log but no node can only mean its files.
-        let named = args.node.local_dir().map(|dir| dir.root().to_owned());
-        let named = named.filter(|dir| has_log(dir) && !dir.join("tollbook.toml").exists());
-        let Some(dir) = copy.or(named) else {
+        let Some(dir) = copy.or_else(|| named_copy(&args.node)) else {
             return match key {
                 Some(_) => Err(usage(
                     "--seal-key and --recovery-key are for a backup; name its directory, or omit \
