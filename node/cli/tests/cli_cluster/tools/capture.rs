@@ -247,3 +247,25 @@ fn no_payload_is_in_any_byte_that_is_written_and_erasure_leaves_no_key() {
     let found = hits(office.home.path(), &[ARGUMENT.into(), RESULT.into()]);
     assert!(found.is_empty(), "{found:?}");
 }
+
+#[test]
+fn an_erased_day_key_is_in_no_nodes_state() {
+    let office = Office::of(3, "");
+    office.server("s", &tools("a"));
+    office.agent("s", &json!({})).call("a", &json!({"n": 1}));
+    let state = backed_up(&office);
+    let keys: Vec<_> = state.day_keys().map(|(_, _, key)| key.0).collect();
+    assert_eq!(keys.len(), 1);
+    let has_key = |node: usize| {
+        let folder = tempfile::tempdir_in(office.home.path()).unwrap();
+        let backup = folder.path().join("backup");
+        office.nodes[node].json(&["backup", "create", backup.to_str().unwrap()]);
+        let bytes = fs::read(backup.join("state")).unwrap();
+        bytes.windows(32).any(|window| window == keys[0])
+    };
+    assert!(has_key(0));
+    erase_today(&office);
+    for node in 0..3 {
+        eventually(|| (!has_key(node)).then_some(()));
+    }
+}
