@@ -75,6 +75,11 @@ async fn payloads(
     Extension(admin): Extension<Actor>,
     JsonBody(filter): JsonBody<CallFilter>,
 ) -> Result<Response, AdminRefusal> {
+    // Unlike a search, this answer has no last line that could say what it leaves out.
+    let reach = *plane.book.cluster.reach().borrow();
+    if !reach.whole && reaches_before(&filter, reach.from) {
+        return Err(AdminRefusal::BookPartial);
+    }
     let mut query = CallQuery {
         filter,
         arguments: true,
@@ -94,6 +99,11 @@ async fn payloads(
             },
         )
     }))
+}
+
+/// Whether the filter can match a call before the record at index `first`.
+fn reaches_before(filter: &CallFilter, first: u64) -> bool {
+    filter.from_index.is_none_or(|from| from < first)
 }
 
 fn reader(plane: &Plane) -> DecryptingReader {
@@ -210,5 +220,21 @@ fn log_failure(error: &CallsError) {
     if !matches!(error, CallsError::Output(_)) {
         let error = error as &dyn std::error::Error;
         tracing::error!(error, "a search of the audit log failed");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CallFilter, reaches_before};
+
+    #[test]
+    fn only_a_start_index_keeps_a_filter_within_the_fetched_records() {
+        let from = |from_index| CallFilter {
+            from_index,
+            ..CallFilter::default()
+        };
+        assert!(reaches_before(&from(None), 70));
+        assert!(reaches_before(&from(Some(69)), 70));
+        assert!(!reaches_before(&from(Some(70)), 70));
     }
 }
