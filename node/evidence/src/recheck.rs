@@ -92,6 +92,11 @@ pub fn recheck(
         }
     }
     let mut totals = checker.finish();
+    if payloads.is_some()
+        && let Some(calls) = totals.reasons.remove(&UncheckedReason::NotExported)
+    {
+        totals.reasons.insert(UncheckedReason::OutsidePeriod, calls);
+    }
     let of_intents = |(kind, count)| (kind == RecordKind::Intent).then_some(count);
     let all = verification.kinds.iter().find_map(of_intents);
     totals.add_unsigned(all.unwrap_or_default().saturating_sub(intents));

@@ -78,6 +78,7 @@ pub enum UncheckedReason {
     NotCaptured,
     TooLarge,
     NotExported,
+    OutsidePeriod,
     Erased,
     Expired,
     PayloadLost,
@@ -111,6 +112,10 @@ impl UncheckedReason {
             Self::TooLarge => "their arguments were over the capture limit",
             Self::NotExported => {
                 "the policy reads their arguments; export with `--payloads`, and pass `--identity`"
+            }
+            Self::OutsidePeriod => {
+                "the export has payloads, but not theirs, as for calls outside `--from` and \
+                 `--to`; export a longer period to check them"
             }
             Self::Erased => "the key for their arguments was erased",
             Self::Expired => "their arguments were deleted after the retention period",
@@ -205,7 +210,9 @@ impl RecheckReport {
         match &self.totals {
             None => RecheckResult::Unverified,
             Some(totals) if totals.violating > 0 => RecheckResult::Violated,
-            Some(totals) if totals.unchecked > 0 || self.may_lack_calls() => {
+            Some(totals)
+                if totals.unchecked > 0 || self.may_lack_calls() || self.may_lack_first_calls() =>
+            {
                 RecheckResult::Incomplete
             }
             Some(_) => RecheckResult::Enforced,
@@ -227,6 +234,12 @@ impl RecheckReport {
     fn may_lack_calls(&self) -> bool {
         let partial = self.verification.partial.as_ref();
         partial.is_some_and(|partial| partial.unproven_ends() > 0)
+    }
+
+    /// Whether a partial export could pass off omitted calls as pruned.
+    fn may_lack_first_calls(&self) -> bool {
+        let partial = self.verification.partial.as_ref();
+        partial.is_some_and(|partial| partial.grants.values().any(|run| run.is_start_pruned))
     }
 
     fn word(&self) -> &'static str {
@@ -299,6 +312,11 @@ impl fmt::Display for RecheckReport {
                 f,
                 "{word}: no violation found, but nothing proves that the newest calls are \
                  included; ask for an export from a running node"
+            )?,
+            (0, 0) if self.may_lack_first_calls() => writeln!(
+                f,
+                "{word}: no violation found, but the log was pruned, and nothing proves that the \
+                 oldest remaining calls are included; ask for a whole export"
             )?,
             (0, 0) => writeln!(f, "{word}: every allowed call complied with its policy")?,
             (0, count) => writeln!(

@@ -559,3 +559,30 @@ fn a_call_whose_required_capture_was_skipped_is_found() {
     });
     s.assert_finds(&id, ViolationKind::Rule, "/audit/required");
 }
+
+#[test]
+fn a_partial_export_whose_start_is_not_proven_is_incomplete() {
+    let mut s = Scenario::new();
+    s.run(call("browse", "{}"));
+    let (mut report, _) = s.recheck(Some(ANNA));
+    for (is_start_pruned, exit_code) in [(false, 0), (true, 4)] {
+        let partial = report.verification.partial.as_mut().unwrap();
+        for run in partial.grants.values_mut() {
+            (run.is_start_pruned, run.is_end_proven) = (is_start_pruned, true);
+        }
+        assert_eq!(report.exit_code(), exit_code, "{report}");
+    }
+    assert!(report.to_string().contains("oldest remaining calls"));
+}
+
+#[test]
+fn a_call_outside_the_period_of_a_whole_export_is_not_blamed_on_a_missing_flag() {
+    let mut s = Scenario::new();
+    s.log.wait(SECOND);
+    (s.log.until, s.log.is_period_empty) = (Some(Micros(s.log.now())), true);
+    s.log.wait(SECOND);
+    s.run(call("refund", r#"{"amount":12000}"#));
+    let (report, _) = s.recheck(None);
+    assert_eq!(reasons(&report), [UncheckedReason::OutsidePeriod]);
+    assert!(!report.to_string().contains("--payloads"), "{report}");
+}

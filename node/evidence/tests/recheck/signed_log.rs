@@ -58,6 +58,8 @@ pub(crate) struct SignedLog {
     pub(crate) policy: (u64, String),
     /// The end of the period that is exported.
     pub(crate) until: Option<Micros>,
+    /// No call is in that period, so a node would send no payload.
+    pub(crate) is_period_empty: bool,
 }
 
 fn put(path: &Path, text: &str) {
@@ -112,6 +114,7 @@ impl SignedLog {
             definitions: BTreeMap::new(),
             policy: (0, String::new()),
             until: None,
+            is_period_empty: false,
         };
         log.write(frames);
         log.admin(("server_put", SERVER, "shop"), 1, &[("name", "", "shop")]);
@@ -370,7 +373,7 @@ impl SignedLog {
         let attached = attach_payloads(&mut staged, &recipients, |sink| {
             for line in BufReader::new(plaintext).lines().map_while(Result::ok) {
                 let (of, line) = line.split_once(' ').unwrap_or_default();
-                if grant.is_none_or(|grant| grant == of) {
+                if grant.is_none_or(|grant| grant == of) && !self.is_period_empty {
                     sink.line(line.as_bytes())?;
                 }
             }
