@@ -5,9 +5,8 @@
 
 use std::fmt;
 
-use chacha20poly1305::aead::{AeadInOut as _, KeyInit as _};
-use chacha20poly1305::{ChaCha20Poly1305, Nonce, Tag};
 use futures_util::future::BoxFuture;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use zeroize::Zeroizing;
 
 use tollbook_audit::commitment::commit as keyed_hash;
@@ -73,11 +72,12 @@ impl PayloadCipher {
         })
     }
 
-    fn cipher(&self, path: &str, commitment: &[u8; 32]) -> ChaCha20Poly1305 {
+    fn cipher(&self, path: &str, commitment: &[u8; 32]) -> Option<(LessSafeKey, Nonce)> {
         let input: smallvec::SmallVec<[u8; 64]> =
             commitment.iter().copied().chain(path.bytes()).collect();
         let key = Zeroizing::new(keyed_hash(&self.0.key, &input));
-        ChaCha20Poly1305::new((&*key).into())
+        let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &*key).ok()?);
+        Some((key, Nonce::assume_unique_for_key([0; NONCE_LEN])))
     }
 
     /// `commitment` must be the one to `plaintext`. None if that is too long for the cipher.
@@ -95,9 +95,9 @@ impl PayloadCipher {
         bytes.push(END);
         bytes.resize(end, 0);
         let (header, body) = bytes.split_at_mut(HEADER_BYTES);
-        let cipher = self.cipher(path, commitment);
-        let tag = cipher.encrypt_inout_detached(&Nonce::default(), header, body.into());
-        bytes.extend_from_slice(&tag.ok()?);
+        let (key, nonce) = self.cipher(path, commitment)?;
+        let tag = key.seal_in_place_separate_tag(nonce, Aad::from(&*header), body);
+        bytes.extend_from_slice(tag.ok()?.as_ref());
         Some(Ciphertext(bytes))
     }
 
@@ -109,11 +109,8 @@ impl PayloadCipher {
         mut bytes: Vec<u8>,
     ) -> Option<Vec<u8>> {
         let (header, rest) = bytes.split_at_mut_checked(HEADER_BYTES)?;
-        let (body, tag) = rest.split_last_chunk_mut::<TAG_BYTES>()?;
-        let (cipher, tag) = (self.cipher(path, commitment), Tag::from(*tag));
-        let nonce = Nonce::default();
-        let decrypted = cipher.decrypt_inout_detached(&nonce, header, (&mut *body).into(), &tag);
-        decrypted.ok()?;
+        let (key, nonce) = self.cipher(path, commitment)?;
+        let body = key.open_in_place(nonce, Aad::from(&*header), rest).ok()?;
         let length = body.iter().rposition(|byte| *byte == END)?;
         bytes.truncate(HEADER_BYTES + length);
         bytes.drain(..HEADER_BYTES);
@@ -145,8 +142,8 @@ mod tests {
     #[test]
     fn the_bytes_are_those_of_the_specification() {
         // Computed from FORMAT.md with Python's `blake3` and `cryptography`.
-        let expected = "01070000008b9524374abc52011ad3a93e620ab48710c5061d03cd\
-                        f6a7482ec6e5f90b0472b825004b78ac1567f87c319819871116";
+        let expected = "0107000000b83fab4c145335b02394ac439e9272276481aafb4581\
+                        5349edc866c8cf214b7eebc97319b8cf14e5bc8f98f1a5e395d2";
         assert_eq!(hex(&encrypted(br#"{"amount":12000}"#)), expected);
     }
 
