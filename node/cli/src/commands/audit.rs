@@ -83,8 +83,8 @@ pub(super) enum AuditCommand {
     /// whole audit log, and --from and --to filter only the report and the payloads.
     #[command(after_help = "Examples:\n  \
         tollbook audit export /var/lib/tollbook evidence --from 2026-04-01 --to 2026-06-30\n  \
-        tollbook audit export /var/lib/tollbook evidence --user anna@example.com \
-        --payloads --recipient \"$AGE_KEY\" --token-file auditor.token")]
+        tollbook audit export /var/lib/tollbook evidence --user anna@example.com\n  \
+        tollbook audit export /var/lib/tollbook evidence --payloads --recipient \"$AGE_KEY\"")]
     Export(evidence::Export),
     /// Verify an audit log offline
     ///

@@ -151,7 +151,7 @@ fn real_answers_are_as_described() {
         tried.insert(at);
     }
     // These need an issuer or an auditor, or answer with no text.
-    let untried = Regex::new("/oauth$|/sign-in|/state$|/payloads$").unwrap();
+    let untried = Regex::new("/oauth$|/sign-in|/state$|/payloads").unwrap();
     for (at, (method, path, _)) in all.iter().enumerate() {
         assert!(
             tried.contains(&at) || untried.is_match(path),

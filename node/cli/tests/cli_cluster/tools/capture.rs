@@ -9,6 +9,7 @@ use tollbook_audit::dir::Records;
 use tollbook_audit::payload::PayloadFiles;
 use tollbook_audit::read::RecordView;
 use tollbook_control::dir::Dir;
+use tollbook_control::offline::backup::read_state;
 use tollbook_control::offline::restore::RestoreKey;
 use tollbook_control::payload::{Decryptor, PayloadOf};
 use tollbook_state::State;
@@ -29,7 +30,7 @@ fn backed_up(office: &Office) -> State {
     let folder = tempfile::tempdir_in(office.home.path()).unwrap().keep();
     let backup: PathBuf = folder.join("backup");
     office.json(&format!("backup create {}", backup.display()));
-    State::from_bytes(&fs::read(backup.join("state")).unwrap()).unwrap()
+    read_state(&backup).unwrap().state
 }
 
 /// Each payload in a node's files as `PATH VALUE`, or why it cannot be read.
