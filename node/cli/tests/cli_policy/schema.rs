@@ -33,6 +33,7 @@ fn is_valid(root: &Value, schema: &Value, value: &Value) -> bool {
             | "properties"
             | "additionalProperties"
             | "propertyNames"
+            | "minProperties"
             | "maxProperties" => at.fits_object(keyword, value),
             "items" | "minItems" | "maxItems" | "uniqueItems" => at.fits_array(keyword, value),
             "minLength" | "maxLength" | "pattern" | "minimum" | "maximum" => {
@@ -119,6 +120,7 @@ impl At<'_> {
                 let mut names = members.keys();
                 names.all(|name| self.sub(wanted, &Value::String(name.clone())))
             }
+            "minProperties" => members.len() >= self.wanted_size(),
             "maxProperties" => members.len() <= self.wanted_size(),
             other => panic!("`{other}` is not about objects"),
         }

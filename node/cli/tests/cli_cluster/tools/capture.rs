@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
+use regex::bytes::Regex;
 use serde_json::{Value, json};
 
 use tollbook_audit::dir::Records;
@@ -269,4 +270,49 @@ fn an_erased_day_key_is_in_no_nodes_state() {
     for node in 0..3 {
         eventually(|| (!has_key(node)).then_some(()));
     }
+}
+
+/// The files at or below `path` that have these bytes.
+fn files_with(path: PathBuf, key: &Regex) -> Vec<PathBuf> {
+    if let Ok(entries) = fs::read_dir(&path) {
+        let paths = entries.flatten().map(|entry| entry.path());
+        return paths.flat_map(|path| files_with(path, key)).collect();
+    }
+    let has_key = fs::read(&path).is_ok_and(|bytes| key.is_match(&bytes));
+    Vec::from_iter(has_key.then_some(path))
+}
+
+/// Large payloads reach the documented bound in fewer entries, because the state is also flushed
+/// after a number of bytes.
+#[test]
+fn an_erased_day_key_leaves_the_raft_log_and_the_database() {
+    let office = Office::of(1, "");
+    office.server("s", &tools("a"));
+    let other = office.server("t", &tools("a"));
+    office.agent("s", &json!({})).call("a", &json!({"n": 1}));
+    let key = backed_up(&office).day_keys().next().unwrap().2.0;
+    let key = key.map(|byte| format!(r"\x{byte:02x}")).concat();
+    let key = Regex::new(&format!("(?-u){key}")).unwrap();
+    let (filler, large) = (
+        office.agent("t", &json!({})),
+        json!({"text": "x".repeat(250_000)}),
+    );
+    let fill = |calls, arguments: &Value| {
+        for _ in 0..calls {
+            assert_has(&filler.call("a", arguments), "ran");
+            other.lock().heard.clear();
+        }
+    };
+    let holders = || files_with(office.nodes[0].dir.clone(), &key);
+    fill(80, &large);
+    eventually(|| {
+        holders()
+            .iter()
+            .any(|file| file.extension() == Some("sst".as_ref()))
+            .then_some(())
+    });
+    erase_today(&office);
+    fill(520, &json!({}));
+    fill(300, &large);
+    eventually(|| holders().is_empty().then_some(()));
 }
