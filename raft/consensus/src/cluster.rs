@@ -510,8 +510,7 @@ fn start_log<E: Engine>(
 ) -> Result<LogStore<E>, StartError> {
     let (engine, fatal) = (Arc::clone(&shared.engine), shared.fatal.clone());
     let counters = Arc::clone(&shared.counters);
-    let disk = (Arc::clone(&engine), shared.away.may_block());
-    let (flusher, syncing) = flusher::start(disk, fatal.clone(), counters);
+    let (flusher, syncing) = flusher::start(Arc::clone(&engine), fatal.clone(), counters);
     workers.run("raft-sync", &fatal, syncing)?;
     Ok(LogStore::new(engine, flusher, fatal))
 }

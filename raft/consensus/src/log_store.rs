@@ -34,7 +34,7 @@ const MARK_COMMITTED_EVERY: Duration = Duration::from_secs(1);
 /// Writes the log.
 pub(crate) struct LogStore<E> {
     log: LogReader<E>,
-    flusher: Flusher<E>,
+    flusher: Flusher,
     /// What is committed, and when that was last written down.
     committed: Option<(Option<LogId>, Instant)>,
 }
@@ -59,7 +59,7 @@ struct LogTail {
 }
 
 impl<E: Engine> LogStore<E> {
-    pub(crate) fn new(engine: Arc<E>, flusher: Flusher<E>, fatal: Fatal) -> Self {
+    pub(crate) fn new(engine: Arc<E>, flusher: Flusher, fatal: Fatal) -> Self {
         let shared = LogShared {
             engine,
             fatal,

@@ -50,7 +50,7 @@ pub(crate) fn stores<E: Engine>(engine: E) -> Stores<E> {
     let fatal = Fatal::new(Arc::new(|failure| panic!("{failure}")));
     let counters = Arc::new(StatCounters::default());
     let counted = Arc::clone(&counters);
-    let (flusher, syncing) = flusher::start((Arc::clone(&engine), false), fatal.clone(), counted);
+    let (flusher, syncing) = flusher::start(Arc::clone(&engine), fatal.clone(), counted);
     drop(TaskTracker::new().spawn(syncing));
     let outlets = Outlets {
         waiters: Waiters::new(1, 1),

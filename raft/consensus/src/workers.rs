@@ -19,11 +19,6 @@ pub(crate) struct Away {
 }
 
 impl Away {
-    /// Whether work may block here: not in a simulation.
-    pub(crate) const fn may_block(&self) -> bool {
-        self.threads
-    }
-
     /// Does the work and gives what it returns; nothing if it panicked.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
