@@ -179,7 +179,8 @@ impl<E: Engine> Proposer<E> {
         let mut gathering = Gathering::default();
         let mut sequence: u64 = 0;
         let mut open = true;
-        let mut yielded = 0;
+        // Times to yield before the next entry.
+        let mut turns = 0;
         while open || !in_flight.is_empty() || !gathering.commands.is_empty() {
             while !gathering.is_full()
                 && let Ok(next) = self.queued.try_recv()
@@ -195,12 +196,14 @@ impl<E: Engine> Proposer<E> {
             let told_apart = sequence.saturating_sub(oldest) + 1 < BATCHES_TOLD_APART;
             if !gathering.commands.is_empty() && in_flight.len() < room && told_apart {
                 // Who is ready to add a command does so first: fewer, larger entries cost less.
-                if yielded < GATHER_TURNS && !gathering.is_full() {
-                    yielded += 1;
+                if turns > 0 && !gathering.is_full() {
+                    turns -= 1;
                     tokio::task::yield_now().await;
                     continue;
                 }
-                yielded = 0;
+                // Each turn is a system call, which is wasted while commands come one at a time.
+                let is_busy = gathering.commands.len() > 1;
+                turns = if is_busy { GATHER_TURNS } else { 0 };
                 sequence += 1;
                 unsettled.insert(sequence);
                 in_flight.push(self.propose(sequence, gathering.take()));

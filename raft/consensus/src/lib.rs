@@ -101,8 +101,8 @@ pub mod limits {
     /// Full entries of this node that are on their way while the next gathers; of those that are
     /// not full, one. Within the 64 that the state tells apart.
     pub const BATCHES_IN_FLIGHT_LIMIT: usize = 4;
-    /// So often all tasks that are ready run before what they commit becomes an entry. With one
-    /// caller that costs nothing that can be measured, and with 16 a fifth less CPU time a call.
+    /// How often a busy node lets all ready tasks run before it makes an entry of their commands.
+    /// With 16 callers that saves a fifth of a call's CPU time.
     pub const GATHER_TURNS: u32 = 2;
     /// How far sequence numbers of batches on their way may be apart: the state tells 64 apart.
     pub const BATCHES_TOLD_APART: u64 = 64;
