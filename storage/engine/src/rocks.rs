@@ -9,6 +9,7 @@
 mod format_file;
 mod log_rows;
 mod options;
+mod pending;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ use crate::segments::Segments;
 use crate::wal::{self, Writes};
 
 use self::log_rows::LogPlace;
+use self::pending::PendingRows;
 use self::state::{Frozen, StagedFile};
 
 /// Format of a new directory.
@@ -106,9 +108,10 @@ struct LogEnds {
     range: Option<(u64, u64)>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug, Default)]
 struct FlushState {
     applied: Option<u64>,
+    pending: PendingRows,
     unflushed_bytes: u64,
 }
 
@@ -148,10 +151,7 @@ impl Rocks {
             files: OnceLock::new(),
             log: Mutex::new(LogEnds { range: None }),
             writes: Mutex::new(Writes::new()),
-            gate: Mutex::new(FlushState {
-                applied: None,
-                unflushed_bytes: 0,
-            }),
+            gate: Mutex::default(),
             flushing: Mutex::new(()),
             staged: Mutex::default(),
             segments: Mutex::new(segments),
@@ -233,6 +233,7 @@ impl Rocks {
         let families = FAMILIES.map(|name| self.family(name));
         let families: Vec<_> = families.iter().collect();
         let mut gate = self.gate.lock();
+        gate.unflushed_bytes += self.write_rows(&mut gate.pending)?;
         self.payloads.sync()?;
         self.book().sync()?;
         // A node may apply what its peers have committed before its own log is synced.
@@ -309,11 +310,9 @@ impl Drop for Rocks {
     /// `RocksDB` writes its tables as it closes: the segments go first, as in every flush. Nothing
     /// depends on it: an orderly stop has flushed, and after any other the log is replayed.
     fn drop(&mut self) {
-        if let Err(error) = self.book().sync().and_then(|()| self.payloads.sync()) {
-            tracing::error!(
-                %error,
-                "cannot sync the audit log or its payloads while closing the database"
-            );
+        let synced = self.book().sync().and_then(|()| self.payloads.sync());
+        if let Err(error) = synced.and_then(|()| self.write_pending()) {
+            tracing::error!(%error, "cannot save the audit log or the state while closing");
         }
     }
 }
@@ -385,24 +384,14 @@ impl Engine for Rocks {
     }
 
     fn apply(&self, index: u64, mark: &[u8], writes: &[StateWrite]) -> Result<(), EngineError> {
-        let family = self.family(STATE);
-        let mut batch = WriteBatch::default();
-        let mut key = Vec::new();
-        for (row, value) in writes {
-            row_key(&mut key, row);
-            match value {
-                Some(value) => batch.put_cf(&family, &key, value),
-                None => batch.delete_cf(&family, &key),
-            }
-        }
-        batch.put_cf(&family, [MARK], mark_value(index, mark));
-        let bytes = batch.size_in_bytes() as u64;
         let mut gate = self.gate.lock();
-        self.db
-            .write_opt(batch, &options::without_log())
-            .map_err(|source| store("write the state", source))?;
+        gate.pending.add(mark_value(index, mark), writes);
         // A crash here, or any time before a flush, loses whole entries; the log replays them.
         gate.applied = Some(index);
+        if !gate.pending.is_full() {
+            return Ok(());
+        }
+        let bytes = self.write_rows(&mut gate.pending)?;
         drop(gate);
         self.count_unflushed(bytes)
     }
@@ -421,10 +410,12 @@ impl Engine for Rocks {
     }
 
     fn view(&self) -> Result<Box<dyn StateView + '_>, EngineError> {
+        self.write_pending()?;
         Ok(Box::new(Frozen::new(self)?))
     }
 
     fn applied(&self) -> Result<Option<Applied>, EngineError> {
+        self.write_pending()?;
         let row = self
             .db
             .get_cf(&self.family(STATE), [MARK])
@@ -433,6 +424,7 @@ impl Engine for Rocks {
     }
 
     fn each_row(&self, show: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), EngineError> {
+        self.write_pending()?;
         let mode = IteratorMode::From(&[ROW], Direction::Forward);
         for row in self.db.iterator_cf(&self.family(STATE), mode) {
             let (key, value) = row.map_err(|source| store("read the state", source))?;

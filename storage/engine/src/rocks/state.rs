@@ -12,6 +12,7 @@ use rocksdb::{
 use crate::engine::{Applied, StateView, StoredRow, WriteRows};
 use crate::error::EngineError;
 
+use super::pending::PendingRows;
 use super::{MARK, ROW, Rocks, STATE, io_error, mark_value, options, read_mark, row_key, store};
 
 /// The state of one moment.
@@ -133,6 +134,7 @@ impl Rocks {
             .map_err(|source| store("replace the state", source))?;
         // A crash before leaves the old state and the old log.
         gate.applied = Some(staged.index);
+        gate.pending = PendingRows::default();
         drop(gate);
         self.remove_staged()
     }

@@ -132,6 +132,44 @@ fn flushes_go_on_while_no_file_is_compacted() {
 }
 
 #[test]
+fn readers_and_flushes_see_every_applied_entry() {
+    let directory = tempfile::tempdir().unwrap();
+    let (rocks, mut expected) = (open(&directory), std::collections::BTreeMap::new());
+    for index in 1..=2_000_u64 {
+        let key = |number: u64| number.to_be_bytes().to_vec();
+        let writes = [
+            (key(0), Some(key(index))),
+            (key(index), Some(key(index))),
+            (key(index / 2 + 1), None),
+        ];
+        rocks.apply(index, b"", &writes).unwrap();
+        for (key, value) in writes {
+            match value {
+                Some(value) => expected.insert(key, value),
+                None => expected.remove(&key),
+            };
+        }
+        let mut found = Vec::new();
+        match index % 700 {
+            1 => found = rocks.view().unwrap().rows(None, usize::MAX).unwrap(),
+            2 => {
+                let mut add = |key: &[u8], value: &[u8]| found.push((key.to_vec(), value.to_vec()));
+                rocks.each_row(&mut add).unwrap();
+            }
+            3 => {
+                assert_eq!(rocks.flush().unwrap(), Some(index));
+                let written = Frozen::new(&rocks).unwrap();
+                assert_eq!(written.applied().unwrap().index, index);
+                found = written.rows(None, usize::MAX).unwrap();
+            }
+            _ => continue,
+        }
+        assert_eq!(found, Vec::from_iter(expected.clone()), "{index}");
+    }
+    assert_eq!(rocks.applied().unwrap().unwrap().index, 2_000);
+}
+
+#[test]
 fn a_start_takes_little_room() {
     use std::os::unix::fs::MetadataExt;
     let directory = tempfile::tempdir().unwrap();
