@@ -113,7 +113,9 @@ impl State {
             t: entry.t,
             node: entry.meta.node,
         };
-        let mut bytes = Vec::with_capacity(640);
+        // Large enough for a usual record, so that it is not moved while it grows.
+        let is_intent = matches!(record, Record::Intent(_));
+        let mut bytes = Vec::with_capacity(if is_intent { 1536 } else { 384 });
         record.encode(&common, &mut bytes);
         entry.pending.push(bytes);
         index

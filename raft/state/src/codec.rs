@@ -15,7 +15,9 @@ use crate::command::{Batch, BatchId, Command};
 pub const VERSION: u8 = 1;
 
 /// Room for the intent of a usual call, so that encoding it allocates once.
-const USUAL_COMMAND_BYTES: usize = 512;
+const USUAL_COMMAND_BYTES: usize = 1024;
+/// The same for a stored row.
+const USUAL_ROW_BYTES: usize = 128;
 
 /// Why bytes are not what they should be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -61,6 +63,7 @@ pub fn encode_command(command: &Command) -> Vec<u8> {
 #[must_use]
 pub fn encode_batch_of(place: BatchId, commands: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = encode(&(place, commands.len()));
+    bytes.reserve(commands.iter().map(Vec::len).sum());
     for command in commands {
         bytes.extend_from_slice(command);
     }
@@ -80,8 +83,9 @@ pub fn decode_place(bytes: &[u8]) -> Result<BatchId, CodecError> {
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_extend(value, Vec::from([VERSION]))
-        .expect("plain data of known length always encodes")
+    let mut bytes = Vec::with_capacity(USUAL_ROW_BYTES);
+    bytes.push(VERSION);
+    postcard::to_extend(value, bytes).expect("plain data of known length always encodes")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {

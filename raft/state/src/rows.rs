@@ -56,7 +56,7 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use self::oauth::OAuthRow;
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
@@ -434,7 +434,20 @@ pub(crate) struct Lead {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MetaRow {
     pub(crate) meta: StateMeta,
+    #[serde(serialize_with = "in_one_piece")]
     pub(crate) head: Option<Vec<u8>>,
+}
+
+/// Gives the same encoding as a sequence of bytes, but faster. Every entry writes this row.
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+fn in_one_piece<S: Serializer>(bytes: &Option<Vec<u8>>, serializer: S) -> Result<S::Ok, S::Error> {
+    struct OnePiece<'a>(&'a [u8]);
+    impl Serialize for OnePiece<'_> {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.serialize_bytes(self.0)
+        }
+    }
+    bytes.as_deref().map(OnePiece).serialize(serializer)
 }
 
 /// A grant's gapless counter as it is stored.

@@ -7,13 +7,10 @@ use tollbook_audit::hex;
 
 /// A UUID in its usual spelling.
 pub(crate) fn uuid(bytes: &[u8; 16]) -> String {
-    let plain = hex(bytes);
-    let mut text = String::with_capacity(36);
-    for (at, digit) in plain.chars().enumerate() {
-        if matches!(at, 8 | 12 | 16 | 20) {
-            text.push('-');
-        }
-        text.push(digit);
+    let mut text = hex(bytes);
+    text.reserve_exact(4);
+    for at in [20, 16, 12, 8] {
+        text.insert(at, '-');
     }
     text
 }
@@ -35,10 +32,9 @@ pub(crate) fn join_token(id: &JoinTokenId) -> String {
 
 /// Bytes outside base62 cannot be a handle and show as hex.
 fn handle(id: &[u8; 12]) -> String {
-    if id.iter().all(u8::is_ascii_alphanumeric) {
-        id.iter().map(|byte| char::from(*byte)).collect()
-    } else {
-        hex(id)
+    match str::from_utf8(id) {
+        Ok(text) if id.iter().all(u8::is_ascii_alphanumeric) => text.into(),
+        Ok(_) | Err(_) => hex(id),
     }
 }
 
