@@ -3,13 +3,15 @@
 
 mod decompress;
 mod filter;
+mod origin;
 mod reply;
 
 use std::collections::HashMap;
 use std::fmt;
 use std::future::poll_fn;
+use std::mem;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -26,10 +28,12 @@ use hyper::rt::{Read, Write};
 use hyper_util::rt::TokioIo;
 use parking_lot::{Mutex, MutexGuard};
 use rustls::ClientConfig;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::runtime::{self, Handle};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::filter::BodyFilter;
+use self::origin::{Idle, OriginPool, reap};
 pub(crate) use self::reply::Messages;
 pub use self::reply::ReplyBody;
 use super::connect::{ConnectRules, Late, UpstreamSocket, connect};
@@ -40,13 +44,6 @@ use crate::clock::{Clock, Moment};
 
 /// Connections that are tried for one request: a kept one, then new ones only.
 const CONNECTIONS_TRIED_MAX: u32 = 3;
-/// Failures in a row after which a server is left alone, for how long at first, and at most. Each
-/// further failure doubles it.
-const FAILURES_BEFORE_REST: u32 = 5;
-const RECONNECT_PAUSE_FIRST: Duration = Duration::from_millis(500);
-const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(15);
-/// How long a returned connection may take to finish writing its last request.
-const READY_WAIT: Duration = Duration::from_millis(50);
 
 /// The pool's bounds.
 #[derive(Clone, Debug)]
@@ -112,37 +109,13 @@ enum Lanes {
     Closed,
 }
 
-/// The connections to one server.
-#[derive(Debug)]
-pub(super) struct OriginPool {
-    clock: Clock,
-    idle_limit: Duration,
-    /// One permit a busy connection. A new one is made only by a permit's holder who finds none
-    /// idle, so busy and idle together never exceed the limit.
-    permits: Arc<Semaphore>,
-    idle: Mutex<Vec<Idle>>,
-    health: Mutex<Reachability>,
-}
-
-/// How often in a row the server was not reached. One that never is must not cost each call the
-/// time of a try.
-#[derive(Debug, Default)]
-struct Reachability {
-    failures: u32,
-    rests_until: Option<Moment>,
-}
-
-#[derive(Debug)]
-struct Idle {
-    connection: Connection,
-    until: Moment,
-}
-
 /// One connection; dropping it closes it.
 #[derive(Debug)]
 struct Connection {
     sender: SendRequest<Full<Bytes>>,
     gate: Arc<SendGuard>,
+    /// The runtime that drives its socket.
+    runtime: runtime::Id,
 }
 
 /// A connection in use. Returning it is [`Lease::finish`]; dropping it closes it.
@@ -209,7 +182,7 @@ impl Pool {
         if shared.clock.moment() >= admit {
             return Err(NotSent::DeadlinePassed);
         }
-        let request = writable(target, outgoing);
+        let mut request = writable(target, outgoing);
         let lane = shared.lane(target.origin())?;
         let mut permit = lane.permit(shared, admit).await?;
         for tried in 0..CONNECTIONS_TRIED_MAX {
@@ -228,7 +201,16 @@ impl Pool {
                 connection,
                 permit,
             };
-            match offer(lease, request.clone(), shared.clock, admit).await {
+            // The original is sent: it has room for the header that hyper adds.
+            let spare = request.clone();
+            match offer(
+                lease,
+                mem::replace(&mut request, spare),
+                shared.clock,
+                admit,
+            )
+            .await
+            {
                 Offered::Sent(sent) => return Ok(sent),
                 Offered::Late => return Err(NotSent::DeadlinePassed),
                 Offered::Unsent(lease) => permit = lease.permit,
@@ -259,7 +241,7 @@ impl Pool {
     /// Closes idle connections and opens no new ones; requests on their way go on, and their
     /// connections close after them.
     pub fn close(&self) {
-        let lanes = std::mem::replace(&mut *self.shared.lanes(), Lanes::Closed);
+        let lanes = mem::replace(&mut *self.shared.lanes(), Lanes::Closed);
         if let Lanes::Open(lanes) = lanes {
             for lane in lanes.values() {
                 lane.permits.close();
@@ -291,13 +273,7 @@ impl PoolShared {
                 origins: self.limits.origins,
             });
         }
-        let lane = Arc::new(OriginPool {
-            clock: self.clock,
-            idle_limit: self.limits.idle,
-            permits: Arc::new(Semaphore::new(self.limits.connections)),
-            idle: Mutex::new(Vec::new()),
-            health: Mutex::default(),
-        });
+        let lane = Arc::new(OriginPool::new(self.clock, &self.limits));
         lanes.insert(origin.clone(), Arc::clone(&lane));
         Ok(lane)
     }
@@ -332,7 +308,11 @@ impl PoolShared {
             }
         };
         match sender {
-            Ok(sender) => Ok(Connection { sender, gate }),
+            Ok(sender) => Ok(Connection {
+                sender,
+                gate,
+                runtime: Handle::current().id(),
+            }),
             Err(_never_polled) => Err(NotSent::HandedBack { connections: 1 }),
         }
     }
@@ -366,87 +346,6 @@ impl PoolShared {
             }
         });
         Ok(sender)
-    }
-}
-
-impl OriginPool {
-    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
-        self.idle.lock()
-    }
-
-    /// Refuses while the server is left alone. The first after that tries for all, `connect` long.
-    fn check_health(&self, connect: Duration) -> Result<(), NotSent> {
-        let mut health = self.health.lock();
-        let now = self.clock.moment();
-        let failures = health.failures;
-        match health.rests_until {
-            Some(until) if until > now => {
-                let left = until.left(now);
-                Err(NotSent::Connect(ConnectFailure::Resting { failures, left }))
-            }
-            Some(_) => {
-                health.rests_until = Some(now.after(connect));
-                Ok(())
-            }
-            None => Ok(()),
-        }
-    }
-
-    fn note_health(&self, is_reached: bool) {
-        let mut health = self.health.lock();
-        if is_reached {
-            *health = Reachability::default();
-            return;
-        }
-        health.failures = health.failures.saturating_add(1);
-        if let Some(doublings) = health.failures.checked_sub(FAILURES_BEFORE_REST) {
-            let rest = RECONNECT_PAUSE_MAX
-                .min(RECONNECT_PAUSE_FIRST * 2_u32.saturating_pow(doublings.min(8)));
-            health.rests_until = Some(self.clock.moment().after(rest));
-        }
-    }
-
-    async fn permit(
-        &self,
-        shared: &PoolShared,
-        admit: Moment,
-    ) -> Result<OwnedSemaphorePermit, NotSent> {
-        let permits = Arc::clone(&self.permits);
-        match within(shared.clock, admit, permits.acquire_owned()).await {
-            Ok(Ok(permit)) => Ok(permit),
-            Ok(Err(_closed)) => Err(NotSent::Closed),
-            Err(_passed) => Err(NotSent::PoolFull {
-                connections: shared.limits.connections,
-            }),
-        }
-    }
-
-    /// The connection used last that still stands, ready for a request.
-    async fn take_idle(&self, admit: Moment) -> Option<Connection> {
-        loop {
-            let mut idle = self.idle().pop()?;
-            let now = self.clock.moment();
-            if idle.until <= now || idle.connection.sender.is_closed() {
-                continue;
-            }
-            if idle.connection.sender.is_ready() {
-                return Some(idle.connection);
-            }
-            // Just returned, and its driver has a last step to go. One that answered before it
-            // had read its request may never come so far.
-            let wait = now.after(READY_WAIT).min(admit);
-            if let Ok(Ok(())) = within(self.clock, wait, idle.connection.sender.ready()).await {
-                return Some(idle.connection);
-            }
-        }
-    }
-}
-
-fn reap(lane: &Weak<OriginPool>) {
-    if let Some(lane) = lane.upgrade() {
-        let now = lane.clock.moment();
-        lane.idle()
-            .retain(|idle| idle.until > now && !idle.connection.sender.is_closed());
     }
 }
 

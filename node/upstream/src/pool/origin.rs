@@ -1,0 +1,151 @@
+//! The idle connections to one server, its connection limit, and whether it is reachable.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::{Connection, PoolLimits, PoolShared};
+use crate::clock::{Clock, Moment};
+use crate::{ConnectFailure, NotSent, within};
+
+/// Failures in a row after which a server is left alone, for how long at first, and at most. Each
+/// further failure doubles it.
+const FAILURES_BEFORE_REST: u32 = 5;
+const RECONNECT_PAUSE_FIRST: Duration = Duration::from_millis(500);
+const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(15);
+/// How long a returned connection may take to finish writing its last request.
+const READY_WAIT: Duration = Duration::from_millis(50);
+
+/// The connections to one server.
+#[derive(Debug)]
+pub(super) struct OriginPool {
+    pub(super) clock: Clock,
+    pub(super) idle_limit: Duration,
+    /// One permit for each busy connection. `take_idle` keeps busy and idle ones together within
+    /// the limit.
+    pub(super) permits: Arc<Semaphore>,
+    idle: Mutex<Vec<Idle>>,
+    health: Mutex<Reachability>,
+}
+
+/// How often in a row the server was not reached. One that never is must not cost each call the
+/// time of a try.
+#[derive(Debug, Default)]
+struct Reachability {
+    failures: u32,
+    rests_until: Option<Moment>,
+}
+
+#[derive(Debug)]
+pub(super) struct Idle {
+    pub(super) connection: Connection,
+    pub(super) until: Moment,
+}
+
+impl OriginPool {
+    pub(super) fn new(clock: Clock, limits: &PoolLimits) -> Self {
+        Self {
+            clock,
+            idle_limit: limits.idle,
+            permits: Arc::new(Semaphore::new(limits.connections)),
+            idle: Mutex::default(),
+            health: Mutex::default(),
+        }
+    }
+
+    pub(super) fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
+        self.idle.lock()
+    }
+
+    /// Refuses while the server is left alone. The first after that tries for all, `connect` long.
+    pub(super) fn check_health(&self, connect: Duration) -> Result<(), NotSent> {
+        let mut health = self.health.lock();
+        let now = self.clock.moment();
+        let failures = health.failures;
+        match health.rests_until {
+            Some(until) if until > now => {
+                let left = until.left(now);
+                Err(NotSent::Connect(ConnectFailure::Resting { failures, left }))
+            }
+            Some(_) => {
+                health.rests_until = Some(now.after(connect));
+                Ok(())
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn note_health(&self, is_reached: bool) {
+        let mut health = self.health.lock();
+        if is_reached {
+            *health = Reachability::default();
+            return;
+        }
+        health.failures = health.failures.saturating_add(1);
+        if let Some(doublings) = health.failures.checked_sub(FAILURES_BEFORE_REST) {
+            let rest = RECONNECT_PAUSE_MAX
+                .min(RECONNECT_PAUSE_FIRST * 2_u32.saturating_pow(doublings.min(8)));
+            health.rests_until = Some(self.clock.moment().after(rest));
+        }
+    }
+
+    pub(super) async fn permit(
+        &self,
+        shared: &PoolShared,
+        admit: Moment,
+    ) -> Result<OwnedSemaphorePermit, NotSent> {
+        let permits = Arc::clone(&self.permits);
+        match within(shared.clock, admit, permits.acquire_owned()).await {
+            Ok(Ok(permit)) => Ok(permit),
+            Ok(Err(_closed)) => Err(NotSent::Closed),
+            Err(_passed) => Err(NotSent::PoolFull {
+                connections: shared.limits.connections,
+            }),
+        }
+    }
+
+    /// The newest idle connection of the caller's runtime. A call on another runtime's connection
+    /// would wake a thread six times, so one of those is taken only if no new one may be opened.
+    fn pop_idle(&self) -> Option<Idle> {
+        let (here, mut idle) = (Handle::current().id(), self.idle());
+        match idle
+            .iter()
+            .rposition(|idle| idle.connection.runtime == here)
+        {
+            Some(at) => Some(idle.remove(at)),
+            None if idle.len() > self.permits.available_permits() => idle.pop(),
+            None => None,
+        }
+    }
+
+    /// An idle connection that is still open and ready for a request. The caller has a permit.
+    pub(super) async fn take_idle(&self, admit: Moment) -> Option<Connection> {
+        loop {
+            let mut idle = self.pop_idle()?;
+            let now = self.clock.moment();
+            if idle.until <= now || idle.connection.sender.is_closed() {
+                continue;
+            }
+            if idle.connection.sender.is_ready() {
+                return Some(idle.connection);
+            }
+            // Just returned, and its driver has a last step to go. One that answered before it
+            // had read its request may never come so far.
+            let wait = now.after(READY_WAIT).min(admit);
+            if let Ok(Ok(())) = within(self.clock, wait, idle.connection.sender.ready()).await {
+                return Some(idle.connection);
+            }
+        }
+    }
+}
+
+pub(super) fn reap(lane: &Weak<OriginPool>) {
+    if let Some(lane) = lane.upgrade() {
+        let now = lane.clock.moment();
+        lane.idle()
+            .retain(|idle| idle.until > now && !idle.connection.sender.is_closed());
+    }
+}
