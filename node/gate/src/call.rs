@@ -174,22 +174,13 @@ impl Call {
         handles.map(|text| handle(&text)).collect()
     }
 
-    /// What it is known by where the server asks back and names no state: the client sends the same
-    /// call again, with the answer.
-    pub(crate) fn again(&self) -> Handle {
-        let tool = self.tool();
-        let name = tool.as_ref().map_or("", |tool| &*tool.name);
-        let arguments = tool.as_ref().and_then(|tool| tool.arguments);
-        let arguments = arguments.map_or("", |arguments| arguments.raw());
-        handle(&format!("{}\0{name}\0{arguments}", self.method()))
-    }
-
     /// What the server asked back about, where the call answers that.
     pub(crate) fn resumes(&self) -> Option<Handle> {
-        let params = self.message()?.params()?;
+        let message = self.message()?;
+        let params = message.params()?;
         let answers = ["inputResponses", "requestState"];
         let is_answer = answers.iter().any(|key| params.get(key).is_some());
-        is_answer.then(|| self.handles().pop().unwrap_or_else(|| self.again()))
+        is_answer.then(|| self.handles().pop().unwrap_or_else(|| again(message)))
     }
 
     /// The address that the client's connection came from.
@@ -205,6 +196,11 @@ impl Call {
     /// What of the client's headers the server is told.
     pub(crate) fn headers(&self) -> &HeaderMap {
         &self.sender.headers
+    }
+
+    /// The same, to send them. The call has none afterwards.
+    pub(crate) fn take_headers(&mut self) -> HeaderMap {
+        std::mem::take(&mut self.sender.headers)
     }
 
     /// The call as its intent tells of it.
@@ -253,6 +249,16 @@ impl Call {
             CallContent::Listen { .. } => (Method::GET, Vec::new()),
         }
     }
+}
+
+/// Identifies a call whose server asks for input and names no state: the client then sends the same
+/// call again, with the input.
+pub(crate) fn again(message: &Message) -> Handle {
+    let (method, tool) = (message.method().unwrap_or_default(), message.tool_call());
+    let name = tool.as_ref().map_or("", |tool| &*tool.name);
+    let arguments = tool.as_ref().and_then(|tool| tool.arguments);
+    let arguments = arguments.map_or("", |arguments| arguments.raw());
+    handle(&format!("{method}\0{name}\0{arguments}"))
 }
 
 /// What is remembered of something that a server gives to a client.

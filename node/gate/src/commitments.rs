@@ -231,7 +231,7 @@ impl Committer {
         }
         let each = value.entries().take_while(|_| path == ARGUMENTS);
         let each = each.filter_map(|(key, value)| {
-            let path = format!("{ARGUMENTS}.{}", key.as_plain_str()?);
+            let path = [ARGUMENTS, ".", key.as_plain_str()?].concat();
             if path.len() > ARGUMENT_KEY_BYTES_MAX || path.contains(['"', '\\']) {
                 return None;
             }

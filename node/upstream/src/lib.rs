@@ -216,20 +216,14 @@ impl From<hyper::Error> for Broken {
     }
 }
 
-/// A deadline that passed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Passed;
-
 /// Runs `work` until `deadline` at most; then drops it.
-pub(crate) async fn within<T>(
+pub(crate) fn within<F: Future>(
     clock: Clock,
     deadline: Moment,
-    work: impl Future<Output = T>,
-) -> Result<T, Passed> {
-    let left = deadline.left(clock.moment());
-    tokio::time::timeout(left, work)
-        .await
-        .map_err(|_elapsed| Passed)
+    work: F,
+) -> tokio::time::Timeout<F> {
+    // Not an `async fn`, whose future would hold `work` twice.
+    tokio::time::timeout(deadline.left(clock.moment()), work)
 }
 
 /// An error followed by its causes, on one line.

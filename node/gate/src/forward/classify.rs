@@ -95,7 +95,7 @@ impl From<Trouble> for JudgedReply {
 }
 
 /// What a whole reply means.
-pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &[u8]) -> JudgedReply {
+pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &Bytes) -> JudgedReply {
     let Some(id) = exchange.id() else {
         return JudgedReply::new(Status::RpcError, Ok(no_stream(exchange, head.status)));
     };
@@ -105,7 +105,7 @@ pub(super) fn judge_whole(exchange: &Exchange<'_>, head: Reply, body: &[u8]) -> 
     let what = match read_reply(body) {
         ServerMessage::Response(response) if exchange.answers(&response) => {
             let told = exchange.position.as_ref().and_then(|at| at.tell(body));
-            let body = told.unwrap_or_else(|| body.to_vec());
+            let body = told.map_or_else(|| body.clone(), Bytes::from);
             let evidence = exchange.commit(&body);
             let judged = judge_ending(exchange.end(response, body, evidence));
             return JudgedReply {
@@ -243,6 +243,7 @@ pub(super) fn judge_ending(ending: Ending) -> JudgedReply {
                 handed: Handed {
                     handles: answer.handed.iter().map(|text| handle(text)).collect(),
                     asks: answer.class == ResponseClass::InputRequired,
+                    again: None,
                 },
                 evidence,
                 is_servers: true,

@@ -3,7 +3,8 @@
 mod attempt;
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -78,6 +79,8 @@ pub(super) struct Exchange<'a> {
     pub(super) caller: (Option<HeaderValue>, Option<IpAddr>),
     /// Kept credentials that went along, once it is sent.
     pub(super) carried: Mutex<SentCredentials>,
+    /// The request's body. An exchange sends one request.
+    pub(super) sent: OnceLock<Bytes>,
 }
 
 /// How a reply begins.
@@ -138,6 +141,7 @@ impl<'a> Exchange<'a> {
             follows: None,
             caller: (client, call.from()),
             carried: Mutex::default(),
+            sent: OnceLock::new(),
         }
     }
 
@@ -170,7 +174,12 @@ impl<'a> Exchange<'a> {
 
     /// The end of the exchange. An answer that asks something of the client which the policy does
     /// not allow is withheld.
-    pub(super) fn end(&self, answer: RpcResponse, raw: Vec<u8>, evidence: ReplyEvidence) -> Ending {
+    pub(super) fn end(
+        &self,
+        answer: RpcResponse,
+        raw: impl Into<Bytes>,
+        evidence: ReplyEvidence,
+    ) -> Ending {
         if let Some(denied) = self.denied(&answer.asks) {
             // On another stream than its call's, it is the answer that knows the id.
             let id = answer.id.as_ref().or(self.asker.id.as_ref());
@@ -180,7 +189,7 @@ impl<'a> Exchange<'a> {
         }
         Ending::Final {
             answer,
-            raw,
+            raw: raw.into(),
             evidence,
         }
     }
@@ -238,20 +247,23 @@ impl<'a> Exchange<'a> {
     /// the modern era a client that hangs up cancels it.
     pub(super) async fn send(
         &self,
-        call: Call,
+        mut call: Call,
         send_by: Moment,
         answer: &Answer,
     ) -> Result<Came, JudgedReply> {
         let hangs_up = self.asker.era == Era::Modern || call.is_get();
-        let headers = self.headers(&call);
+        let headers = self.headers(&mut call);
         let (method, body) = call.into_body(&self.gate.readers);
+        let body = self.sent.get_or_init(|| body.into()).clone();
         let outgoing = Outgoing {
             method,
             headers,
-            body: body.into(),
+            body,
         };
-        let exchange = self.round_trip(outgoing, send_by);
+        // Pinned here, because `select!` would move it.
+        let exchange = pin!(self.round_trip(outgoing, send_by));
         tokio::select! {
+            biased;
             came = exchange => came,
             () = answer.gone(), if hangs_up => Err(JudgedReply::cancelled()),
             () = self.called_off() => Err(JudgedReply::cancelled()),
@@ -262,8 +274,8 @@ impl<'a> Exchange<'a> {
 
     /// What the server is told beside the body. It is asked for both forms whatever the client
     /// takes: the gate makes the one that is wanted.
-    fn headers(&self, call: &Call) -> HeaderMap {
-        let mut headers = call.headers().clone();
+    fn headers(&self, call: &mut Call) -> HeaderMap {
+        let mut headers = call.take_headers();
         if call.is_get() {
             headers.insert(ACCEPT, EVENTS);
             // The rest of a call that this node does not know would pass without its tool's rules.

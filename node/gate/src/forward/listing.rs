@@ -73,7 +73,7 @@ pub(crate) async fn list(
         ListReply::Error { bytes } => {
             let reply = match before {
                 Some(before) => head.body([before, bytes].concat()),
-                None => judge_whole(&exchange, head, &bytes)
+                None => judge_whole(&exchange, head, &bytes.into())
                     .reply
                     .map_err(unrecorded)?,
             };

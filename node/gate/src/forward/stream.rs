@@ -31,7 +31,7 @@ pub(super) enum Ending {
     /// The message that answers the call: a body, or an event's raw bytes.
     Final {
         answer: RpcResponse,
-        raw: Vec<u8>,
+        raw: Bytes,
         evidence: ReplyEvidence,
     },
     /// The stream ended after an event id: the server may deliver the rest elsewhere.

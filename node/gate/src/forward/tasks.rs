@@ -78,7 +78,7 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
         duration_us: gate.clock.moment().micros_since(began),
         handed: Handed {
             handles: answer.handed.iter().map(|text| handle(text)).collect(),
-            asks: false,
+            ..Handed::default()
         },
         evidence: ReplyEvidence::of(admitted.committer().as_ref(), message),
         credentials: Vec::new(),

@@ -67,7 +67,7 @@ impl Framing {
                     };
                 }
                 RequestPart::Head | RequestPart::Size | RequestPart::Trailer => {
-                    let end = bytes.iter().position(|byte| *byte == b'\n');
+                    let end = memchr::memchr(b'\n', bytes);
                     let (here, rest) = match end {
                         Some(at) => bytes.split_at(at.saturating_add(1)),
                         None => (bytes, &[][..]),

@@ -37,8 +37,6 @@ use crate::record::refusals::Refusals;
 #[derive(Debug)]
 pub(crate) struct Admitted {
     call: CallId,
-    /// What it is known by if the server asks back and names no state.
-    again: Handle,
     /// Past it, the first byte must not be sent.
     send_by: Moment,
     committer: Option<Committer>,
@@ -110,6 +108,8 @@ pub(crate) struct Handed {
     pub(crate) handles: Vec<Handle>,
     /// It wants something of the client, which then sends the call again.
     pub(crate) asks: bool,
+    /// Identifies that call if there are no `handles`.
+    pub(crate) again: Option<Handle>,
 }
 
 /// A filtered list of tools, as the book tells of it.
@@ -189,14 +189,13 @@ impl Ledger {
         AdmittedCall {
             call, index, frame, ..
         }: AdmittedCall,
-        (of, committer): (&Call, Option<Committer>),
+        committer: Option<Committer>,
         inspector: Option<Arc<Inspector>>,
         send_by: Moment,
     ) -> Admitted {
         Admitted {
             inspector,
             call,
-            again: of.again(),
             send_by,
             committer,
             position: self.position(call, index, frame),
@@ -249,10 +248,9 @@ impl Ledger {
         };
         let refusal = match result {
             Ok(CommandResult::Admitted(admitted)) => {
-                let of = calls.iter().copied().zip(committers);
-                let admitted = admitted.into_iter().zip(of);
-                let admitted = admitted.map(|(call, of)| {
-                    self.admitted(call, of, inspectors.next().flatten(), admit_by)
+                let admitted = admitted.into_iter().zip(committers);
+                let admitted = admitted.map(|(call, committer)| {
+                    self.admitted(call, committer, inspectors.next().flatten(), admit_by)
                 });
                 return Ok(Reserved::Admitted(admitted.collect()));
             }

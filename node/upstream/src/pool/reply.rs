@@ -91,7 +91,7 @@ impl ReplyBody {
         let expected = hint.lower().min(FIRST_BYTES_MAX);
         let clock = self.clock;
         let read = async {
-            let mut whole = BytesMut::with_capacity(usize::try_from(expected).unwrap_or(0));
+            let mut whole = BytesMut::new();
             while let Some(frame) = self.frame().await {
                 let Ok(data) = frame?.into_data() else {
                     continue;
@@ -104,6 +104,9 @@ impl ReplyBody {
                 // A small reply comes in one piece: no copy.
                 if whole.is_empty() && self.is_end_stream() {
                     return Ok(data);
+                }
+                if whole.is_empty() {
+                    whole.reserve(usize::try_from(expected).unwrap_or(0));
                 }
                 whole.extend_from_slice(&data);
             }

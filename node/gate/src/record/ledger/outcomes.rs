@@ -22,10 +22,9 @@ impl Ledger {
         admitted: Admitted,
         ended: &mut Ended,
     ) -> Result<(), Refusal> {
-        let asks = ended.handed.asks.then(|| {
-            let state = ended.handed.handles.last();
-            state.copied().unwrap_or(admitted.again)
-        });
+        let handed = &ended.handed;
+        let asks = handed.handles.last().copied().or(handed.again);
+        let asks = asks.filter(|_| handed.asks);
         self.record_ending(
             grant,
             admitted.call,
