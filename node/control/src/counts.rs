@@ -1,8 +1,10 @@
 //! Call statistics, computed from the audit log in the background. This is also the single reader
 //! that all live views share. The statistics file is a cache, and is rebuilt if it is missing.
 
+mod fields;
 pub(crate) mod table;
 
+use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
 use std::error::Error;
 use std::path::PathBuf;
@@ -15,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use tollbook_audit::dir::Records;
 use tollbook_audit::{Head, Micros};
 
+use self::fields::CountedFields;
 use self::table::{CountKey, CountTable, CountedCall, KEPT_US};
 use crate::audit_log::Book;
 use crate::background;
@@ -26,7 +29,7 @@ const READ_EVERY: Duration = Duration::from_millis(250);
 /// After a crash at most so many records are counted again.
 const SAVE_EVERY_RECORDS: u64 = 2_000_000;
 /// Records that are read before the counts are changed.
-const TURN_RECORDS: usize = 4096;
+const TURN_RECORDS: usize = 256;
 /// Calls in one line of a live view.
 const RECENT_MAX: usize = 10;
 
@@ -46,52 +49,39 @@ pub(crate) struct Counts {
     origin: String,
 }
 
-/// What is read of a record.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct CountedFields {
-    call: String,
-    t: u64,
-    grant: String,
-    label: String,
-    server_name: String,
-    method: String,
-    tool: Option<String>,
-    rule: Option<String>,
-    status: Option<String>,
-    cause: Option<String>,
-    duration_us: Option<u64>,
-}
-
 impl Counts {
     /// A denied call counts at its intent, another one at its outcome.
-    fn add(&mut self, index: u64, record: CountedFields) {
+    fn add(&mut self, index: u64, record: CountedFields<'_>) {
         let (mut key, index) = if record.status.is_some() {
-            let Some(open) = self.open.remove(&record.call) else {
+            let Some(open) = self.open.remove(&*record.call) else {
                 return;
             };
             open
         } else {
-            self.last_used.insert(record.grant, record.t);
+            match self.last_used.get_mut(&*record.grant) {
+                Some(time) => *time = record.t,
+                None => drop(self.last_used.insert(record.grant.into(), record.t)),
+            }
             let key = CountKey {
-                grant: record.label,
-                server: record.server_name,
-                tool: record.tool.unwrap_or(record.method),
-                rule: record.rule.unwrap_or_default(),
+                grant: record.label.into(),
+                server: record.server_name.into(),
+                tool: record.tool.into(),
+                rule: record.rule.into(),
                 outcome: String::new(),
             };
             if key.rule.is_empty() {
-                return drop(self.open.insert(record.call, (key, index)));
+                return drop(self.open.insert(record.call.into(), (key, index)));
             }
             (key, index)
         };
-        key.outcome = record.status.unwrap_or_else(|| "denied".to_owned());
+        key.outcome = record.status.as_deref().unwrap_or("denied").to_owned();
         let call = CountedCall {
             index,
             t: record.t,
             key,
         };
-        self.table.add(&call, record.duration_us, record.cause);
+        let cause = record.cause.map(Cow::into_owned);
+        self.table.add(&call, record.duration_us, cause);
         self.calls += 1;
         self.recent.truncate(RECENT_MAX - 1);
         self.recent.push_front(call);
@@ -189,26 +179,21 @@ impl BookCounter<'_> {
             Records::open(&log, next)?
         };
         while !self.book.gate.health.stopping.is_cancelled() {
-            let (mut calls, mut last, mut read) = (Vec::new(), None, 0);
-            for record in records.by_ref().take(TURN_RECORDS) {
-                let (index, bytes) = record?;
-                (last, read) = (Some(index), read + 1);
-                if is_of_call(&bytes) {
-                    calls.extend(
-                        serde_json::from_str(str::from_utf8(&bytes)?)
-                            .ok()
-                            .map(|fields| (index, fields)),
-                    );
-                }
-            }
+            let read: Vec<_> = records
+                .by_ref()
+                .take(TURN_RECORDS)
+                .collect::<Result<_, _>>()?;
+            let calls = read.iter().filter(|(_, record)| is_of_call(record));
+            let calls = calls.filter_map(|(index, it)| Some((*index, CountedFields::of(it)?)));
+            let calls: Vec<_> = calls.collect();
             let mut counts = self.counts.lock();
-            counts.next = last.map_or(counts.next, |last| last + 1);
+            counts.next = read.last().map_or(counts.next, |(last, _)| last + 1);
             for (index, fields) in calls {
                 counts.add(index, fields);
             }
             drop(counts);
             self.save(SAVE_EVERY_RECORDS);
-            if read < TURN_RECORDS {
+            if read.len() < TURN_RECORDS {
                 break;
             }
         }
