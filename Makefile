@@ -20,7 +20,7 @@ END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --
 
 .PHONY: help setup build install packages demo test lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
-	deploy-test docs cli-reference
+	deploy-test docs cli-reference gateways slow-disk
 
 help: ## List the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
@@ -87,10 +87,18 @@ console: setup ## The console in Chromium, and its verifier compared with `tollb
 	$(ALL_PROGRAMS)
 	bash .ci/console/run
 
-bench: setup ## Figures compared with nginx, etcd, mcp-proxy and the previous release, with charts
-	bash .ci/unpack nginx nginx
-	bash .ci/unpack etcd-server etcd
+gateways: setup ## Throughput and latency compared with Envoy, mcp-proxy and nginx: 8 minutes
 	bash .ci/mcp-proxy
+	$(ALL_PROGRAMS)
+	loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook \
+		$(or $(GATEWAYS),--figures docs/figures)
+
+slow-disk: setup ## Nodes under load must respond in time while their syncs are slow or stall
+	$(ALL_PROGRAMS)
+	loadtest/gateways/run slow-disk --tollbook $(PROGRAMS)/tollbook
+
+bench: gateways ## All benchmarks, with charts: other gateways, etcd and the previous release
+	bash .ci/unpack etcd-server etcd
 	.ci/install valgrind valgrind
 	$(ALL_PROGRAMS)
 	before=$$(bash .ci/upgrade/previous) && \
@@ -149,7 +157,7 @@ speed: setup ## Three nodes' times under load, compared with etcd: half an hour,
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),--figures docs/figures)
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade peers fuzz crashes chaos deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade peers fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 $(CARGO) test --locked --workspace --test policy \
 		oracle -- --nocapture
 

@@ -1,0 +1,106 @@
+"""Runs each workload on all gateways, in interleaved rounds."""
+
+import time
+from collections.abc import Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from cluster import Cluster
+from load import measure
+from machine import BenchmarkError, Machine, Unsupported, progress
+from peers import PEERS, Gateway
+from results import FIGURE_NAMES, Cell, Results, Row
+from workloads import SATURATING, WORKLOADS, Workload
+
+WARM_UP_SECONDS = 0.5
+IDLE_SECONDS = 2
+
+
+@dataclass(frozen=True)
+class Comparison:
+    machine: Machine
+    builds: Mapping[str, Path]
+    generator: Path
+    results: Results
+
+    def run(self, name: str) -> None:
+        """Measures one workload on fresh processes, and then deletes their data."""
+        workload = self.resolve(WORKLOADS[name])
+        row = self.results.rows[name] = Row(workload.title, list(workload.figures))
+        with ExitStack() as stack:
+            gateways = self.start(stack, workload, row)
+            if workload.load == "none":
+                time.sleep(IDLE_SECONDS)
+            else:
+                self.round(gateways, workload, row, number=0)
+            for number in range(1, self.results.rounds + 1):
+                self.round(gateways, workload, row, number)
+                if workload.connections == 1:
+                    self.results.sync_us.append(self.machine.sync_us())
+            for gateway in gateways.values():
+                if isinstance(gateway, Cluster):
+                    gateway.stop_and_verify()
+
+    def resolve(self, workload: Workload) -> Workload:
+        """Fills in what depends on this machine or on earlier workloads."""
+        if workload.nodes > 1:
+            shared = len(set(self.machine.gateway_cores(workload.nodes))) == 1
+            cores = "sharing one core" if shared else "with a core each"
+            return replace(workload, title=f"{workload.title} {cores}")
+        if workload.load != "half":
+            return workload
+        for gateway in ("envoy", *self.results.gateways):
+            rates = [self.results.median(name, gateway, "rate") for name in SATURATING]
+            if any(rates):
+                rate = round(max(filter(None, rates)) / 2)
+                title = f"half of {gateway}'s highest rate ({rate:,} a second)"
+                return replace(workload, title=title, rate=rate)
+        raise BenchmarkError("`half-rate` has no rate, because no gateway completed `c64`")
+
+    def start(self, stack: ExitStack, workload: Workload, row: Row) -> dict[str, Gateway]:
+        gateways: dict[str, Gateway] = {}
+        for name in self.results.gateways:
+            if name in self.builds:
+                row.cells[name] = Cell()
+                gateways[name] = Cluster(stack, self.machine, workload, self.builds[name])
+            elif workload.nodes == 1 and (name != "direct" or workload.direct):
+                row.cells[name] = Cell()
+                try:
+                    gateways[name] = PEERS[name](stack, self.machine, workload)
+                except BenchmarkError as error:
+                    exclude(row, name, error)
+        return gateways
+
+    def round(
+        self, gateways: dict[str, Gateway], workload: Workload, row: Row, number: int
+    ) -> None:
+        """Round 0 is the warm-up. Each round starts with another gateway."""
+        names = [name for name in gateways if not row.cells[name].missing]
+        first = number % max(len(names), 1)
+        seconds = self.results.seconds if number else WARM_UP_SECONDS
+        shown = {}
+        for name in names[first:] + names[:first]:
+            try:
+                figures = measure(self.machine, gateways[name], workload, seconds, self.generator)
+            except BenchmarkError as error:
+                if name in self.builds:
+                    raise BenchmarkError(f"{name}, {row.title}: {error}") from None
+                exclude(row, name, error)
+                continue
+            if number:
+                row.cells[name].rounds.append(figures)
+            shown[name] = f"{name} {figures[row.figures[0]]:,.0f}"
+        step = f"round {number} of {self.results.rounds}" if number else "warm-up"
+        values = "; ".join(shown[name] for name in names if name in shown)
+        progress(f"  {step}, {FIGURE_NAMES[row.figures[0]]}: {values}")
+
+
+def exclude(row: Row, peer: str, error: BenchmarkError) -> None:
+    """A peer that cannot serve a workload gets a reason in place of figures."""
+    cell = row.cells[peer]
+    if isinstance(error, Unsupported):
+        cell.missing = str(error)
+    else:
+        cell.missing, cell.error = "failed", str(error)
+    progress(f"  {peer} is left out: {error}")

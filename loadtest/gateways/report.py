@@ -1,0 +1,158 @@
+"""Prints the results as Markdown tables, and draws them as SVG bar charts."""
+
+import statistics
+from collections.abc import Sequence
+from html import escape
+from pathlib import Path
+
+from machine import progress
+from results import FIGURE_NAMES, Results
+
+# Description, workload, figure, peer and target. Rates must reach the target, and all other
+# figures must stay below it.
+TARGETS = [
+    ("calls a second ÷ Envoy, 64 connections", "c64", "rate", "envoy", 2.2),
+    ("calls a second ÷ Envoy, call of 64 KB", "call-64k", "rate", "envoy", 2.2),
+    ("calls a second ÷ Envoy, result of 32 KB", "result-32k", "rate", "envoy", 1.3),
+    ("CPU a call ÷ nginx, 64 connections", "c64", "cpu_us", "nginx", 3),
+    ("one client: p50 ÷ (Envoy's p50 + two syncs)", "one-client", "p50_us", "envoy", 1),
+    ("half of Envoy's highest rate: p99 ÷ Envoy's", "half-rate", "p99_us", "envoy", 3),
+]
+# Of the gateway's CPU time.
+GENERATOR_SHARE_MAX = 0.9
+# Each chart's file name, and the workload and figure of each of its panels.
+CHARTS = {
+    "gateways-throughput": [("c64", "rate"), ("tls", "rate"), ("slow-server", "rate")],
+    "gateways-sizes": [("call-64k", "rate"), ("result-32k", "rate"), ("sse", "rate")],
+    "gateways-latency": [
+        ("one-client", "p50_us"),
+        ("rate-2000", "p99_us"),
+        ("half-rate", "p99_us"),
+    ],
+    "gateways-cpu": [("c64", "cpu_us")],
+}
+# The same pixels and colours as `bench/src/chart.rs`.
+WIDTH, ROW, LABELS, LONGEST = 760, 26, 210, 350
+OURS, OTHERS = "#1f6f54", "#b8bec6"
+
+
+def print_table(lines: Sequence[Sequence[str]]) -> None:
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    rule = ["-" * widths[0], *("-" * (width - 1) + ":" for width in widths[1:])]
+    print()
+    for first, *others in (lines[0], rule, *lines[1:]):
+        cells = [first.ljust(widths[0]), *map(str.rjust, others, widths[1:])]
+        print(f"| {' | '.join(cells)} |")
+
+
+def shown(results: Results, workload: str, gateway: str, figure: str) -> str:
+    """The median and half the range of the rounds, or the reason why there is no figure."""
+    row = results.rows[workload]
+    values = row.values(gateway, figure)
+    if not values:
+        return (row.cells[gateway].missing or "") if gateway in row.cells else ""
+    median = statistics.median(values)
+    spread = f" ±{(max(values) - min(values)) / 2 / median:.0%}" if len(values) > 1 else ""
+    return f"{median:,.0f}{spread}"
+
+
+def ratio(results: Results, build: str, workload: str, figure: str, peer: str) -> float | None:
+    ours, theirs = (results.median(workload, gateway, figure) for gateway in (build, peer))
+    if not ours or not theirs:
+        return None
+    if workload == "one-client":
+        theirs += 2 * statistics.median(results.sync_us)
+    return ours / theirs
+
+
+def print_targets(results: Results) -> None:
+    lines = []
+    for title, workload, figure, peer, target in TARGETS:
+        cells = []
+        for build in results.builds:
+            if value := ratio(results, build, workload, figure, peer):
+                met = value >= target if figure == "rate" else value <= target
+                cells.append(f"{value:.2f}, {'met' if met else 'missed'}")
+        if cells:
+            lines.append([title, f"{'≥' if figure == 'rate' else '≤'} {target}", *cells])
+    if lines:
+        print_table([["ratio", "target", *results.builds], *lines])
+
+
+def print_generator_limits(results: Results) -> None:
+    """Names the rates that may show the limit of wrk and the upstream server, not the gateway's."""
+    limited = []
+    for name, row in results.rows.items():
+        for gateway in row.cells if "rate" in row.figures else ():
+            figures = ("cpu_us", "wrk_cpu_us", "upstream_cpu_us")
+            own, *others = (results.median(name, gateway, figure) for figure in figures)
+            if own and sum(filter(None, others)) > own * GENERATOR_SHARE_MAX:
+                limited.append(f"{gateway} ({name})")
+    if limited:
+        print(f"\nwrk and the upstream server may limit these rates: {', '.join(limited)}.")
+
+
+def print_results(results: Results) -> None:
+    print(f"\n{results.started}; {results.machine}")
+    for build, version in results.builds.items():
+        print(f"{build}: {version}")
+    print(f"Rounds: {results.rounds} of {results.seconds} s. Figures: median ± half the range.")
+    print("Each gateway has one core. `direct` is the same load without a gateway.")
+    if results.sync_us:
+        print(f"One write and fdatasync takes {statistics.median(results.sync_us):,.0f} µs.")
+    lines = [["workload", *results.gateways]]
+    for name, row in results.rows.items():
+        for figure in row.figures:
+            cells = [shown(results, name, gateway, figure) for gateway in results.gateways]
+            lines.append([f"{row.title}: {FIGURE_NAMES[figure]}", *cells])
+    print_table(lines)
+    print_targets(results)
+    print_generator_limits(results)
+    for row in results.rows.values():
+        for gateway, cell in row.cells.items():
+            if cell.error:
+                print(f"\n{gateway} failed ({row.title}): {cell.error}")
+
+
+def panel(results: Results, workload: str, figure: str, top: int) -> tuple[str, list[str]]:
+    """Returns the title, and one line of SVG for each row: the title first, then the bars."""
+    row = results.rows[workload]
+    better = "longer" if figure == "rate" else "shorter"
+    title = escape(f"{row.title[0].upper()}{row.title[1:]}: {FIGURE_NAMES[figure]}")
+    lines = [f'<text x="12" y="{top + 20}" font-weight="bold">{title} ({better} is better)</text>']
+    values = {name: results.median(workload, name, figure) for name in row.cells}
+    values.pop("direct", None)
+    most = max(filter(None, values.values()), default=1)
+    for place, (gateway, value) in enumerate(values.items(), start=1):
+        y = top + 12 + ROW * place
+        length = max(round(value * LONGEST / most), 1) if value else 0
+        colour = OURS if gateway in results.builds else OTHERS
+        text = f"{value:,.0f}" if value else shown(results, workload, gateway, figure)
+        lines.append(
+            f'<text x="{LABELS - 8}" y="{y + 14}" text-anchor="end">{escape(gateway)}</text>'
+            f'<rect x="{LABELS}" y="{y}" width="{length}" height="18" fill="{colour}"/>'
+            f'<text x="{LABELS + length + 6}" y="{y + 14}">{escape(text)}</text>'
+        )
+    return title, lines
+
+
+def draw_charts(results: Results, folder: Path) -> None:
+    folder.mkdir(parents=True, exist_ok=True)
+    for name, panels in CHARTS.items():
+        titles, body, height = [], [], 0
+        for workload, figure in panels:
+            if workload in results.rows:
+                title, lines = panel(results, workload, figure, height)
+                titles.append(title)
+                body += lines
+                height += ROW * (len(lines) + 1)
+        if not body:
+            continue
+        head = [
+            f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" '
+            f'font-family="sans-serif" font-size="13" role="img" aria-label="{"; ".join(titles)}">',
+            f'<rect width="{WIDTH}" height="{height}" fill="#fff"/>',
+        ]
+        file = folder / f"{name}.svg"
+        file.write_text("\n".join([*head, *body, "</svg>\n"]), encoding="utf-8")
+        progress(f"drew {file}")

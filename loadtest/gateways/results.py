@@ -1,0 +1,74 @@
+"""The raw figures of a run, and their JSON file."""
+
+import json
+import statistics
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from machine import BenchmarkError
+
+FIGURE_NAMES = {
+    "rate": "calls a second",
+    "cpu_us": "CPU a call, µs",
+    "leader_cpu_us": "leader's CPU a call, µs",
+    "p50_us": "p50, µs",
+    "p99_us": "p99, µs",
+    "memory_mb": "memory, MB",
+}
+
+
+@dataclass
+class Cell:
+    """One gateway under one workload."""
+
+    rounds: list[dict[str, float]] = field(default_factory=list)
+    # Why there are no figures: a few words for the table, and the full error.
+    missing: str | None = None
+    error: str | None = None
+
+
+@dataclass
+class Row:
+    title: str
+    figures: list[str]
+    cells: dict[str, Cell] = field(default_factory=dict)
+
+    def values(self, gateway: str, figure: str) -> list[float]:
+        cell = self.cells.get(gateway)
+        if not cell or cell.missing:
+            return []
+        return [figures[figure] for figures in cell.rounds if figure in figures]
+
+
+@dataclass
+class Results:
+    started: str
+    machine: str
+    rounds: int
+    seconds: float
+    # The version of each Tollbook build, by its column's name.
+    builds: dict[str, str]
+    gateways: list[str]
+    sync_us: list[float] = field(default_factory=list)
+    rows: dict[str, Row] = field(default_factory=dict)
+
+    def median(self, workload: str, gateway: str, figure: str) -> float | None:
+        values = self.rows[workload].values(gateway, figure) if workload in self.rows else []
+        return statistics.median(values) if values else None
+
+    def save(self, file: Path) -> None:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(json.dumps(asdict(self), indent=1) + "\n")
+
+
+def read_results(file: Path) -> Results:
+    try:
+        document = json.loads(file.read_text())
+        for name, row in document["rows"].items():
+            cells = {gateway: Cell(**cell) for gateway, cell in row.pop("cells").items()}
+            document["rows"][name] = Row(**row, cells=cells)
+        return Results(**document)
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise BenchmarkError(
+            f"`{file}` has no benchmark results ({error!r}); pass a file that `--json` wrote"
+        ) from None

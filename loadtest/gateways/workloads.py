@@ -1,0 +1,141 @@
+"""The workloads, the policy, and the requests that the benchmark sends."""
+
+import json
+from dataclasses import dataclass, field
+from typing import Any, Literal
+
+TOOL = "create_refund"
+STATELESS_REVISION = "2026-07-28"
+SESSION_REVISION = "2025-11-25"
+CALL_BYTES = 414
+AMOUNT_MAX = 100_000
+DENIED_AMOUNT = 999_999
+# Every successful result contains this text.
+SUCCESS_MARK = '"text":"refunded'
+# Has as many digits as the IDs that replace it.
+ID_PLACEHOLDER = 1_111_111_111
+# Fills large calls and results. It has one JSON escape per line, as real text does.
+FILLER = "The customer returned the goods in time, and asked for a refund to the same card.\\n"
+
+ARGUMENTS = {
+    "charge": "ch_105",
+    "amount": 50,
+    "currency": "eur",
+    "reason": "damaged",
+    "meta": {"region": "eu"},
+}
+REQUIRED = [
+    {"path": "args.charge", "op": "regex", "value": "^ch_[0-9a-z]+$"},
+    {"path": "args.currency", "op": "in", "value": ["eur", "usd"]},
+    {"path": "args.amount", "op": "gte", "value": 1},
+    {"path": "args.meta.region", "op": "eq", "value": "eu"},
+]
+FORBIDDEN = [
+    {"path": "args.amount", "op": "gt", "value": AMOUNT_MAX},
+    {"path": "args.reason", "op": "not_in", "value": ["damaged", "duplicate"]},
+]
+RULES = {
+    "require": [{"conditions": REQUIRED}],
+    "deny_if": [{"conditions": [condition]} for condition in FORBIDDEN],
+}
+POLICY = {"version": "1", "default": "deny", "tools": {TOOL: RULES}}
+
+
+@dataclass(frozen=True)
+class Workload:
+    title: str
+    load: Literal["closed", "fixed", "half", "none"] = "closed"
+    connections: int = 64
+    # Calls a second, unless the loop is closed.
+    rate: int = 0
+    call_bytes: int = CALL_BYTES
+    result_bytes: int = 0
+    events: bool = False
+    delay_seconds: float = 0
+    tls: bool = False
+    nodes: int = 1
+    # The figures that the table shows.
+    figures: tuple[str, ...] = ("rate",)
+    # Whether it is also measured without a gateway.
+    direct: bool = False
+
+
+LATENCY = ("p50_us", "p99_us")
+# `half-rate` takes its rate from these.
+SATURATING = ("c16", "c64")
+WORKLOADS = {
+    "idle": Workload("idle", load="none", figures=("memory_mb",)),
+    "c16": Workload("16 connections", connections=16),
+    "c64": Workload("64 connections", figures=("rate", "cpu_us"), direct=True),
+    "sse": Workload("response as a server-sent event", events=True),
+    "call-64k": Workload("call of 64 KB", call_bytes=64 << 10),
+    "result-32k": Workload("result of 32 KB", result_bytes=32 << 10),
+    "slow-server": Workload(
+        "server takes 50 ms, 1,000 connections", connections=1000, delay_seconds=0.05
+    ),
+    "one-client": Workload("one client", connections=1, figures=("p50_us", "cpu_us"), direct=True),
+    "rate-2000": Workload(
+        "2,000 calls a second", load="fixed", rate=2000, figures=LATENCY, direct=True
+    ),
+    "half-rate": Workload("half of the highest rate", load="half", figures=LATENCY),
+    "tls": Workload("TLS on both sides", tls=True, figures=("rate", "cpu_us")),
+    "three-nodes": Workload("three nodes", nodes=3, figures=("rate", "cpu_us", "leader_cpu_us")),
+}
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    """Where and how a client calls the tool."""
+
+    port: int
+    path: str = "/mcp"
+    token: str = "bench-key"
+    tls: bool = False
+    tool: str = TOOL
+    # Calls rotate through these sessions. Without any, they use the stateless revision.
+    sessions: list[str] = field(default_factory=list)
+
+    @property
+    def url(self) -> str:
+        return f"{'https' if self.tls else 'http'}://127.0.0.1:{self.port}{self.path}"
+
+    @property
+    def revision(self) -> str:
+        return SESSION_REVISION if self.sessions else STATELESS_REVISION
+
+    def common_headers(self) -> dict[str, str]:
+        return {
+            "Host": f"127.0.0.1:{self.port}",
+            "Content-Type": "application/json",
+            "Accept": "application/json, text/event-stream",
+            "Authorization": f"Bearer {self.token}",
+        }
+
+    def call_headers(self) -> list[dict[str, str]]:
+        """The headers of a call, once for each session."""
+        common = self.common_headers() | {"MCP-Protocol-Version": self.revision}
+        in_session = [common | {"Mcp-Session-Id": session} for session in self.sessions]
+        return in_session or [common | {"Mcp-Method": "tools/call", "Mcp-Name": self.tool}]
+
+    def call_body(self, size: int = CALL_BYTES, denied: bool = False) -> str:
+        """A call of exactly `size` bytes, padded in the argument `note`."""
+        arguments = ARGUMENTS | ({"amount": DENIED_AMOUNT} if denied else {}) | {"note": "@"}
+        params: dict[str, Any] = {"name": self.tool, "arguments": arguments}
+        if not self.sessions:
+            params["_meta"] = {
+                "io.modelcontextprotocol/protocolVersion": STATELESS_REVISION,
+                "io.modelcontextprotocol/clientCapabilities": {},
+            }
+        call = {"jsonrpc": "2.0", "id": ID_PLACEHOLDER, "method": "tools/call", "params": params}
+        body = compact(call)
+        return body.replace("@", filler(size - len(body) + 1))
+
+
+def compact(value: object) -> str:
+    return json.dumps(value, separators=(",", ":"))
+
+
+def filler(size: int) -> str:
+    """Exactly `size` bytes for the inside of a JSON string."""
+    lines, rest = divmod(size, len(FILLER))
+    return FILLER * lines + FILLER[:rest].replace("\\", " ")
