@@ -2,8 +2,6 @@
 
 use std::mem;
 
-use serde_json::value::RawValue;
-
 use tollbook_policy::json::{Kind, Value};
 
 /// An id: a string or a whole number, kept as it was written, since a number beyond 2^53 would not
@@ -71,9 +69,9 @@ impl Id {
         }
     }
 
-    /// Reads an id of an upstream's message.
-    pub(crate) fn of_raw(raw: &RawValue) -> Option<Self> {
-        let token = raw.get().to_owned();
+    /// Reads an id from one JSON value as it is written.
+    pub(crate) fn of_raw(raw: &str) -> Option<Self> {
+        let token = raw.to_owned();
         if token.starts_with('"') {
             let text = serde_json::from_str(&token).ok()?;
             return Some(Self {
@@ -108,7 +106,7 @@ mod tests {
     use super::*;
 
     fn id(token: &str) -> Option<Id> {
-        Id::of_raw(serde_json::from_str::<&RawValue>(token).unwrap())
+        Id::of_raw(token)
     }
 
     #[test]

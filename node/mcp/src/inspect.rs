@@ -10,12 +10,14 @@
 //! Some clients treat the ID `"1"` or `1.0` as `1`. So on a call's response stream, a response that
 //! does not have exactly the call's ID must not be forwarded either.
 
-use std::fmt;
+use std::borrow::Cow;
+use std::{fmt, mem};
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
+use simdutf8::basic::from_utf8;
 
-use tollbook_policy::json::Value;
+use tollbook_policy::json::{InstructionSet, Value};
 
 use crate::fold::{ENVELOPE, RESULT, mistaken_for};
 use crate::id::Id;
@@ -139,9 +141,9 @@ pub fn usual_response(message: Value<'_>) -> Option<RpcResponse> {
 
 /// Looks at a notification that holds a task ([`crate::methods::is_task_news`]).
 pub fn task_news(message: &[u8]) -> Result<TaskNews, Rubbish> {
-    let text = std::str::from_utf8(message).map_err(|_| Rubbish::NotAnObject)?;
+    let text = from_utf8(message).map_err(|_| Rubbish::NotAnObject)?;
     let params = RawMembers::read(text, ENVELOPE)?.get("params");
-    let told = classify(params.ok_or(Rubbish::NotAMessage)?)?;
+    let told = classify(params.ok_or(Rubbish::NotAMessage)?, None)?;
     Ok(TaskNews {
         task: told.task.ok_or(Rubbish::NotAMessage)?,
         answer: RpcResponse {
@@ -154,11 +156,12 @@ pub fn task_news(message: &[u8]) -> Result<TaskNews, Rubbish> {
 }
 
 fn read(message: &[u8]) -> Result<ServerMessage, Rubbish> {
-    let text = std::str::from_utf8(message).map_err(|_| Rubbish::NotAnObject)?;
-    let envelope = RawMembers::read(text, ENVELOPE)?;
+    let text = from_utf8(message).map_err(|_| Rubbish::NotAnObject)?;
+    let (envelope, of_result) = RawMembers::split(text)?;
+    let envelope = envelope.checked(ENVELOPE)?;
     if envelope
         .get("jsonrpc")
-        .is_some_and(|version| version.get() != r#""2.0""#)
+        .is_some_and(|version| version != r#""2.0""#)
     {
         return Err(Rubbish::NotAMessage);
     }
@@ -173,14 +176,14 @@ fn read(message: &[u8]) -> Result<ServerMessage, Rubbish> {
         };
     }
     // Peers of JSON-RPC 1.0 send both members, one of them null.
-    let is_null = |value: &&RawValue| value.get() == "null";
+    let is_null = |value: &&str| *value == "null";
     let (result, error) = match (result, error) {
         (Some(result), Some(error)) if is_null(&error) => (Some(result), None),
         (Some(result), Some(error)) if is_null(&result) => (None, Some(error)),
         both => both,
     };
     let told = match (result, error) {
-        (Some(result), None) => classify(result)?,
+        (Some(result), None) => classify(result, of_result)?,
         (None, Some(error)) if is_null(&error) => return Err(Rubbish::NotAMessage),
         (None, Some(error)) => Classified {
             asks: asked_by_error(error)?,
@@ -220,26 +223,25 @@ impl Classified {
     }
 }
 
-fn classify(result: &RawValue) -> Result<Classified, Rubbish> {
-    if !result.get().starts_with('{') {
+/// `members` are those of `result`, if they are known already.
+fn classify(result: &str, members: Option<RawMembers<'_>>) -> Result<Classified, Rubbish> {
+    if !result.starts_with('{') {
         return Ok(Classified::of(ResponseClass::Ok));
     }
-    let members = RawMembers::read(result.get(), RESULT)?;
+    let members = match members {
+        Some(members) => members.checked(RESULT)?,
+        None => RawMembers::read(result, RESULT)?,
+    };
     // 2025-11-25 has the id inside of a task, 2026-07-28 beside its state.
-    let task = members
-        .get("task")
-        .map(|task| RawMembers::read(task.get(), &[]));
+    let task = members.get("task").map(|task| RawMembers::read(task, &[]));
     let task = task.and_then(Result::ok);
     let task = task.as_ref().and_then(|task| task.get("taskId"));
     let task = members.get("taskId").or(task).and_then(handle);
     let state = members.get("requestState").and_then(handle);
     let mut asks = asked_by(&members)?;
     // A task holds what its call came to, and a client goes on with that as with the call's answer.
-    if let Some(inner) = members
-        .get("result")
-        .filter(|inner| inner.get().starts_with('{'))
-    {
-        asks.extend(asked_by(&RawMembers::read(inner.get(), RESULT)?)?);
+    if let Some(inner) = members.get("result").filter(|inner| inner.starts_with('{')) {
+        asks.extend(asked_by(&RawMembers::read(inner, RESULT)?)?);
     }
     Ok(Classified {
         class: class_of(&members),
@@ -255,7 +257,7 @@ fn class_of(members: &RawMembers<'_>) -> ResponseClass {
     let is_error = members.get("isError");
     if wants_input || input_requests(members).is_some() {
         ResponseClass::InputRequired
-    } else if is_error.is_some_and(|value| value.get() == "true") {
+    } else if is_error.is_some_and(|value| value == "true") {
         ResponseClass::ToolError
     } else {
         ResponseClass::Ok
@@ -263,9 +265,9 @@ fn class_of(members: &RawMembers<'_>) -> ResponseClass {
 }
 
 /// Some servers write `null` where they have none.
-fn input_requests<'m>(result: &RawMembers<'m>) -> Option<&'m RawValue> {
+fn input_requests<'m>(result: &RawMembers<'m>) -> Option<&'m str> {
     let requests = result.get("inputRequests")?;
-    (requests.get() != "null").then_some(requests)
+    (requests != "null").then_some(requests)
 }
 
 /// The requests of a result, or of the error that a task ended with.
@@ -276,19 +278,18 @@ fn asked_by(result: &RawMembers<'_>) -> Result<Vec<String>, Rubbish> {
 }
 
 /// One error of 2025-11-25 sends the user to URLs: an elicitation by another way.
-fn asked_by_error(error: &RawValue) -> Result<Vec<String>, Rubbish> {
+fn asked_by_error(error: &str) -> Result<Vec<String>, Rubbish> {
     /// What it is called in the specification: `URLElicitationRequiredError`.
     const URL_ELICITATION_REQUIRED: f64 = -32_042.0;
-    if !error.get().starts_with('{') {
+    if !error.starts_with('{') {
         return Ok(Vec::new());
     }
-    let members: RawMembers<'_> =
-        serde_json::from_str(error.get()).map_err(|_| Rubbish::NotAnObject)?;
+    let (members, _) = RawMembers::split(error)?;
     if members.0.len() > REPLY_MEMBERS_MAX {
         return Err(Rubbish::Crowded);
     }
-    let is_that = |code: &RawValue| {
-        let text = string(code).unwrap_or_else(|| code.get().to_owned());
+    let is_that = |code: &str| {
+        let text = string(code).unwrap_or_else(|| code.to_owned());
         // Clients read `-32042.0` and `"-32042"`, too.
         text.trim().parse() == Ok(URL_ELICITATION_REQUIRED)
     };
@@ -296,8 +297,8 @@ fn asked_by_error(error: &RawValue) -> Result<Vec<String>, Rubbish> {
     Ok(asks.then(|| ELICIT.to_owned()).into_iter().collect())
 }
 
-fn input_methods(requests: &RawValue) -> Result<Vec<String>, Rubbish> {
-    let requests = RawMembers::read(requests.get(), &[])?;
+fn input_methods(requests: &str) -> Result<Vec<String>, Rubbish> {
+    let requests = RawMembers::read(requests, &[])?;
     if requests.0.len() > INPUT_REQUESTS_MAX {
         return Err(Rubbish::Crowded);
     }
@@ -305,7 +306,7 @@ fn input_methods(requests: &RawValue) -> Result<Vec<String>, Rubbish> {
         .0
         .iter()
         .map(|(_, request)| {
-            let request = RawMembers::read(request.get(), ENVELOPE)?;
+            let request = RawMembers::read(request, ENVELOPE)?;
             request
                 .get("method")
                 .and_then(string)
@@ -314,29 +315,60 @@ fn input_methods(requests: &RawValue) -> Result<Vec<String>, Rubbish> {
         .collect()
 }
 
-fn string(value: &RawValue) -> Option<String> {
-    serde_json::from_str(value.get()).ok()
+fn string(value: &str) -> Option<String> {
+    serde_json::from_str(value).ok()
 }
 
 /// What a client is to hand back; as it is written if it is no string, as `Message::handles` has
 /// it.
-fn handle(value: &RawValue) -> Option<String> {
-    let text = || string(value).unwrap_or_else(|| value.get().to_owned());
-    (value.get() != "null").then(text)
+fn handle(value: &str) -> Option<String> {
+    let text = || string(value).unwrap_or_else(|| value.to_owned());
+    (value != "null").then(text)
 }
 
 /// The members of one object, each value as it is written.
 #[derive(Default)]
-pub(crate) struct RawMembers<'m>(Vec<(String, &'m RawValue)>);
+pub(crate) struct RawMembers<'m>(Vec<(Cow<'m, str>, &'m str)>);
 
 impl<'m> RawMembers<'m> {
     /// Reads an object with no key twice, and none that could be mistaken for one of `protocol`.
     pub(crate) fn read(text: &'m str, protocol: &[&'static str]) -> Result<Self, Rubbish> {
-        let members: Self = serde_json::from_str(text).map_err(|_| Rubbish::NotAnObject)?;
-        if members.0.len() > REPLY_MEMBERS_MAX {
+        Self::split(text)?.0.checked(protocol)
+    }
+
+    /// The unchecked members of an object, and those of its `result` if the same pass found them.
+    /// `serde_json` decides about every text that skimming gives up on.
+    fn split(text: &'m str) -> Result<(Self, Option<Self>), Rubbish> {
+        let (mut members, mut nested, mut of_result) = (Self::default(), Self::default(), None);
+        let is_object = InstructionSet::best().skim(text, |field| {
+            if field.is_nested {
+                return nested.push(field.key.into(), field.value);
+            }
+            members.push(field.key.into(), field.value);
+            if field.key == "result" {
+                of_result = Some(mem::take(&mut nested));
+            }
+            nested.0.clear();
+        });
+        if is_object {
+            return Ok((members, of_result));
+        }
+        let members = serde_json::from_str(text).map_err(|_| Rubbish::NotAnObject)?;
+        Ok((members, None))
+    }
+
+    /// Keeps one member more than is allowed, which is enough to reject the object.
+    fn push(&mut self, key: Cow<'m, str>, value: &'m str) {
+        if self.0.len() <= REPLY_MEMBERS_MAX {
+            self.0.push((key, value));
+        }
+    }
+
+    fn checked(self, protocol: &[&'static str]) -> Result<Self, Rubbish> {
+        if self.0.len() > REPLY_MEMBERS_MAX {
             return Err(Rubbish::Crowded);
         }
-        let mut keys: Vec<&str> = members.0.iter().map(|(key, _)| key.as_str()).collect();
+        let mut keys: Vec<&str> = self.0.iter().map(|(key, _)| &**key).collect();
         if let Some(ours) = keys.iter().find_map(|key| mistaken_for(key, protocol)) {
             return Err(Rubbish::MistakableKey(ours));
         }
@@ -344,10 +376,10 @@ impl<'m> RawMembers<'m> {
         if keys.array_windows().any(|[one, two]| one == two) {
             return Err(Rubbish::DuplicateKey);
         }
-        Ok(members)
+        Ok(self)
     }
 
-    pub(crate) fn get(&self, key: &str) -> Option<&'m RawValue> {
+    pub(crate) fn get(&self, key: &str) -> Option<&'m str> {
         self.0
             .iter()
             .find(|(name, _)| name == key)
@@ -355,7 +387,7 @@ impl<'m> RawMembers<'m> {
     }
 
     /// Each value whose key is this one, or could be taken for it.
-    fn all(&self, key: &'static str) -> impl Iterator<Item = &'m RawValue> {
+    fn all(&self, key: &'static str) -> impl Iterator<Item = &'m str> {
         let members = self.0.iter();
         let alike = move |name: &str| name == key || mistaken_for(name, &[key]).is_some();
         members.filter_map(move |(name, value)| alike(name).then_some(*value))
@@ -364,7 +396,7 @@ impl<'m> RawMembers<'m> {
     /// The object with this member, in the place of one of the same name.
     pub(crate) fn with(&self, key: &str, value: &str) -> String {
         let others = self.0.iter().filter(|(name, _)| name != key);
-        let others = others.map(|(name, value)| (name.as_str(), value.get()));
+        let others = others.map(|(name, value)| (&**name, *value));
         let members = others.chain([(key, value)]);
         let bytes: usize = members
             .clone()
@@ -391,23 +423,20 @@ impl<'de: 'm, 'm> Deserialize<'de> for RawMembers<'m> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Object;
         impl<'de> Visitor<'de> for Object {
-            type Value = Vec<(String, &'de RawValue)>;
+            type Value = RawMembers<'de>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an object")
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-                let mut members = Vec::new();
-                while let Some(member) = map.next_entry()? {
-                    // One more than is allowed is enough to be refused for.
-                    if members.len() <= REPLY_MEMBERS_MAX {
-                        members.push(member);
-                    }
+                let mut members = RawMembers::default();
+                while let Some((key, value)) = map.next_entry::<String, &RawValue>()? {
+                    members.push(key.into(), value.get());
                 }
                 Ok(members)
             }
         }
-        deserializer.deserialize_map(Object).map(RawMembers)
+        deserializer.deserialize_map(Object)
     }
 }

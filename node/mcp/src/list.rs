@@ -157,12 +157,12 @@ fn read(parser: &mut Parser, body: Vec<u8>) -> Result<Read, Malformed> {
         Ok(text) => text,
         Err(error) => marked(error.as_bytes()),
     };
-    let text = match parser.read(text) {
+    let text = match parser.read(text.into()) {
         Ok(json) => {
             let (text, odd) = (None, Vec::new());
             return Ok(Read { json, text, odd });
         }
-        Err(text) => text,
+        Err(text) => text.into_string(),
     };
     let wide = ProfileLimits {
         depth: limits.depth.saturating_mul(LIST_DEPTH),

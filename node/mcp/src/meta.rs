@@ -10,9 +10,9 @@ use crate::reply::quoted;
 pub fn with_meta(response: &[u8], key: &str, value: &str) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
     let envelope = RawMembers::read(text, ENVELOPE).ok()?;
-    let result = RawMembers::read(envelope.get("result")?.get(), RESULT).ok()?;
+    let result = RawMembers::read(envelope.get("result")?, RESULT).ok()?;
     let meta = result.get("_meta");
-    let meta = meta.and_then(|meta| RawMembers::read(meta.get(), &[]).ok());
+    let meta = meta.and_then(|meta| RawMembers::read(meta, &[]).ok());
     let meta = meta.unwrap_or_default().with(key, value);
     let result = result.with("_meta", &meta);
     Some(envelope.with("result", &result).into_bytes())
@@ -24,11 +24,11 @@ pub fn with_meta(response: &[u8], key: &str, value: &str) -> Option<Vec<u8>> {
 pub fn with_notice(response: &[u8], notice: &str) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
     let envelope = RawMembers::read(text, ENVELOPE).ok()?;
-    let result = RawMembers::read(envelope.get("result")?.get(), RESULT).ok()?;
+    let result = RawMembers::read(envelope.get("result")?, RESULT).ok()?;
     let result = match result.get("result") {
         // A task holds the result of its call.
         Some(inner) => {
-            let inner = RawMembers::read(inner.get(), RESULT).ok()?;
+            let inner = RawMembers::read(inner, RESULT).ok()?;
             result.with("result", &result_with_notice(&inner, notice)?)
         }
         None => result_with_notice(&result, notice)?,
@@ -53,7 +53,7 @@ fn result_with_notice(result: &RawMembers<'_>, notice: &str) -> Option<String> {
     } else {
         return None;
     };
-    let list = result.get(key).map_or("[]", |list| list.get());
+    let list = result.get(key).unwrap_or("[]");
     let items = list.strip_prefix('[')?.strip_suffix(']')?;
     let comma = if items.trim().is_empty() { "" } else { "," };
     Some(result.with(key, &format!("[{items}{comma}{item}]")))
@@ -65,12 +65,12 @@ fn result_with_notice(result: &RawMembers<'_>, notice: &str) -> Option<String> {
 pub fn with_changing_tools(response: &[u8]) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
     let envelope = RawMembers::read(text, ENVELOPE).ok()?;
-    let result = RawMembers::read(envelope.get("result")?.get(), RESULT).ok()?;
-    let capabilities = RawMembers::read(result.get("capabilities")?.get(), &["tools"]).ok()?;
-    let tools = RawMembers::read(capabilities.get("tools")?.get(), &["listChanged"]).ok()?;
+    let result = RawMembers::read(envelope.get("result")?, RESULT).ok()?;
+    let capabilities = RawMembers::read(result.get("capabilities")?, &["tools"]).ok()?;
+    let tools = RawMembers::read(capabilities.get("tools")?, &["listChanged"]).ok()?;
     if tools
         .get("listChanged")
-        .is_some_and(|changes| changes.get() == "true")
+        .is_some_and(|changes| changes == "true")
     {
         return None;
     }

@@ -1,6 +1,8 @@
 //! Parses a body in place into one JSON document of the strict profile.
 
-use tollbook_policy::json::{self, Json, ParseError, ProfileErrorKind, ProfileLimits, Spare};
+use tollbook_policy::json::{
+    self, InstructionSet, Json, JsonText, ParseError, ProfileErrorKind, ProfileLimits, Spare,
+};
 
 use crate::limits::SCRATCH_KEPT_BYTES;
 use crate::malformed::{Malformed, MalformedKind, RefusedBody};
@@ -42,8 +44,8 @@ impl Parser {
     }
 
     /// The same for a text, which comes back if it is refused.
-    pub(crate) fn read(&mut self, text: String) -> Result<Json, String> {
-        json::read(text, &self.limits, &mut self.spare)
+    pub(crate) fn read(&mut self, text: JsonText) -> Result<Json, JsonText> {
+        InstructionSet::best().read(text, &self.limits, &mut self.spare)
     }
 
     /// What a document may be at most.
@@ -51,17 +53,16 @@ impl Parser {
         self.limits
     }
 
-    fn text(&self, body: Vec<u8>) -> Result<String, Malformed> {
+    fn text(&self, body: Vec<u8>) -> Result<JsonText, Malformed> {
         let limit = self.limits.document_bytes.min(u32::MAX as usize);
         if body.len() > limit {
             return Err(MalformedKind::BodyTooLarge { limit }.at(limit));
         }
-        String::from_utf8(body)
-            .map_err(|error| MalformedKind::NotUtf8.at(error.utf8_error().valid_up_to()))
+        JsonText::from_utf8(body).map_err(|at| MalformedKind::NotUtf8.at(at))
     }
 
     /// Takes the memory of a document that is done with, for the next one; gives its text back.
-    pub fn recycle(&mut self, json: Json) -> String {
+    pub fn recycle(&mut self, json: Json) -> JsonText {
         let text = self.spare.recycle(json);
         if self.spare.size_bytes() > SCRATCH_KEPT_BYTES {
             self.spare = Spare::default();
@@ -72,8 +73,8 @@ impl Parser {
     /// The scalar parser names the place and the reason. It cannot make the text valid again: if
     /// the two disagree, the text has two readings.
     #[cold]
-    fn explain(&self, text: String) -> Malformed {
-        match json::parse(text, &self.limits) {
+    fn explain(&self, text: JsonText) -> Malformed {
+        match json::parse(text.into_string(), &self.limits) {
             Err(error) => error.into(),
             Ok(_) => MalformedKind::Disagreement.at(0),
         }

@@ -99,7 +99,7 @@ impl Glimpse {
         if self.at != At::After || !self.has_method || self.is_answer || !is_short {
             return None;
         }
-        Id::of_raw(serde_json::from_slice::<&RawValue>(&self.id).ok()?)
+        Id::of_raw(serde_json::from_slice::<&RawValue>(&self.id).ok()?.get())
     }
 
     /// Whether its sender waits for an answer, as far as that can be read: not with a notification,

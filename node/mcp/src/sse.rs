@@ -11,6 +11,7 @@
 
 use std::mem;
 
+use memchr::{memchr2, memchr2_iter, memchr3};
 use thiserror::Error;
 
 /// U+FEFF in UTF-8.
@@ -173,7 +174,10 @@ pub fn one_reading(raw: Vec<u8>) -> Vec<u8> {
         [0xe2, 0x80, 0xa9, ..] => Some((3, "\\u2029")),
         _ => None,
     };
-    if !(0..raw.len()).any(|at| ends_lines(at).is_some()) {
+    let has_one = memchr2(0x0b, 0x0c, &raw).is_some()
+        || memchr3(0x1c, 0x1d, 0x1e, &raw).is_some()
+        || memchr2_iter(0xc2, 0xe2, &raw).any(|at| ends_lines(at).is_some());
+    if !has_one {
         return raw;
     }
     let mut out = Vec::with_capacity(raw.len());
@@ -233,10 +237,7 @@ pub fn with_data(event: &Event, message: &[u8]) -> Vec<u8> {
 
 /// The first line, its end (nothing if the bytes stop before it) and what follows.
 fn split_line(bytes: &[u8]) -> (&[u8], &[u8], &[u8]) {
-    let end = bytes
-        .iter()
-        .position(|byte| matches!(byte, b'\n' | b'\r'))
-        .unwrap_or(bytes.len());
+    let end = memchr2(b'\n', b'\r', bytes).unwrap_or(bytes.len());
     let (line, after) = bytes.split_at(end);
     let ending_len = if after.starts_with(b"\r\n") {
         2
@@ -250,10 +251,12 @@ fn split_line(bytes: &[u8]) -> (&[u8], &[u8], &[u8]) {
 /// `data` lines that mean `message`. Line ends of any kind become lines: in JSON they can only
 /// stand between tokens, where it does not matter which they are.
 fn data_lines(message: &[u8], raw: &mut Vec<u8>) {
-    for line in message.split(|byte| matches!(byte, b'\n' | b'\r')) {
+    let mut start = 0;
+    for end in memchr2_iter(b'\n', b'\r', message).chain([message.len()]) {
         raw.extend_from_slice(b"data: ");
-        raw.extend_from_slice(line);
+        raw.extend_from_slice(message.get(start..end).unwrap_or_default());
         raw.push(b'\n');
+        start = end + 1;
     }
 }
 

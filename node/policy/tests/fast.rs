@@ -2,7 +2,7 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use tollbook_policy::json::{Json, Kind, ProfileLimits, Spare, Value, parse, read};
+use tollbook_policy::json::{InstructionSet, Json, Kind, ProfileLimits, Spare, Value, parse, read};
 
 /// Everything that a reader of the document can see.
 fn seen(json: &Json) -> Vec<(Kind, std::ops::Range<usize>, usize, Option<String>)> {
@@ -27,12 +27,16 @@ fn fast(text: &str, limits: &ProfileLimits) -> Option<Json> {
     read(text.to_owned(), limits, &mut Spare::default()).ok()
 }
 
-/// Both ways accept the same, and see the same.
+/// The scalar parser and each set of vector instructions accept the same, and see the same.
 fn agree(text: &str, limits: &ProfileLimits) -> bool {
-    let fast = fast(text, limits);
     let slow = parse(text.to_owned(), limits).ok();
-    assert_eq!(fast.as_ref().map(seen), slow.as_ref().map(seen), "{text}");
-    fast.is_some()
+    let expected = slow.as_ref().map(seen);
+    for set in InstructionSet::available() {
+        let fast = set.read(text.to_owned().into(), limits, &mut Spare::default());
+        assert_eq!(fast.as_ref().ok().map(seen), expected, "{set:?} {text:?}");
+    }
+    tollbook_fuzz::skims_alike(text);
+    slow.is_some()
 }
 
 /// A document with the spaces that are asked for.
@@ -111,6 +115,7 @@ proptest! {
     #[test]
     fn documents_are_read_alike(text in document()) {
         agree(&text, &ProfileLimits::CALL);
+        agree(&format!(r#"{{"a":{text},"b":{{"c":{text}}}}}"#), &ProfileLimits::CALL);
     }
 
     #[test]
@@ -127,6 +132,7 @@ proptest! {
             }
         }
         agree(&text, &ProfileLimits::CALL);
+        agree(&format!(r#"{{"a":{text}}}"#), &ProfileLimits::CALL);
     }
 
     #[test]
@@ -137,7 +143,7 @@ proptest! {
             let fresh = fast(&text, &ProfileLimits::CALL);
             prop_assert_eq!(used.as_ref().ok().map(seen), fresh.as_ref().map(seen));
             if let Ok(json) = used {
-                prop_assert_eq!(spare.recycle(json), text);
+                prop_assert_eq!(spare.recycle(json).into_string(), text);
             }
         }
     }
@@ -158,25 +164,123 @@ fn a_call_with_any_byte_replaced_removed_or_doubled_is_read_alike() {
     }
 }
 
+/// Parts of a string, and whether each is allowed in a value and in a key.
+const PIECES: [(&str, bool, bool); 30] = [
+    ("", true, true),
+    ("~ !#[]", true, true),
+    ("é", true, true),
+    ("😀", true, true),
+    ("\u{7f}", true, false),
+    ("\u{85}", true, false),
+    (r#"\""#, true, true),
+    (r"\\", true, true),
+    (r#"\\\""#, true, true),
+    (r"\\u", true, true),
+    (r"\/", true, true),
+    (r"\b\f\n\r\t", true, false),
+    (r"\u0000", true, false),
+    (r"\u00E9\ud7ff\ue000", true, true),
+    (r"\ud800\udc00\uDBFF\uDFFF", true, true),
+    (r"\ud83d", false, false),
+    (r"\ude00", false, false),
+    (r"\ud83d\ud83d", false, false),
+    (r"\ud83d\\ude00", false, false),
+    (r"\\ud83d\ude00", false, false),
+    (r"\ud83d\ude00\ude00", false, false),
+    (r"\u004", false, false),
+    (r"\u+041", false, false),
+    (r"\x", false, false),
+    (r"\é", false, false),
+    ("\\\n", false, false),
+    ("\0", false, false),
+    ("\u{1f}", false, false),
+    ("\"", false, false),
+    (r#"\\""#, false, false),
+];
+
 #[test]
-fn letters_that_count_are_seen_at_every_place_of_a_word() {
-    for len in 0..80 {
-        for at in 0..=len {
-            for odd in [
-                "\\\"",
-                "\\u0041",
-                "\\ud83d\\ude00",
-                "\\ud83d",
-                "\\x",
-                "é",
-                "\u{1}",
-                "\"",
-            ] {
-                let text = format!("{}{odd}{}", "a".repeat(at), "b".repeat(len - at));
-                agree(&format!("[\"{text}\"]"), &ProfileLimits::CALL);
-                agree(&format!("{{\"{text}\":1}}"), &ProfileLimits::CALL);
+fn each_part_of_a_string_is_judged_alike_at_every_place_of_a_block() {
+    // Blocks start at the quote, and again at the first byte that is not plain.
+    for (first, at) in ["", "é"]
+        .iter()
+        .flat_map(|s| (0..135).map(move |at| (s, at)))
+    {
+        for (piece, in_value, in_key) in PIECES {
+            for (after, spaces) in [(0, 0), (0, 70), (1, 31), (70, 0)] {
+                let text = format!("{first}{}{piece}{}", "x".repeat(at), "y".repeat(after));
+                let end = " ".repeat(spaces);
+                let value = format!(r#"{{"a":"{text}"}}{end}"#);
+                assert_eq!(agree(&value, &ProfileLimits::CALL), in_value, "{value}");
+                let key = format!(r#"{{"{text}":1}}{end}"#);
+                assert_eq!(agree(&key, &ProfileLimits::CALL), in_key, "{key}");
             }
         }
+    }
+}
+
+#[test]
+fn every_character_is_judged_alike_bare_and_after_a_backslash() {
+    for (own, at) in ('\0'..='\u{ff}').flat_map(|c| [0, 31, 32, 61, 62, 63].map(|at| (c, at))) {
+        for (first, slash) in [("", ""), ("é", ""), ("", "\\"), ("é", "\\")] {
+            let (before, after) = ("x".repeat(at), "y".repeat(70));
+            let text = format!(r#"{{"a":"{first}{before}{slash}{own}{after}"}}"#);
+            agree(&text, &ProfileLimits::CALL);
+        }
+    }
+}
+
+#[test]
+fn a_run_of_backslashes_hides_the_quote_only_if_its_length_is_odd() {
+    for (at, run) in (0..66).flat_map(|at| (0..135).map(move |run| (at, run))) {
+        let text = format!(r#"{{"a":"é{}{}"}}"#, "x".repeat(at), "\\".repeat(run));
+        assert_eq!(agree(&text, &ProfileLimits::CALL), run % 2 == 0, "{text}");
+    }
+}
+
+#[test]
+fn keys_are_checked_alike_near_the_end_and_far_from_it() {
+    let limits = ProfileLimits {
+        key_bytes: 10,
+        ..ProfileLimits::CALL
+    };
+    for (members, is_allowed) in [
+        (r#""__proto__":1"#, false),
+        (r#""__prot\u006f__":1"#, false),
+        (r#""__proto_x":1"#, true),
+        (r#""0123456789":1"#, true),
+        (r#""01234567890":1"#, false),
+        (r#""":1,"":2"#, false),
+        (r#""a":1, "a" :2"#, false),
+        (r#""a" :1,"a":2"#, false),
+        (r#""é":1,"é":2"#, false),
+        // These keys have the same bit in the filter.
+        (r#""axb":[{"ayb":1}],"ayb":2"#, true),
+        (r#""axb":[{}],"ayb":2,"azb":3,"ayb":4"#, false),
+    ] {
+        for spaces in 0..70 {
+            let text = format!("{{{members}}}{}", " ".repeat(spaces));
+            assert_eq!(agree(&text, &limits), is_allowed, "{text}");
+        }
+    }
+}
+
+#[test]
+fn nothing_but_white_space_may_follow_the_root() {
+    for root in ["1", "\"a\"", "[]", "{}", r#"{"a":{}}"#] {
+        for rest in [",", ",1", " 1", "\0", "]", "}", r#","a":1"#] {
+            assert!(!agree(&format!("{root}{rest}"), &ProfileLimits::CALL));
+        }
+        assert!(agree(&format!("{root} \n"), &ProfileLimits::CALL));
+    }
+}
+
+#[test]
+fn skimming_follows_64_levels_inside_a_value() {
+    for depth in 1..70 {
+        let inner = format!(r#"[{}0{}]"#, r#"{"a":"#.repeat(depth), "}".repeat(depth));
+        let text = format!(r#"{{"a":{inner}}}"#);
+        assert_eq!(InstructionSet::best().skim(&text, |_| {}), depth < 64);
+        tollbook_fuzz::skims_alike(&text.replacen("}]", "]}", 1));
     }
 }
 

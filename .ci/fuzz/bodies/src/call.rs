@@ -3,10 +3,11 @@
 use std::sync::LazyLock;
 
 use tollbook_mcp::{Message, MessageLimits, Parser, Reader, ToolCall};
-use tollbook_policy::json::{Json, Kind, ProfileLimits, Value, parse};
+use tollbook_policy::json::{InstructionSet, Json, Kind, ProfileLimits, Spare, Value, parse};
 use tollbook_policy::{Policy, check};
 
 use crate::outcome::Outcome;
+use crate::skim::skims_alike;
 use crate::tree::{Spelling, Tree};
 
 const JSON: ProfileLimits = MessageLimits::DEFAULT.json;
@@ -29,6 +30,10 @@ pub fn call(data: &[u8]) {
     let tree = tree.filter(|tree| tree.is_unambiguous());
     assert_eq!(fast.is_some(), slow.is_some(), "vector and scalar");
     assert_eq!(slow.is_some(), tree.is_some(), "scalar and serde_json");
+    if let Some(text) = text {
+        each_instruction_set(text, slow.as_ref());
+        skims_alike(text);
+    }
     let mut reader = Reader::new(MessageLimits::DEFAULT);
     let message = reader.read(data.to_vec());
     let (Some(fast), Some(slow), Some(tree)) = (fast, slow, tree) else {
@@ -42,6 +47,20 @@ pub fn call(data: &[u8]) {
     if let Ok(message) = message {
         decided(&message, &tree, &mut reader);
         assert_eq!(message.into_body(), data);
+    }
+}
+
+/// The reader takes other paths near the end of a text, so the text is also read with spaces
+/// after it.
+fn each_instruction_set(text: &str, scalar: Option<&Json>) {
+    let expected = scalar.map(|json| (spans(json), Tree::of_ours(json.root())));
+    for set in InstructionSet::available() {
+        for spaces in [0, 64] {
+            let padded = text.to_owned() + &" ".repeat(spaces);
+            let read = set.read(padded.into(), &JSON, &mut Spare::default()).ok();
+            let seen = read.map(|json| (spans(&json), Tree::of_ours(json.root())));
+            assert_eq!(seen, expected, "{set:?}");
+        }
     }
 }
 

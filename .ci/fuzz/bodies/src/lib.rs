@@ -13,6 +13,7 @@ mod peer;
 mod policy;
 mod regex;
 mod server;
+mod skim;
 mod tools;
 mod tree;
 
@@ -26,6 +27,7 @@ pub use self::peer::peer;
 pub use self::policy::policy;
 pub use self::regex::regex;
 pub use self::server::server;
+pub use self::skim::skims_alike;
 pub use self::tools::tools;
 pub use self::tree::{Spelling, Tree};
 

@@ -8,6 +8,8 @@ use tollbook_mcp::inspect::{RpcResponse, ServerMessage, inspect, usual_response}
 use tollbook_mcp::sse::{Event, Splitter, frame, one_reading};
 use tollbook_policy::ResultReader;
 
+use crate::skim::skims_alike;
+
 /// Bytes of one event.
 const EVENT_BYTES_MAX: usize = 1000;
 
@@ -126,6 +128,9 @@ fn passes(event: Event) {
 
 fn message(bytes: &[u8]) {
     let seen = inspect(bytes);
+    if let Ok(text) = from_utf8(bytes) {
+        skims_alike(text);
+    }
     if let Some(usual) = ResultReader::default().read(bytes).and_then(usual_response) {
         assert_eq!(ServerMessage::Response(usual), seen);
     }

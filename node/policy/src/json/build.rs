@@ -223,7 +223,7 @@ impl Builder {
         walk.close_until(self.nodes.len())?;
         walk.between(text.len())?;
         Ok(Json {
-            text,
+            text: text.into(),
             nodes: self.nodes,
             depth: self.depth,
         })

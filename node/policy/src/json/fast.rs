@@ -1,34 +1,37 @@
-//! The single-pass parser of the strict JSON profile, used for calls.
+//! The single-pass parser of the strict JSON profile, used for calls and for response filtering.
 //!
 //! It checks grammar, escapes, numbers, keys and limits while it builds the tape, and scans strings
-//! many bytes at a time. It rejects an invalid document without a reason: [`super::parse`] reports
-//! the error and its position, and tests compare the two parsers.
+//! with vector instructions. It rejects an invalid document without a reason: [`super::parse`]
+//! reports the error and its position, and tests compare the two parsers.
 
 use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::mem;
+use core::{iter, mem};
 
-use super::letters::{self, mark};
+use fearless_simd::{Simd, dispatch};
+
 use super::profile::number_fault;
-use super::unescape::{Unescaped, escape_len};
-use super::{Json, Kind, ProfileLimits, TapeNode};
-use crate::scan;
+use super::strings::StringContent;
+use super::tokens::TextCursor;
+use super::unescape::Unescaped;
+use super::{InstructionSet, Json, JsonText, Kind, ProfileLimits, TapeNode};
 
 /// Keys of one object that are compared with each other as they come; when there are more, all
 /// are sorted at its end.
-const COMPARED_KEYS_MAX: usize = 16;
+const COMPARED_KEYS_MAX: u32 = 16;
 /// The key that JavaScript takes for something else.
 const PROTO: &str = "__proto__";
-/// Stands around the root as what would close it: no byte that a token begins with.
+/// Stands around the root as what would close it.
 const NOTHING_CLOSES: u8 = 0;
+/// As an object's key filter, makes the reader sort the keys when the object ends.
+const SORT_KEYS: u64 = u64::MAX;
 
 /// Memory of documents that are done with, for the next one.
 #[derive(Default)]
 pub struct Spare {
     nodes: Vec<TapeNode>,
     open: Vec<OpenContainer>,
-    keys: Vec<OpenKey>,
 }
 
 impl core::fmt::Debug for Spare {
@@ -39,7 +42,7 @@ impl core::fmt::Debug for Spare {
 
 impl Spare {
     /// Takes a document's memory over and gives its text back.
-    pub fn recycle(&mut self, json: Json) -> String {
+    pub fn recycle(&mut self, json: Json) -> JsonText {
         if self.nodes.capacity() < json.nodes.capacity() {
             self.nodes = json.nodes;
         }
@@ -50,42 +53,49 @@ impl Spare {
     pub fn size_bytes(&self) -> usize {
         self.nodes.capacity() * size_of::<TapeNode>()
             + self.open.capacity() * size_of::<OpenContainer>()
-            + self.keys.capacity() * size_of::<OpenKey>()
     }
 }
 
 /// Reads one document and holds it to the strict profile. Gives the text back if it is refused.
 pub fn read(text: String, limits: &ProfileLimits, spare: &mut Spare) -> Result<Json, String> {
-    if text.len() > limits.document_bytes.min(u32::MAX as usize) {
-        return Err(text);
+    let read = InstructionSet::best().read(text.into(), limits, spare);
+    read.map_err(JsonText::into_string)
+}
+
+impl InstructionSet {
+    /// [`read`] with these instructions.
+    pub fn read(
+        self,
+        text: JsonText,
+        limits: &ProfileLimits,
+        spare: &mut Spare,
+    ) -> Result<Json, JsonText> {
+        if text.len() > limits.document_bytes {
+            return Err(text);
+        }
+        let mut tape = Tape {
+            text: &text,
+            limits: *limits,
+            // Up to 18 characters without an exponent fit every type of number.
+            unchecked_number_bytes: limits.number_bytes.min(18),
+            nodes: mem::take(&mut spare.nodes),
+            open: mem::take(&mut spare.open),
+            here: OpenContainer::new(NOTHING_CLOSES, 0),
+            depth: 0,
+        };
+        tape.nodes.clear();
+        tape.open.clear();
+        let read = dispatch!(self.0, simd => document(simd, &mut tape));
+        let Tape {
+            nodes, open, depth, ..
+        } = tape;
+        spare.open = open;
+        if read.is_none() {
+            spare.nodes = nodes;
+            return Err(text);
+        }
+        Ok(Json { text, nodes, depth })
     }
-    let mut tape = Tape {
-        nodes: mem::take(&mut spare.nodes),
-        open: mem::take(&mut spare.open),
-        keys: mem::take(&mut spare.keys),
-        count: 0,
-        here: OpenContainer::ROOT,
-        depth: 0,
-    };
-    tape.nodes.clear();
-    tape.open.clear();
-    tape.keys.clear();
-    let read = document(&text, limits, &mut tape);
-    let Tape {
-        nodes,
-        open,
-        keys,
-        depth,
-        here: _,
-        count: _,
-    } = tape;
-    spare.open = open;
-    spare.keys = keys;
-    if read.is_none() {
-        spare.nodes = nodes;
-        return Err(text);
-    }
-    Ok(Json { text, nodes, depth })
 }
 
 /// An array or object that is not closed yet, or what is around the root.
@@ -93,397 +103,271 @@ pub fn read(text: String, limits: &ProfileLimits, spare: &mut Spare) -> Result<J
 struct OpenContainer {
     /// Its closing byte.
     close: u8,
-    /// A key of it has an escape.
-    has_escaped_key: bool,
     node: u32,
-    /// Elements, or members.
+    /// Elements or members so far.
     count: u32,
-    /// Where its keys begin among all that are remembered.
-    keys_from: usize,
+    /// A Bloom filter of its keys so far, one bit a key; or [`SORT_KEYS`].
+    keys: u64,
 }
 
 impl OpenContainer {
-    const ROOT: Self = Self {
-        close: NOTHING_CLOSES,
-        has_escaped_key: false,
-        node: 0,
-        count: 0,
-        keys_from: 0,
-    };
+    #[inline(always)]
+    fn new(close: u8, node: u32) -> Self {
+        Self {
+            close,
+            node,
+            count: 0,
+            keys: 0,
+        }
+    }
 }
 
-/// A key of an object that is not closed yet.
-#[derive(Clone, Copy)]
-struct OpenKey {
-    mark: u64,
-    node: u32,
-}
-
-/// Reads all there is. Here and below, None is the refusal.
-fn document(text: &str, limits: &ProfileLimits, tape: &mut Tape) -> Option<()> {
-    let mut cursor = TextCursor { text, at: 0 };
-    let mut first = cursor.peek()?;
+/// Reads the whole text. Here and below, None is the rejection.
+#[inline(always)]
+fn document<S: Simd>(simd: S, tape: &mut Tape<'_>) -> Option<()> {
+    let mut cursor = TextCursor::new(simd, tape.text)?;
     loop {
         // A member or element begins here, or the root.
         if tape.here.close == b'}' {
-            first = key(first, &mut cursor, tape, limits)?;
-        }
-        if tape.count as usize >= limits.nodes {
+            cursor.at = match cursor.short_key() {
+                Some(quoted) if tape.admits_at_once(quoted) => {
+                    let end = cursor.at.wrapping_add(narrow(quoted.len()));
+                    tape.string(StringContent::Plain, cursor.at, end);
+                    end.wrapping_add(1)
+                }
+                Some(_) | None => tape.any_key(cursor)?,
+            };
+        } else if tape.here.close == NOTHING_CLOSES && tape.here.count > 0 {
+            // A comma followed the root.
             return None;
         }
+        if tape.nodes.len() >= tape.limits.nodes {
+            return None;
+        }
+        let first = cursor.peek()?;
         let start = cursor.at;
-        match first {
-            b'"' => {
-                let string = cursor.string()?;
-                tape.push(string.node(start));
+        if first == b'"' {
+            if cursor.short_string() {
+                tape.string(StringContent::Plain, start, cursor.at);
+            } else {
+                let content = cursor.rest_of_string()?;
+                tape.string(content, start, cursor.at);
             }
-            b'{' => {
-                tape.enter(Kind::Object, b'}', start, limits)?;
-                cursor.at += 1;
-                first = cursor.peek()?;
-                if first != b'}' {
-                    continue;
-                }
-                cursor.at += 1;
-                tape.leave(cursor, limits)?;
+        } else if first <= b'9' {
+            let has_exponent = cursor.number()?;
+            tape.number(has_exponent, start, cursor.at)?;
+        } else if first == b'{' || first == b'[' {
+            let (kind, close) = match first {
+                b'{' => (Kind::Object, b'}'),
+                _ => (Kind::Array, b']'),
+            };
+            tape.enter(kind, close, start)?;
+            cursor.step();
+            if cursor.peek()? != close {
+                continue;
             }
-            b'[' => {
-                tape.enter(Kind::Array, b']', start, limits)?;
-                cursor.at += 1;
-                first = cursor.peek()?;
-                if first != b']' {
-                    continue;
-                }
-                cursor.at += 1;
-                tape.leave(cursor, limits)?;
-            }
-            b'-' | b'0'..=b'9' => {
-                cursor.number(limits)?;
-                tape.push(TapeNode::new(Kind::Number, start, cursor.at));
-            }
-            _ => {
-                let kind = cursor.word()?;
-                tape.push(TapeNode::new(kind, start, cursor.at));
-            }
+            cursor.step();
+            tape.leave(cursor.at)?;
+        } else {
+            let kind = cursor.word()?;
+            tape.push(TapeNode::new(kind, start, cursor.at));
         }
         // A value ended here, and with it all that it is the last of.
-        loop {
-            tape.here.count += 1;
+        tape.here.count = tape.here.count.wrapping_add(1);
+        while !cursor.take(b',') {
             if tape.here.close == NOTHING_CLOSES {
                 return cursor.peek().is_none().then_some(());
             }
-            first = cursor.peek()?;
-            if first != tape.here.close {
-                break;
-            }
-            cursor.at += 1;
-            tape.leave(cursor, limits)?;
+            cursor.take_adjacent(tape.here.close).then_some(())?;
+            tape.leave(cursor.at)?;
+            tape.here.count = tape.here.count.wrapping_add(1);
         }
-        if first != b',' {
-            return None;
-        }
-        cursor.at += 1;
-        first = cursor.peek()?;
     }
 }
 
-/// Takes a key and its colon, and gives the first byte of the value.
+/// A position in the text or on the tape.
 #[inline(always)]
-fn key(
-    first: u8,
-    cursor: &mut TextCursor<'_>,
-    tape: &mut Tape,
-    limits: &ProfileLimits,
-) -> Option<u8> {
-    if first != b'"' {
-        return None;
-    }
-    let start = cursor.at;
-    let string = cursor.string()?;
-    let len = (string.end - start) as usize - 2;
-    if !string.plain || len > limits.key_bytes || len == PROTO.len() {
-        is_allowed_key(cursor.text, start, len, limits).then_some(())?;
-        tape.here.has_escaped_key |= string.escaped;
-    }
-    let own = OpenKey {
-        mark: mark(cursor.text.as_bytes().get(start as usize + 1..)?, len)?,
-        node: tape.count,
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "a longer text is rejected first, and each node has a byte of its own"
+)]
+fn narrow(position: usize) -> u32 {
+    position as u32
+}
+
+/// The bit of a key, given with its quotes, in an object's filter. Keys that were chosen to collide
+/// cost no more than comparing [`COMPARED_KEYS_MAX`] keys with each other.
+#[inline(always)]
+fn key_bit(quoted: &[u8]) -> u64 {
+    let ([_, first, ..], [.., last, _]) = (quoted, quoted) else {
+        return SORT_KEYS;
     };
-    let siblings = tape.keys.get(tape.here.keys_from..)?;
-    if siblings.len() < COMPARED_KEYS_MAX {
-        for other in siblings {
-            if other.mark == own.mark {
-                let other = tape.nodes.get(other.node as usize)?;
-                is_another(cursor.text, start, string.end, other).then_some(())?;
-            }
-        }
-    }
-    tape.keys.push(own);
-    tape.push(string.node(start));
-    if cursor.peek()? != b':' {
-        return None;
-    }
-    cursor.at += 1;
-    cursor.peek()
-}
-
-/// Of a key that is long, or not all plain printable letters, or as long as [`PROTO`].
-#[cold]
-fn is_allowed_key(text: &str, start: u32, len: usize, limits: &ProfileLimits) -> bool {
-    let inner = start as usize + 1;
-    let inner = text.get(inner..inner + len).unwrap_or_default();
-    len <= limits.key_bytes
-        && !Unescaped::new(inner).any(char::is_control)
-        && !Unescaped::new(inner).eq(PROTO.chars())
-}
-
-/// Whether two keys with one mark are written differently.
-#[cold]
-fn is_another(text: &str, start: u32, end: u32, other: &TapeNode) -> bool {
-    text.get(start as usize..end as usize) != text.get(other.start as usize..other.end as usize)
-}
-
-/// A place in the text. Small and free to copy, so that it need not be in memory.
-#[derive(Clone, Copy)]
-struct TextCursor<'t> {
-    text: &'t str,
-    at: u32,
-}
-
-/// A string that was read.
-#[derive(Clone, Copy)]
-struct StringToken {
-    /// After its closing quote.
-    end: u32,
-    /// Printable ASCII without escapes.
-    plain: bool,
-    escaped: bool,
-}
-
-impl StringToken {
-    #[inline(always)]
-    fn node(self, start: u32) -> TapeNode {
-        TapeNode {
-            escaped: self.escaped,
-            simple: self.plain,
-            ..TapeNode::new(Kind::String, start, self.end)
-        }
-    }
-}
-
-impl<'t> TextCursor<'t> {
-    /// The first byte that is not white space.
-    #[inline(always)]
-    fn peek(&mut self) -> Option<u8> {
-        let byte = self.byte()?;
-        if byte > b' ' {
-            return Some(byte);
-        }
-        self.at = self.after_space();
-        self.byte()
-    }
-
-    #[inline(always)]
-    fn byte(self) -> Option<u8> {
-        self.text.as_bytes().get(self.at as usize).copied()
-    }
-
-    #[inline(never)]
-    fn after_space(mut self) -> u32 {
-        while matches!(self.byte(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at += 1;
-        }
-        self.at
-    }
-
-    /// The bytes from here on.
-    #[inline(always)]
-    fn rest(self) -> Option<&'t [u8]> {
-        self.text.as_bytes().get(self.at as usize..)
-    }
-
-    /// A string, from its first quote to the first one that no backslash hides.
-    #[inline(always)]
-    fn string(&mut self) -> Option<StringToken> {
-        self.at += 1;
-        self.at += letters::count_plain(self.rest()?);
-        let plain = self.byte()? == b'"';
-        let mut escaped = false;
-        if !plain {
-            (self.at, escaped) = self.rest_of_string()?;
-        }
-        self.at += 1;
-        Some(StringToken {
-            end: self.at,
-            plain,
-            escaped,
-        })
-    }
-
-    /// Where the string ends that has gone up to a letter that is not plain, and whether it has
-    /// escapes.
-    #[inline(never)]
-    fn rest_of_string(self) -> Option<(u32, bool)> {
-        let rest = self.text.get(self.at as usize..)?;
-        let mut escape_end = 0;
-        for at in scan::places(rest.as_bytes(), scan::needing_escape) {
-            match rest.as_bytes().get(at)? {
-                _ if at < escape_end => {}
-                b'"' => return Some((self.at + u32::try_from(at).ok()?, escape_end > 0)),
-                b'\\' => escape_end = at + escape_len(rest.get(at..)?)? as usize,
-                _ => return None,
-            }
-        }
-        None
-    }
-
-    /// Goes behind a number; what follows it decides whether it was whole.
-    #[inline(always)]
-    fn number(&mut self, limits: &ProfileLimits) -> Option<()> {
-        let start = self.at;
-        let mut has_exponent = false;
-        self.at += u32::from(self.byte()? == b'-');
-        if self.byte()? == b'0' {
-            self.at += 1;
-        } else {
-            self.digits()?;
-        }
-        if self.byte() == Some(b'.') {
-            self.at += 1;
-            self.digits()?;
-        }
-        if matches!(self.byte(), Some(b'e' | b'E')) {
-            has_exponent = true;
-            self.at += 1;
-            self.at += u32::from(matches!(self.byte(), Some(b'+' | b'-')));
-            self.digits()?;
-        }
-        // Up to 18 characters without an exponent fit every type of number.
-        let len = (self.at - start) as usize;
-        if has_exponent || len > 18 || len > limits.number_bytes {
-            let text = self.text.get(start as usize..self.at as usize)?;
-            return is_allowed_number(text, limits).then_some(());
-        }
-        Some(())
-    }
-
-    /// One digit or more.
-    #[inline(always)]
-    fn digits(&mut self) -> Option<()> {
-        let first = self.at;
-        while self.byte().is_some_and(|byte| byte.is_ascii_digit()) {
-            self.at += 1;
-        }
-        (self.at > first).then_some(())
-    }
-
-    /// Goes behind `null`, `true` or `false`; what follows it decides whether it was whole.
-    fn word(&mut self) -> Option<Kind> {
-        let (kind, len) = match self.rest()? {
-            [b'n', b'u', b'l', b'l', ..] => (Kind::Null, 4),
-            [b't', b'r', b'u', b'e', ..] => (Kind::Bool, 4),
-            [b'f', b'a', b'l', b's', b'e', ..] => (Kind::Bool, 5),
-            _ => return None,
-        };
-        self.at += len;
-        Some(kind)
-    }
-}
-
-#[cold]
-fn is_allowed_number(text: &str, limits: &ProfileLimits) -> bool {
-    text.len() <= limits.number_bytes && number_fault(text).is_none()
+    1 << ((usize::from(*first) * 5 + usize::from(*last) + quoted.len()) % 64)
 }
 
 /// The nodes so far, and what is not closed yet.
-struct Tape {
+struct Tape<'t> {
+    text: &'t str,
+    limits: ProfileLimits,
+    /// A number of this length without an exponent needs no check.
+    unchecked_number_bytes: usize,
     nodes: Vec<TapeNode>,
-    /// How many those are.
-    count: u32,
     /// The innermost array or object.
     here: OpenContainer,
     /// Those around it.
     open: Vec<OpenContainer>,
-    keys: Vec<OpenKey>,
     depth: u32,
 }
 
-impl Tape {
+impl Tape<'_> {
     #[inline(always)]
     fn push(&mut self, node: TapeNode) {
-        self.count += 1;
-        let next = self.count;
+        let next = narrow(self.nodes.len() + 1);
         self.nodes.push(TapeNode { next, ..node });
     }
 
     #[inline(always)]
-    fn enter(&mut self, kind: Kind, close: u8, start: u32, limits: &ProfileLimits) -> Option<()> {
-        let node = self.count;
-        self.push(TapeNode::new(kind, start, start));
-        self.open.push(self.here);
-        self.here = OpenContainer {
-            close,
-            has_escaped_key: false,
-            node,
-            count: 0,
-            keys_from: self.keys.len(),
-        };
-        let depth = u32::try_from(self.open.len()).ok()?;
-        self.depth = self.depth.max(depth);
-        (depth <= limits.depth).then_some(())
+    fn string(&mut self, content: StringContent, start: u32, end: u32) {
+        self.push(TapeNode {
+            escaped: content == StringContent::Escaped,
+            simple: content == StringContent::Plain,
+            ..TapeNode::new(Kind::String, start, end)
+        });
     }
 
-    /// Leaves what ends where `cursor` is.
+    /// Adds a plain key to the filter and returns true, if the key needs no closer look.
     #[inline(always)]
-    fn leave(&mut self, cursor: TextCursor<'_>, limits: &ProfileLimits) -> Option<()> {
-        let left = mem::replace(&mut self.here, self.open.pop()?);
-        if left.close == b'}' {
-            let count = left.count as usize;
-            if count > limits.object_keys {
-                return None;
-            }
-            if count > COMPARED_KEYS_MAX || left.has_escaped_key {
-                self.has_each_once(cursor.text, left.keys_from)
-                    .then_some(())?;
-            }
-            self.keys.truncate(left.keys_from);
+    fn admits_at_once(&mut self, quoted: &[u8]) -> bool {
+        let (len, bit) = (quoted.len() - 2, key_bit(quoted));
+        if len > self.limits.key_bytes || self.may_have(bit) {
+            return false;
         }
-        let node = self.nodes.get_mut(left.node as usize)?;
-        node.end = cursor.at;
-        node.next = self.count;
-        node.count = left.count;
+        if len == PROTO.len() && quoted.get(1..=len) == Some(PROTO.as_bytes()) {
+            return false;
+        }
+        self.here.keys |= bit;
+        true
+    }
+
+    /// Whether a key with this bit must be compared with the earlier keys now.
+    #[inline(always)]
+    fn may_have(&self, bit: u64) -> bool {
+        self.here.keys & bit != 0 && self.here.count < COMPARED_KEYS_MAX
+    }
+
+    /// Takes the next key, and returns the position after its colon.
+    #[cold]
+    #[inline(never)]
+    fn any_key<S: Simd>(&mut self, mut cursor: TextCursor<'_, S>) -> Option<u32> {
+        (cursor.peek()? == b'"').then_some(())?;
+        let start = cursor.at;
+        let content = cursor.simd.vectorize(
+            #[inline(always)]
+            || cursor.string(),
+        )?;
+        let quoted = self.text.get(start as usize..cursor.at as usize)?;
+        let inner = quoted.get(1..quoted.len() - 1)?;
+        is_allowed_key(inner, content, self.limits.key_bytes).then_some(())?;
+        let bit = key_bit(quoted.as_bytes());
+        if content == StringContent::Escaped {
+            self.here.keys = SORT_KEYS;
+        } else if self.may_have(bit) {
+            is_new_key(self.text, &self.nodes, self.here.node, quoted).then_some(())?;
+        }
+        self.here.keys |= bit;
+        self.string(content, start, cursor.at);
+        cursor.take(b':').then_some(cursor.at)
+    }
+
+    #[inline(always)]
+    fn number(&mut self, has_exponent: bool, start: u32, end: u32) -> Option<()> {
+        let len = end.wrapping_sub(start) as usize;
+        if has_exponent || len > self.unchecked_number_bytes {
+            let number = self.text.get(start as usize..end as usize)?;
+            is_allowed_number(number, self.limits.number_bytes).then_some(())?;
+        }
+        self.push(TapeNode::new(Kind::Number, start, end));
         Some(())
     }
 
-    /// Whether no key stands twice once escapes are resolved.
-    #[cold]
-    fn has_each_once(&self, text: &str, keys_from: usize) -> bool {
-        let keys = self.keys.get(keys_from..).unwrap_or_default();
-        // Each is unescaped once, however often it is compared.
-        let names = keys.iter().map(|key| {
-            let node = self.nodes.get(key.node as usize)?;
-            Some(meaning(text, node))
-        });
-        let Some(mut names) = names.collect::<Option<Vec<Cow<'_, str>>>>() else {
-            return false;
-        };
-        names.sort_unstable();
-        names.array_windows().all(|[one, two]| one != two)
+    #[inline(always)]
+    fn enter(&mut self, kind: Kind, close: u8, start: u32) -> Option<()> {
+        let entered = OpenContainer::new(close, narrow(self.nodes.len()));
+        self.push(TapeNode::new(kind, start, start));
+        self.open.push(mem::replace(&mut self.here, entered));
+        let depth = narrow(self.open.len());
+        if depth > self.depth {
+            self.depth = depth;
+            return (depth <= self.limits.depth).then_some(());
+        }
+        Some(())
     }
+
+    /// Leaves the container that ends before `end`.
+    #[inline(always)]
+    fn leave(&mut self, end: u32) -> Option<()> {
+        let left = mem::replace(&mut self.here, self.open.pop()?);
+        if left.close == b'}' {
+            if left.count as usize > self.limits.object_keys {
+                return None;
+            }
+            if left.count > COMPARED_KEYS_MAX || left.keys == SORT_KEYS {
+                has_each_key_once(self.text, &self.nodes, left.node).then_some(())?;
+            }
+        }
+        let next = narrow(self.nodes.len());
+        let node = self.nodes.get_mut(left.node as usize)?;
+        (node.end, node.next, node.count) = (end, next, left.count);
+        Some(())
+    }
+}
+
+fn is_allowed_key(inner: &str, content: StringContent, bytes_max: usize) -> bool {
+    if content == StringContent::Plain {
+        return inner.len() <= bytes_max && inner != PROTO;
+    }
+    inner.len() <= bytes_max
+        && !Unescaped::new(inner).any(char::is_control)
+        && !Unescaped::new(inner).eq(PROTO.chars())
+}
+
+#[cold]
+fn is_allowed_number(text: &str, bytes_max: usize) -> bool {
+    text.len() <= bytes_max && number_fault(text).is_none()
+}
+
+/// The keys of the innermost open object. Each of them has its whole value on the tape.
+fn keys(nodes: &[TapeNode], object: u32) -> impl Iterator<Item = &TapeNode> {
+    let mut at = object as usize + 1;
+    iter::from_fn(move || {
+        let [key, value] = nodes.get(at..)?.first_chunk()?;
+        at = value.next as usize;
+        Some(key)
+    })
+}
+
+/// Whether no earlier key of the object is written as `quoted` is.
+fn is_new_key(text: &str, nodes: &[TapeNode], object: u32, quoted: &str) -> bool {
+    let written = |key: &TapeNode| text.as_bytes().get(key.start as usize..key.end as usize);
+    keys(nodes, object).all(|key| written(key).is_some_and(|other| other != quoted.as_bytes()))
+}
+
+/// Whether no key occurs twice once escapes are resolved.
+#[cold]
+fn has_each_key_once(text: &str, nodes: &[TapeNode], object: u32) -> bool {
+    // Each is unescaped once, however often it is compared.
+    let mut names: Vec<_> = keys(nodes, object).map(|key| meaning(text, key)).collect();
+    names.sort_unstable();
+    names.array_windows().all(|[one, two]| one != two)
 }
 
 /// What a string means.
 fn meaning<'t>(text: &'t str, node: &TapeNode) -> Cow<'t, str> {
-    let written = inner_text(text, node);
+    let inner = node.start as usize + 1..node.end as usize - 1;
+    let written = text.get(inner).unwrap_or_default();
     if node.escaped {
         Cow::Owned(Unescaped::new(written).collect())
     } else {
         Cow::Borrowed(written)
     }
-}
-
-/// What stands between a string's quotes.
-fn inner_text<'t>(text: &'t str, node: &TapeNode) -> &'t str {
-    let inner = node.start as usize + 1..node.end as usize - 1;
-    text.get(inner).unwrap_or_default()
 }

@@ -5,21 +5,28 @@
 
 mod build;
 mod fast;
+mod instructions;
 mod letters;
 mod parse;
 mod profile;
+mod skim;
+mod strings;
+mod text;
+mod tokens;
 mod unescape;
 mod value;
 
-use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use self::build::{BuildError, BuildErrorKind, Builder};
 pub use self::fast::{Spare, read};
+pub use self::instructions::InstructionSet;
 pub use self::parse::{
     Expected, ParseError, ParseErrorKind, parse, parse_any_numbers, parse_syntax,
 };
 pub use self::profile::{ProfileError, ProfileErrorKind, check_profile};
+pub use self::skim::SkimmedField;
+pub use self::text::JsonText;
 pub use self::unescape::Unescaped;
 pub use self::value::{Elements, Entries, Kind, Value};
 
@@ -98,7 +105,7 @@ impl TapeNode {
 /// An owned document: the text and its tape. Made by [`parse`] or a [`Builder`], always complete.
 #[derive(Clone)]
 pub struct Json {
-    text: String,
+    text: JsonText,
     /// Document order; an object's members are its keys and values in turn. Never empty.
     nodes: Vec<TapeNode>,
     /// Deepest nesting of arrays and objects.
@@ -125,7 +132,7 @@ impl Json {
     }
 
     /// Gives the text back, for forwarding it.
-    pub fn into_text(self) -> String {
+    pub fn into_text(self) -> JsonText {
         self.text
     }
 

@@ -51,7 +51,7 @@ impl ResultReader {
     fn strictly(&mut self, message: &[u8]) -> Option<Result<Json, String>> {
         let message = simdutf8::basic::from_utf8(message).ok()?;
         let last = self.last.take();
-        let mut text = last.map_or_else(String::new, |last| self.tape.recycle(last));
+        let mut text = last.map_or_else(String::new, |last| self.tape.recycle(last).into_string());
         text.clear();
         text.push_str(message);
         Some(json::read(text, &LIMITS, &mut self.tape))
