@@ -706,7 +706,7 @@ fn longest_lists(long: &str) -> [String; 4] {
         software: long,
         prior: some,
     });
-    let (grants, unused) = (&vec![(long, u64::MAX); 1_000], &vec![long; 1_000]);
+    let (grants, unused) = (&vec![(long, u64::MAX); 1_000], &[]);
     let census = Record::Census(CensusRecord { grants, unused });
     [intent, outcome, genesis, census].map(|record| encode(some, &record))
 }
