@@ -102,12 +102,13 @@ bench: gateways ## All benchmarks, with charts: other gateways, etcd and the pre
 	.ci/install valgrind valgrind
 	$(ALL_PROGRAMS)
 	before=$$(bash .ci/upgrade/previous) && \
-		$(PROGRAMS)/loadtest targets --before "$$before" --svg docs/figures/load.svg && \
 		bench/instructions --before "$$before"
+	$(PROGRAMS)/loadtest targets
 	$(PROGRAMS)/loadtest speed curves --figures docs/figures
 	bench/instructions
 	$(PROGRAMS)/decision
 	$(PROGRAMS)/tools
+	$(PROGRAMS)/parsers
 	$(PROGRAMS)/allocations
 	$(PROGRAMS)/calls
 	$(PROGRAMS)/book

@@ -80,24 +80,6 @@ impl Target {
             ..self.clone()
         })
     }
-
-    /// A proxy that knows sessions, and the server's tool by another name.
-    pub(crate) fn in_session(
-        address: &str,
-        path: &str,
-        (token, session): (&str, &str),
-        tool: &str,
-    ) -> Self {
-        let headers = format!("Mcp-Session-Id: {session}\r\n");
-        let version = ("2025-06-18", Some(token), &*headers);
-        let request = request(address, path, version, &call(tool, ""));
-        let address = address.to_owned();
-        Self {
-            address,
-            request,
-            answers: None,
-        }
-    }
 }
 
 fn call(tool: &str, meta: &str) -> String {

@@ -70,10 +70,6 @@ pub(crate) struct Gate {
 }
 
 impl Upstream {
-    pub(crate) fn target(&self) -> Target {
-        Target::new(&self.address, "/mcp", None)
-    }
-
     pub(crate) fn start() -> Result<Self, PeerError> {
         let mut child = Command::new(std::env::current_exe()?)
             .arg("upstream")
@@ -102,10 +98,6 @@ impl Upstream {
         let mut line = String::new();
         self.stdout.lock().read_line(&mut line)?;
         line.trim().parse().map_err(PeerError::of)
-    }
-
-    pub(crate) fn cpu_us(&self) -> Result<u64, PeerError> {
-        cpu_us(self.child.id())
     }
 }
 
@@ -210,10 +202,6 @@ impl Gate {
         let mut target = Target::new(address, &format!("/{path}"), Some(token));
         target.answers = Some(Arc::clone(&self.answers));
         target
-    }
-
-    pub(crate) fn cpu_us(&self) -> Result<u64, PeerError> {
-        cpu_us(self.child.id())
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -346,18 +334,4 @@ pub(crate) fn tollbook(arguments: &[&str]) -> Result<String, PeerError> {
         "tollbook {}: {why}",
         arguments.join(" ")
     )))
-}
-
-/// User and system time of a process, all its threads, in microseconds.
-pub(crate) fn cpu_us(pid: u32) -> Result<u64, PeerError> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The second field may hold blanks, in parentheses; the 14th and 15th are ticks of 10 ms.
-    let after = stat.rsplit_once(')').map_or("", |(_, after)| after);
-    let ticks: u64 = after
-        .split_whitespace()
-        .skip(11)
-        .take(2)
-        .filter_map(|t| t.parse::<u64>().ok())
-        .sum();
-    Ok(ticks.saturating_mul(10_000))
 }

@@ -8,7 +8,6 @@
 )]
 
 mod calls;
-mod capture;
 mod commits;
 mod credentials;
 mod curves;
@@ -91,8 +90,6 @@ enum Part {
     Sizes,
     /// Calls a second by connections, sizes and rules
     Curves,
-    /// Calls a second with and without payload capture
-    Capture,
 }
 
 /// Runs the parts; a failure where a target was missed.
@@ -115,7 +112,6 @@ pub(crate) fn run(speed: &Speed) -> Result<ExitCode, PeerError> {
             Part::Light => commits::light(speed.seconds),
             Part::Streams => streams::run(),
             Part::Sizes => sizes::run(speed.figures.as_deref()),
-            Part::Capture => capture::run(speed.seconds),
             Part::Curves => curves::run(speed.seconds, speed.figures.as_deref()),
         };
         // The others take long: what they found is worth its table.
