@@ -17,7 +17,7 @@ from workloads import POLICY, Endpoint, Workload, compact
 
 
 class Cluster(Gateway):
-    """The first node leads and receives the load. `environment` gives a node extra variables."""
+    """The first node leads. `environment` gives a node extra variables."""
 
     def __init__(
         self,
@@ -43,6 +43,7 @@ class Cluster(Gateway):
             variables["TOLLBOOK_TLS_KEY"] = str(machine.key)
         for number, core in enumerate(machine.gateway_cores(workload.nodes)):
             self.add_node(stack, number, core, {**variables, **environment(number)})
+        self.loaded = int(workload.at_follower)
         self.endpoint = self.grant(machine, workload.tls)
 
     def command(self, *words: str | Path, node: int = 0) -> str:
@@ -76,7 +77,7 @@ class Cluster(Gateway):
         policy.write_text(compact(POLICY))
         self.command("policy", "apply", "bench", policy)
         create = ["grant", "create", "bench", "--server", "bench", "--policy", "bench"]
-        grant = json.loads(self.command(*create, "--output", "json"))
+        grant = json.loads(self.command(*create, "--output", "json", node=self.loaded))
         url = urlsplit(grant["endpoint"])
         if url.port is None:
             raise BenchmarkError(f"the grant's endpoint `{grant['endpoint']}` has no port")
@@ -88,13 +89,15 @@ class Cluster(Gateway):
 
     def stop_and_verify(self) -> None:
         # The loaded node stops first, while it still has a quorum for its last outcomes.
-        self.processes[0].stop()
+        self.processes[self.loaded].stop()
         if len(self.nodes) > 1:
             progress("  stopping the nodes; the last one waits about 15 s for a quorum")
         with ThreadPoolExecutor() as threads:
-            list(threads.map(Process.stop, self.processes[1:]))
+            others = self.processes[: self.loaded] + self.processes[self.loaded + 1 :]
+            list(threads.map(Process.stop, others))
         for node in self.nodes:
             output_of([self.program, "audit", "verify", node])
         calls = self.upstream.stop()
-        summary = audit.reconcile(self.nodes[0] / "log", calls, self.successes, self.denials)
+        log = self.nodes[self.loaded] / "log"
+        summary = audit.reconcile(log, calls, self.successes, self.denials)
         progress(f"  audit log verified: {summary}")

@@ -10,7 +10,7 @@ from cluster import Cluster
 from load import measure
 from machine import BenchmarkError, Machine, Unsupported, progress
 from peers import PEERS, Gateway
-from results import FIGURE_NAMES, Cell, Results, Row
+from results import FIGURE_NAMES, WITHOUT_CAPTURE, Cell, Results, Row
 from workloads import SATURATING, WORKLOADS, Workload
 
 WARM_UP_SECONDS = 0.5
@@ -64,12 +64,18 @@ class Comparison:
             if name in self.builds:
                 row.cells[name] = Cell()
                 gateways[name] = Cluster(stack, self.machine, workload, self.builds[name])
+            elif workload.compares_capture:
+                continue
             elif workload.nodes == 1 and (name != "direct" or workload.direct):
                 row.cells[name] = Cell()
                 try:
                     gateways[name] = PEERS[name](stack, self.machine, workload)
                 except BenchmarkError as error:
                     exclude(row, name, error)
+        if workload.compares_capture and self.builds:
+            cluster = Cluster(stack, self.machine, workload, next(iter(self.builds.values())))
+            cluster.command("audit", "capture", "none")
+            row.cells[WITHOUT_CAPTURE], gateways[WITHOUT_CAPTURE] = Cell(), cluster
         return gateways
 
     def round(
@@ -84,7 +90,7 @@ class Comparison:
             try:
                 figures = measure(self.machine, gateways[name], workload, seconds, self.generator)
             except BenchmarkError as error:
-                if name in self.builds:
+                if isinstance(gateways[name], Cluster):
                     raise BenchmarkError(f"{name}, {row.title}: {error}") from None
                 exclude(row, name, error)
                 continue

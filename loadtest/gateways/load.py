@@ -54,10 +54,13 @@ def closed_loop(machine: Machine, gateway: Gateway, workload: Workload, seconds:
         command += map(str, requests)
         wrk = Process(stack, command, machine.load_cores(workload.nodes), folder / "wrk.log")
         watched = [wrk, gateway.upstream.process, *gateway.processes]
+        # The leader, and the follower without load.
+        serial = gateway.processes[::2] if workload.at_follower else []
         samples = []
         for moment in window:
             machine.sleep_until(moment)
-            samples.append([process.cpu_seconds() for process in watched])
+            samples.append([process.thread_seconds("raft") for process in serial])
+            samples[-1] += [process.cpu_seconds() for process in watched]
         wrk.stop(signal.SIGINT)
         _, found, result = wrk.log.read_text(errors="replace").partition("\nresult ")
         if not found:
@@ -67,8 +70,10 @@ def closed_loop(machine: Machine, gateway: Gateway, workload: Workload, seconds:
     if not measured:
         return Run({}, successes, f"no call succeeded in {seconds} s. {example}".strip())
     used = [(after - before) * 1e6 / measured for before, after in zip(*samples, strict=True)]
-    wrk_us, upstream_us, *cpu_us = used
+    wrk_us, upstream_us, *cpu_us = used[len(serial) :]
     figures = {"rate": measured / seconds, "wrk_cpu_us": wrk_us, "upstream_cpu_us": upstream_us}
+    if serial:
+        figures["leader_serial_us"], figures["follower_serial_us"] = used[:2]
     if cpu_us:
         figures["cpu_us"] = sum(cpu_us)
     if len(cpu_us) > 1:

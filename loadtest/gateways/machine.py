@@ -11,7 +11,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -120,6 +120,16 @@ class Process:
             raise self.failure(f"exited with {self.child.returncode}")
         # The ID that clock_getcpuclockid(3) returns on Linux. /proc counts only in steps of 10 ms.
         return time.clock_gettime(~self.child.pid << 3 | 2)
+
+    def thread_seconds(self, name: str) -> float:
+        """The CPU time of the threads with this name."""
+        total = 0
+        for thread in Path(f"/proc/{self.child.pid}/task").iterdir():
+            # Short-lived threads may end meanwhile.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if (thread / "comm").read_text().strip() == name:
+                    total += int((thread / "schedstat").read_text().split()[0])
+        return total / 1e9
 
     def memory_mb(self) -> float:
         pages = int(Path(f"/proc/{self.child.pid}/statm").read_text().split()[1])

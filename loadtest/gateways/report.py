@@ -6,7 +6,7 @@ from html import escape
 from pathlib import Path
 
 from machine import progress
-from results import FIGURE_NAMES, Results
+from results import FIGURE_NAMES, WITHOUT_CAPTURE, Results
 
 # Description, workload, figure, peer and target. Rates must reach the target, and all other
 # figures must stay below it.
@@ -17,7 +17,10 @@ TARGETS = [
     ("CPU a call ÷ nginx, 64 connections", "c64", "cpu_us", "nginx", 3),
     ("one client: p50 ÷ (Envoy's p50 + two syncs)", "one-client", "p50_us", "envoy", 1),
     ("half of Envoy's highest rate: p99 ÷ Envoy's", "half-rate", "p99_us", "envoy", 3),
+    ("calls a second ÷ the first build without capture", "capture", "rate", WITHOUT_CAPTURE, 0.9),
 ]
+# The leader's consensus thread, as a share of its CPU time for a call that it receives itself.
+SERIAL_SHARE_MAX = 0.3
 # Of the gateway's CPU time.
 GENERATOR_SHARE_MAX = 0.9
 # Each chart's file name, and the workload and figure of each of its panels.
@@ -75,6 +78,14 @@ def print_targets(results: Results) -> None:
                 cells.append(f"{value:.2f}, {'met' if met else 'missed'}")
         if cells:
             lines.append([title, f"{'≥' if figure == 'rate' else '≤'} {target}", *cells])
+    shares = []
+    for build in results.builds:
+        serial = results.median("serial", build, "leader_serial_us")
+        if serial and (whole := results.median("three-nodes", build, "leader_cpu_us")):
+            met = serial / whole <= SERIAL_SHARE_MAX
+            shares.append(f"{serial / whole:.2f}, {'met' if met else 'missed'}")
+    if shares:
+        lines.append(["serial share of a call's CPU, leader", f"≤ {SERIAL_SHARE_MAX}", *shares])
     if lines:
         print_table([["ratio", "target", *results.builds], *lines])
 
@@ -100,10 +111,11 @@ def print_results(results: Results) -> None:
     print("Each gateway has one core. `direct` is the same load without a gateway.")
     if results.sync_us:
         print(f"One write and fdatasync takes {statistics.median(results.sync_us):,.0f} µs.")
-    lines = [["workload", *results.gateways]]
+    columns = results.gateways + ([WITHOUT_CAPTURE] if "capture" in results.rows else [])
+    lines = [["workload", *columns]]
     for name, row in results.rows.items():
         for figure in row.figures:
-            cells = [shown(results, name, gateway, figure) for gateway in results.gateways]
+            cells = [shown(results, name, gateway, figure) for gateway in columns]
             lines.append([f"{row.title}: {FIGURE_NAMES[figure]}", *cells])
     print_table(lines)
     print_targets(results)

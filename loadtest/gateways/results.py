@@ -11,10 +11,14 @@ FIGURE_NAMES = {
     "rate": "calls a second",
     "cpu_us": "CPU a call, µs",
     "leader_cpu_us": "leader's CPU a call, µs",
+    "leader_serial_us": "consensus thread of the leader, µs a call",
+    "follower_serial_us": "consensus thread of the other follower, µs a call",
     "p50_us": "p50, µs",
     "p99_us": "p99, µs",
     "memory_mb": "memory, MB",
 }
+# The column of the first build with `audit capture none`.
+WITHOUT_CAPTURE = "no capture"
 
 
 @dataclass

@@ -8,6 +8,8 @@ TOOL = "create_refund"
 STATELESS_REVISION = "2026-07-28"
 SESSION_REVISION = "2025-11-25"
 CALL_BYTES = 414
+# The part of a call that is not its arguments.
+ENVELOPE_BYTES = 215
 AMOUNT_MAX = 100_000
 DENIED_AMOUNT = 999_999
 # Every successful result contains this text.
@@ -54,6 +56,10 @@ class Workload:
     delay_seconds: float = 0
     tls: bool = False
     nodes: int = 1
+    # Whether a follower receives the load in place of the leader.
+    at_follower: bool = False
+    # Whether Tollbook is also measured without payload capture, in place of the other gateways.
+    compares_capture: bool = False
     # The figures that the table shows.
     figures: tuple[str, ...] = ("rate",)
     # Whether it is also measured without a gateway.
@@ -80,6 +86,16 @@ WORKLOADS = {
     "half-rate": Workload("half of the highest rate", load="half", figures=LATENCY),
     "tls": Workload("TLS on both sides", tls=True, figures=("rate", "cpu_us")),
     "three-nodes": Workload("three nodes", nodes=3, figures=("rate", "cpu_us", "leader_cpu_us")),
+    # The other two nodes then do only the serial part of a call: consensus, state and log.
+    "serial": Workload(
+        "three nodes, load on a follower",
+        nodes=3,
+        at_follower=True,
+        figures=("rate", "leader_serial_us", "follower_serial_us"),
+    ),
+    "capture": Workload(
+        "arguments of 414 bytes", call_bytes=ENVELOPE_BYTES + 414, compares_capture=True
+    ),
 }
 
 
