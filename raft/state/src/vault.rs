@@ -265,7 +265,7 @@ impl State {
         self.person_remove(entry, owner);
         self.role_remove(entry, actor, owner);
         let fields = (old, self.user_fields(owner));
-        self.vault_record(entry, actor, "owner_remove", owner, 0, &fields);
+        self.vault_record(entry, (actor, "owner_remove"), owner, 0, &fields);
         self.recorded_since(entry, first)
     }
 
@@ -303,7 +303,13 @@ impl State {
         let revision = revision.saturating_add(1);
         let mut new = describe::vault(self.vault.as_ref());
         new.extend(put.leaked.then(|| ("reason", "leaked".into())));
-        self.vault_record(entry, &put.actor, "vault_rotate", "", revision, &(old, new));
+        self.vault_record(
+            entry,
+            (&put.actor, "vault_rotate"),
+            "",
+            revision,
+            &(old, new),
+        );
         CommandResult::Put {
             revision,
             changed: true,
@@ -382,7 +388,7 @@ impl State {
         vault.shown = true;
         entry.touch(Row::Vault);
         let fields = (old, describe::vault(self.vault.as_ref()));
-        self.vault_record(entry, actor, "recovery_shown", "", revision, &fields);
+        self.vault_record(entry, (actor, "recovery_shown"), "", revision, &fields);
         CommandResult::Put {
             revision,
             changed: true,
@@ -425,8 +431,7 @@ impl State {
     fn vault_record(
         &mut self,
         entry: &mut Entry,
-        actor: &str,
-        action: &str,
+        (actor, action): (&str, &str),
         name: &str,
         revision: u64,
         fields: &BeforeAndAfter,
