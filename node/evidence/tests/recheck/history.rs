@@ -6,7 +6,7 @@ use tollbook_audit::{Micros, hex};
 use tollbook_evidence::history::{ChangeFilter, History, RecordedChange, TextError};
 
 const POLICY: &str = r#"{"version": "1", "default": "deny",
-  "tools": {"read": {}, "drop": {"deny": true}}}"#;
+  "tools": {"read": {}, "drop": {"deny": "No."}}}"#;
 
 /// Each record is its kind and its fields. Its index is also its time.
 fn history(first: u64, records: &[(&str, Value)]) -> History {
