@@ -20,6 +20,7 @@ use tollbook_state::command::{Command, EVIDENCE};
 use tollbook_state::{CommandResult, MemberRole, Pruned, Sealed, State};
 
 use crate::audit_log::Book;
+use crate::background;
 use crate::cluster::rpc::{self, Asks};
 use crate::dir::DirError;
 
@@ -30,7 +31,7 @@ const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 /// Parts of a baseline that are committed between two checkpoints.
 const BASELINE_ENTRIES_AT_ONCE: usize = 16;
 /// Records whose tiles are written before the node's end is looked for again.
-const TILED_AT_ONCE: u64 = 65_536;
+const TILED_AT_ONCE: u64 = 16_384;
 /// How long a start or a stop waits for its checkpoint.
 const CHECKPOINT_KEPT_WITHIN: Duration = Duration::from_secs(10);
 
@@ -182,7 +183,7 @@ async fn write_tiles(book: Arc<Book>) {
             let log = book.identity.dir.log();
             let pruned = book.cluster.read(|state| state.pruned().cloned());
             let extend = move || extend_tiles(tiles, &log, size, pruned);
-            let extended = tokio::task::spawn_blocking(extend).await;
+            let extended = background::run("tiles", extend).await;
             tiles = match extended {
                 Ok(Ok(tiles)) => Some(tiles),
                 Ok(Err(error)) => {
