@@ -18,7 +18,6 @@ use tollbook_state::State;
 use tollbook_state::command::{CallId, DayKey, GrantId};
 use tollbook_upstream::vault::VaultError;
 
-use crate::offline::restore::RestoreKey;
 use crate::vault::Vault;
 
 /// What a record says about its payload.
@@ -114,13 +113,12 @@ impl Decryptor {
         Self(KeySource::Node(vault))
     }
 
-    /// With the keys in a backup's state. Fails if `key` is not that cluster's.
-    pub fn offline(state: &State, key: &RestoreKey) -> Result<Self, VaultError> {
+    /// With the day keys in a backup's state.
+    pub(crate) fn offline(state: &State, secrets: Vec<PayloadSecret>) -> Self {
         let day_keys = state
             .day_keys()
             .map(|(grant, day, key)| ((grant, day), key));
-        let secrets = key.payload_secrets(state)?;
-        Ok(Self(KeySource::Backup(secrets, day_keys.collect())))
+        Self(KeySource::Backup(secrets, day_keys.collect()))
     }
 
     /// Decrypts a payload, and checks it against the record's commitment.

@@ -47,7 +47,8 @@ impl Site {
         )];
         for (action, target) in [("server", "s"), ("grant", "mine"), ("grant", "other")] {
             records.push(format!(
-                r#""admin","t":1,"node":1,"actor":"a","action":"{action}_put","target":"{target}","name":"{target}","revision":1"#
+                "\"admin\",\"t\":1,\"node\":1,\"actor\":\"a\",\"action\":\"{action}_put\",\
+                 \"target\":\"{target}\",\"name\":\"{target}\",\"revision\":1"
             ));
         }
         let mut lines = Vec::new();
@@ -63,11 +64,15 @@ impl Site {
             let head =
                 |gs| format!(r#""call":"{call}","t":1,"node":1,"gs":{gs},"grant":"{grant}""#);
             let intent = format!(
-                r#""intent",{},"label":"{grant}","client":"","server":"s","server_name":"s","method":"tools/call","verdict":"allow","grant_revision":1,"server_revision":1,"commitments":[["args","{commitment}"]],{payload}"#,
+                "\"intent\",{},\"label\":\"{grant}\",\"client\":\"\",\"server\":\"s\",\
+                 \"server_name\":\"s\",\"method\":\"tools/call\",\"verdict\":\"allow\",\
+                 \"grant_revision\":1,\"server_revision\":1,\"commitments\":[[\"args\",\
+                 \"{commitment}\"]],{payload}",
                 head(gs)
             );
             let outcome = format!(
-                r#""outcome",{},"status":"ok","bytes":1,"duration_us":1,"result_commitment":"{commitment}",{payload}"#,
+                "\"outcome\",{},\"status\":\"ok\",\"bytes\":1,\"duration_us\":1,\
+                 \"result_commitment\":\"{commitment}\",{payload}",
                 head(gs + 1)
             );
             for (path, record) in [("args", intent), ("reply", outcome)] {

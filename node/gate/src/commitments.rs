@@ -20,7 +20,6 @@ use tollbook_state::command::{
 use tollbook_state::{CommandResult, State};
 
 use crate::answer::refusal::Refusal;
-use crate::call::Call;
 use crate::payload::{PayloadCipher, PayloadSecret, PayloadSecrets};
 
 /// Milliseconds of a day.
@@ -211,10 +210,14 @@ impl Committers {
 impl Committer {
     /// Commits to all arguments together and to each that a record can name, or to the `params` of
     /// another method. `room` is what the intent's payloads may still take.
-    pub(crate) fn arguments(&self, call: &Call, room: &mut usize) -> ArgumentEvidence {
-        let (path, value) = match call.tool() {
+    pub(crate) fn arguments(
+        &self,
+        message: Option<&Message>,
+        room: &mut usize,
+    ) -> ArgumentEvidence {
+        let (path, value) = match message.and_then(Message::tool_call) {
             Some(tool) => (ARGUMENTS, tool.arguments),
-            None => (PARAMS, call.message().and_then(Message::params)),
+            None => (PARAMS, message.and_then(Message::params)),
         };
         let Some(value) = value else {
             return ArgumentEvidence::default();

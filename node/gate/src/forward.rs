@@ -117,7 +117,11 @@ pub(crate) async fn forward(
         }
     };
     if judged.handed.asks && judged.handed.handles.is_empty() {
-        judged.handed.again = exchange.sent.get().and_then(|body| again_of(gate, body));
+        judged.handed.again = exchange
+            .sent
+            .body
+            .get()
+            .and_then(|body| again_of(gate, body));
     }
     let outcome = Ended {
         status: judged.status,
@@ -127,7 +131,7 @@ pub(crate) async fn forward(
         duration_us: gate.clock.moment().micros_since(began),
         handed: judged.handed,
         evidence: judged.evidence,
-        credentials: exchange.carried.lock().clone(),
+        credentials: exchange.sent.credentials.lock().clone(),
     };
     gate.metrics.ended(outcome.status, outcome.duration_us);
     let reply = judged.reply.map(|reply| typed(answer, reply));

@@ -182,6 +182,6 @@ mod tests {
             let decrypted = cipher(1, 2, 3).decrypt("args", &[4; 32], encrypted(&plaintext));
             assert_eq!(decrypted, Some(plaintext));
         }
-        const { assert!(HEADER_BYTES + PAYLOAD_BYTES + PADDED_TO + TAG_BYTES <= PAYLOAD_BYTES_MAX) };
+        const { assert!(HEADER_BYTES + PADDED_TO + TAG_BYTES <= PAYLOAD_BYTES_MAX - PAYLOAD_BYTES) }
     }
 }

@@ -16,11 +16,11 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use tollbook_audit::payload::{format_expired, parse_expired};
+use tollbook_audit::payload::format_expired;
 use tollbook_audit::record::PayloadRef;
-use tollbook_storage::{Engine, EngineError, PayloadNote};
+use tollbook_storage::{Engine, PayloadNote};
 
-use crate::backfill::{BackfillSources, Fetch};
+use crate::backfill::{BackfillSources, Fetch, expired_before};
 
 pub(crate) use self::repair::PayloadRepair;
 use self::sources::PayloadSources;
@@ -142,10 +142,4 @@ impl Payloads {
         let removed = engine.payloads().remove(file, bytes_max);
         removed.map_err(io::Error::other)
     }
-}
-
-/// The index of the first record whose payload this node retains.
-pub(crate) fn expired_before(engine: &dyn Engine) -> Result<u64, EngineError> {
-    let content = engine.payloads().note(PayloadNote::Expired)?;
-    Ok(parse_expired(&content).unwrap_or(0))
 }

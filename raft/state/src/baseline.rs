@@ -14,7 +14,7 @@ use tollbook_audit::record::BaselineRecord;
 
 use crate::audit_log::Entry;
 use crate::command::{GrantId, ServerId};
-use crate::describe::{self, Fields};
+use crate::describe::{self, DescribedFields};
 use crate::effects::CommandResult;
 use crate::rows::Row;
 use crate::{State, limits, text};
@@ -82,7 +82,7 @@ impl State {
         use BaselineCursor::{Begin, End, Grant, Policy, Role, Server, Tool};
         Some(match cursor {
             Begin => {
-                self.describe(entry, ("begin", "log", ""), 0, &Fields::new());
+                self.describe(entry, ("begin", "log", ""), 0, &DescribedFields::new());
                 self.describe_settings(entry);
                 Server(FIRST_SERVER)
             }
@@ -121,7 +121,7 @@ impl State {
                 all.next().map_or(End, |grant| Grant(grant.id))
             }
             End => {
-                self.describe(entry, ("end", "log", ""), 0, &Fields::new());
+                self.describe(entry, ("end", "log", ""), 0, &DescribedFields::new());
                 return None;
             }
         })
@@ -197,7 +197,7 @@ impl State {
         entry: &mut Entry,
         (object, target, name): (&str, &str, &str),
         revision: u64,
-        fields: &Fields,
+        fields: &DescribedFields,
     ) {
         let set = fields.iter().filter(|(_, value)| !value.is_empty());
         let set: Vec<_> = set.map(|(name, value)| (*name, value.as_str())).collect();

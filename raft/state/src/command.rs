@@ -30,7 +30,10 @@ pub use tollbook_audit::Micros;
 pub use calls::{
     Cause, Charge, Clear, Decision, Element, Intent, IntentFrom, List, Outcome, Refused, Status,
 };
-pub use capture::{CaptureLevel, CaptureSetting, Captured, Ciphertext, NotCaptured};
+pub(crate) use capture::generation_of;
+pub use capture::{
+    CaptureLevel, CaptureSetting, Captured, Ciphertext, NotCaptured, payload_secret,
+};
 pub use console::{ChangeKind, ConsoleCommand, ProposedChange, SecondPerson, Ticket, TicketHolder};
 pub use evidence::Pruned;
 pub use fields::{IntentField, OutcomeField};

@@ -9,7 +9,8 @@ use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
-use tollbook_audit::record::{TextRecord, text_chunks};
+use tollbook_audit::record::TextRecord;
+use tollbook_audit::text_chunks;
 use tollbook_audit::{Record, hex};
 
 use crate::audit_log::Entry;
@@ -21,10 +22,10 @@ use crate::{State, text, windows};
 
 /// An object's fields by name. An object that does not exist has none, and an empty value means
 /// that the field is not set.
-pub(crate) type Fields = Vec<(&'static str, String)>;
+pub(crate) type DescribedFields = Vec<(&'static str, String)>;
 
 /// An object before and after a change.
-pub(crate) type BeforeAndAfter = (Fields, Fields);
+pub(crate) type BeforeAndAfter = (DescribedFields, DescribedFields);
 
 /// Name, old value and new value of each field that is set on either side.
 pub(crate) fn compare((before, after): &BeforeAndAfter) -> Vec<(&str, &str, &str)> {
@@ -39,18 +40,18 @@ pub(crate) fn compare((before, after): &BeforeAndAfter) -> Vec<(&str, &str, &str
         .collect()
 }
 
-fn value<'f>(fields: &'f Fields, name: &str) -> Option<&'f str> {
+fn value<'f>(fields: &'f DescribedFields, name: &str) -> Option<&'f str> {
     let found = fields.iter().find(|(known, _)| *known == name);
     found.map(|(_, value)| value.as_str())
 }
 
 /// The fields of an object that has only one.
-pub(crate) fn single(name: &'static str, value: impl Into<String>) -> Fields {
+pub(crate) fn single(name: &'static str, value: impl Into<String>) -> DescribedFields {
     Vec::from([(name, value.into())])
 }
 
-pub(crate) fn role(staff: Option<&Staff>) -> Fields {
-    staff.map_or_else(Fields::new, |staff| {
+pub(crate) fn role(staff: Option<&Staff>) -> DescribedFields {
+    staff.map_or_else(DescribedFields::new, |staff| {
         Vec::from([
             ("role", staff.role.name().into()),
             ("expires", time(Some(staff.expires))),
@@ -58,19 +59,19 @@ pub(crate) fn role(staff: Option<&Staff>) -> Fields {
     })
 }
 
-pub(crate) fn pinning(mode: OnChange) -> Fields {
+pub(crate) fn pinning(mode: OnChange) -> DescribedFields {
     single("mode", mode.name())
 }
 
 /// The fields of an object whose text is recorded under its digest.
-pub(crate) fn digest(digest: Option<&[u8; 32]>) -> Fields {
+pub(crate) fn digest(digest: Option<&[u8; 32]>) -> DescribedFields {
     single("digest", text::hex_option(digest).unwrap_or_default())
 }
 
 /// A stored credential, which does not exist at version 0.
-pub(crate) fn credential(user: Option<&str>, version: u64) -> Fields {
+pub(crate) fn credential(user: Option<&str>, version: u64) -> DescribedFields {
     if version == 0 {
-        return Fields::new();
+        return DescribedFields::new();
     }
     Vec::from([
         ("user", user.unwrap_or_default().into()),
@@ -78,8 +79,8 @@ pub(crate) fn credential(user: Option<&str>, version: u64) -> Fields {
     ])
 }
 
-pub(crate) fn vault(vault: Option<&VaultRow>) -> Fields {
-    vault.map_or_else(Fields::new, |vault| {
+pub(crate) fn vault(vault: Option<&VaultRow>) -> DescribedFields {
+    vault.map_or_else(DescribedFields::new, |vault| {
         let shown = if vault.shown { "shown" } else { "not_shown" };
         Vec::from([
             ("data_key", vault.newest().unwrap_or(0).to_string()),
@@ -104,9 +105,9 @@ impl State {
         self.version() >= PAYLOADS
     }
 
-    pub(crate) fn grant_fields(&self, id: &GrantId) -> Fields {
+    pub(crate) fn grant_fields(&self, id: &GrantId) -> DescribedFields {
         let Some(grant) = self.grant(id) else {
-            return Fields::new();
+            return DescribedFields::new();
         };
         let server_name = self.server(&grant.server).map(|server| server.name.clone());
         let status = grant.revoked_at.map_or("active", |_| "revoked");
@@ -123,9 +124,9 @@ impl State {
         ])
     }
 
-    pub(crate) fn server_fields(&self, id: &ServerId) -> Fields {
+    pub(crate) fn server_fields(&self, id: &ServerId) -> DescribedFields {
         let Some(server) = self.server(id) else {
-            return Fields::new();
+            return DescribedFields::new();
         };
         let upstream = &server.upstream;
         let mut fields = single("name", server.name.clone());
@@ -159,13 +160,13 @@ impl State {
         fields
     }
 
-    pub(crate) fn policy_fields(&self, name: &str) -> Fields {
+    pub(crate) fn policy_fields(&self, name: &str) -> DescribedFields {
         digest(self.policy(name).map(|policy| &policy.digest.0))
     }
 
-    pub(crate) fn connector_fields(&self, server: &ServerId) -> Fields {
+    pub(crate) fn connector_fields(&self, server: &ServerId) -> DescribedFields {
         self.connector(server)
-            .map_or_else(Fields::new, |connector| {
+            .map_or_else(DescribedFields::new, |connector| {
                 let accounts = if connector.each_owner {
                     "per_user"
                 } else {
@@ -179,9 +180,9 @@ impl State {
             })
     }
 
-    pub(crate) fn join_token_fields(&self, id: &JoinTokenId) -> Fields {
+    pub(crate) fn join_token_fields(&self, id: &JoinTokenId) -> DescribedFields {
         let Some(token) = self.join_tokens.get(id) else {
-            return Fields::new();
+            return DescribedFields::new();
         };
         let mut fields = single("expires", time(Some(token.expires)));
         if let Some(joined) = &token.joined {
@@ -195,11 +196,11 @@ impl State {
         fields
     }
 
-    pub(crate) fn two_person_fields(&self) -> Fields {
+    pub(crate) fn two_person_fields(&self) -> DescribedFields {
         single("mode", self.second_person().name())
     }
 
-    pub(crate) fn capture_fields(&self) -> Fields {
+    pub(crate) fn capture_fields(&self) -> DescribedFields {
         let setting = self.capture();
         Vec::from([
             ("level", setting.level.name().into()),

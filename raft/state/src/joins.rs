@@ -3,7 +3,7 @@
 use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{Join, JoinTokenId, JoinTokenPut};
-use crate::describe::Fields;
+use crate::describe::DescribedFields;
 use crate::effects::{Bound, CommandResult, JoinRefusal, Rejection};
 use crate::genesis::{line, too_large};
 use crate::grants::AdminChange;
@@ -60,7 +60,7 @@ impl State {
             before: None,
             after,
         };
-        let fields = (Fields::new(), self.join_token_fields(&put.id));
+        let fields = (DescribedFields::new(), self.join_token_fields(&put.id));
         self.described_change(entry, &fields, &change);
         CommandResult::Put {
             revision,

@@ -54,6 +54,7 @@ use tollbook_audit::Head;
 
 pub use apply::Payload;
 pub use audit_log::EntryMeta;
+pub use command::payload_secret;
 pub use command::{Account, Counter, CounterKey, Micros, Pruned};
 pub use effects::{
     AdmittedCall, Bound, Changed, CommandResult, Denial, DenialHint, DeniedBy, Effects,
@@ -62,7 +63,7 @@ pub use effects::{
 };
 pub use load::{LoadError, RowKind, digest_of_objects};
 pub use oauth::GATE_ACTOR;
-pub use payloads::{PayloadFile, payload_secret};
+pub use payloads::PayloadFile;
 pub use rows::console::{BrokenGlass, ChangeRequest};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
 pub use rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};

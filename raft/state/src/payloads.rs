@@ -1,8 +1,5 @@
 //! The capture setting, and the placement of encrypted payloads in their files.
 
-use alloc::format;
-use alloc::string::String;
-
 use serde::{Deserialize, Serialize};
 
 use crate::audit_log::Entry;
@@ -15,8 +12,6 @@ use crate::{GATE_ACTOR, State};
 use tollbook_audit::limits::{PAYLOAD_BYTES_MAX, PAYLOAD_FILE_BYTES_MAX, PAYLOAD_FILE_SPAN_US_MAX};
 use tollbook_audit::record::{PayloadRef, RecordedPayload};
 
-const SECRET_PREFIX: &str = "payload:";
-
 /// The payload file that is being filled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PayloadFile {
@@ -27,17 +22,6 @@ pub struct PayloadFile {
     /// The time of its first payload.
     #[serde(with = "crate::times::micros")]
     pub began: Micros,
-}
-
-/// The name of the internal credential that holds this generation of the payload secret.
-#[must_use]
-pub fn payload_secret(generation: u32) -> String {
-    format!("{SECRET_PREFIX}{generation}")
-}
-
-/// The generation of the payload secret that a credential of this name holds.
-pub(crate) fn generation_of(name: &str) -> Option<u32> {
-    name.strip_prefix(SECRET_PREFIX)?.parse().ok()
 }
 
 impl State {

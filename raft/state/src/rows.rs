@@ -202,7 +202,7 @@ impl Credential {
     /// The generation of the payload secret that it holds, if it holds one.
     #[must_use]
     pub fn payload_generation(&self) -> Option<u32> {
-        crate::payloads::generation_of(&self.name).filter(|_| self.owner.is_none())
+        crate::command::generation_of(&self.name).filter(|_| self.owner.is_none())
     }
 
     /// Whether the gateway made it for itself. Lists of credentials leave it out.

@@ -3,7 +3,7 @@
 use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{ServerId, ServerPut, Upstream};
-use crate::describe::Fields;
+use crate::describe::DescribedFields;
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
 use crate::grants::AdminChange;
@@ -126,7 +126,7 @@ impl State {
         &mut self,
         entry: &mut Entry,
         id: ServerId,
-        (before, old): (Option<[u8; 32]>, Fields),
+        (before, old): (Option<[u8; 32]>, DescribedFields),
         act: AdminAction<'_>,
     ) {
         let row = Row::Server(id);

@@ -4,7 +4,7 @@ mod boundary_hashes;
 mod check_proof;
 mod cleanup;
 mod durable;
-mod partial;
+pub(crate) mod partial;
 mod progress;
 mod prove;
 mod prune;

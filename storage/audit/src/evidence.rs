@@ -11,7 +11,6 @@
 mod basis;
 mod csv;
 mod export;
-mod fields;
 mod html;
 mod json;
 mod order;
@@ -47,7 +46,6 @@ use crate::verify::{Depth, Stop};
 
 pub use crate::time::day_of;
 pub use export::{ExportError, PAYLOADS_FILE, StagedExport, export, stage_export};
-pub(crate) use partial::{PartialChecks, parse_selection};
 pub use signed::SignedRecords;
 pub use time_input::{When, WhenError, span};
 

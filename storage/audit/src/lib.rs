@@ -13,6 +13,7 @@ extern crate std;
 mod active;
 mod calls;
 pub mod check;
+mod chunks;
 pub mod commitment;
 #[cfg(feature = "std")]
 pub mod dir;
@@ -30,6 +31,7 @@ pub mod order;
 pub mod partial;
 pub mod payload;
 pub mod proof;
+mod quoting;
 pub mod read;
 pub mod record;
 pub mod report;
@@ -43,6 +45,7 @@ pub mod verify;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+pub use chunks::text_chunks;
 pub use encode::fits;
 pub use frame::{Frame, FrameError, FrameView, next_frame};
 pub use head::{FrameOrigin, Head, SealedCheckpoint};

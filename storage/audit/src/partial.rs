@@ -1,6 +1,7 @@
 //! Partial exports: the records of some grants, with one inclusion proof for all of them. This
 //! module has what a verification reports about them. `FORMAT.md` has the format.
 
+#[cfg(feature = "std")]
 pub(crate) mod gaps;
 
 use alloc::borrow::ToOwned;
@@ -10,8 +11,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
+use crate::quoting::{ReportJson, shown};
 use crate::record::Micros;
-use crate::report::{ReportJson, shown};
 
 /// Folder of a partial export's evidence.
 pub const PARTIAL: &str = "partial";
@@ -24,6 +25,7 @@ pub const PROOF: &str = "proof";
 
 /// How long before the checkpoint a census may be and still prove the end of a grant's records.
 /// The export asks for the census, then verifies the log, and takes the checkpoint of that moment.
+#[cfg(feature = "std")]
 pub(crate) const CENSUS_AGE_US_MAX: u64 = 60_000_000;
 
 /// What a partial export claims to hold. It is not signed: the verifier compares it with the

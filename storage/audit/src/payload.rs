@@ -9,9 +9,6 @@ mod check;
 mod expiry;
 #[cfg(feature = "std")]
 mod files;
-mod report;
-
-use core::fmt;
 
 #[cfg(feature = "std")]
 pub use self::check::{add_payloads, check_payloads, verify_with_payloads};
@@ -19,8 +16,8 @@ pub use self::check::{add_payloads, check_payloads, verify_with_payloads};
 pub use self::expiry::{NeededFile, first_needed_file, first_record_since};
 #[cfg(feature = "std")]
 pub use self::files::{PayloadFiles, expired_before, payload_files};
-pub use self::report::{DamagedPayloads, PayloadReport};
 pub use crate::record::PayloadRef;
+pub use crate::report::payloads::{DamagedPayloads, PayloadFault, PayloadReport};
 
 /// The file in the payload folder that has the index of the first record whose payload is retained.
 pub const EXPIRED_FILE: &str = "expired";
@@ -63,53 +60,6 @@ fn integer(text: &[u8]) -> Option<(u64, &[u8])> {
     let length = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     let (digits, rest) = text.split_at_checked(length)?;
     Some((core::str::from_utf8(digits).ok()?.parse().ok()?, rest))
-}
-
-/// Why a payload cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum PayloadFault {
-    /// It was deleted at the end of its retention period, or pruned with its record.
-    Expired,
-    /// Its file does not exist, or has a hole in its place.
-    Missing,
-    /// Its file ends before the payload does.
-    Cut,
-    /// The bytes at its offset have another hash: the file was edited, damaged or swapped.
-    Changed,
-    /// Its file exists, but reading it failed.
-    Unreadable,
-}
-
-impl PayloadFault {
-    /// The name in JSON output.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Expired => "expired",
-            Self::Missing => "missing",
-            Self::Cut => "cut",
-            Self::Changed => "changed",
-            Self::Unreadable => "unreadable",
-        }
-    }
-
-    /// Whether the payload should have been readable.
-    #[must_use]
-    pub const fn is_damage(self) -> bool {
-        !matches!(self, Self::Expired)
-    }
-}
-
-impl fmt::Display for PayloadFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Expired => "the payload has expired and was deleted",
-            Self::Missing => "the payload is missing",
-            Self::Cut => "the payload file is cut short",
-            Self::Changed => "the payload file was changed or swapped",
-            Self::Unreadable => "the payload file cannot be read",
-        })
-    }
 }
 
 impl core::error::Error for PayloadFault {}

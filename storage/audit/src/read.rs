@@ -4,6 +4,8 @@
 //! unknown: see `newer`.
 
 mod cursor;
+#[cfg(feature = "std")]
+pub(crate) mod fields;
 mod kind;
 mod newer;
 mod payload;

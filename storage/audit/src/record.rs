@@ -6,7 +6,7 @@
 
 mod changes;
 
-pub use self::changes::{BaselineRecord, TextRecord, summarize_fields, text_chunks};
+pub use self::changes::{BaselineRecord, TextRecord, summarize_fields};
 
 /// Microseconds since the Unix epoch, UTC. On the log's own clock, which never goes back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,6 +1,8 @@
 //! The verification report, as text and as JSON. The same log and trust file give the same report,
 //! so two auditors can compare theirs.
 
+pub(crate) mod payloads;
+
 use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
 use alloc::format;
@@ -8,15 +10,15 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
+use self::payloads::PayloadReport;
 use crate::check::Check;
-use crate::encode::quote;
 use crate::examine::Depth;
 use crate::frame::FrameHeader;
 use crate::hex;
 use crate::limits::OPEN_NAMED_MAX;
 use crate::note::Checkpoint;
 use crate::partial::PartialFacts;
-use crate::payload::PayloadReport;
+use crate::quoting::{ReportJson, shown};
 use crate::read::RecordKind;
 use crate::record::Micros;
 use crate::trust::Trust;
@@ -619,58 +621,4 @@ fn finding_json(finding: &BookFinding) -> String {
     json.text("message", &finding.check.to_string());
     json.optional("detail", finding.detail.as_deref());
     json.finish()
-}
-
-/// A text from outside, safe to print: what records escape is escaped.
-pub(crate) fn shown(text: &str) -> String {
-    let quoted = quoted(text);
-    let inside = quoted
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
-    inside.unwrap_or(&quoted).to_owned()
-}
-
-fn quoted(text: &str) -> String {
-    String::from_utf8(quote(text)).unwrap_or_default()
-}
-
-#[derive(Default)]
-pub(crate) struct ReportJson {
-    out: String,
-}
-
-impl ReportJson {
-    pub(crate) fn raw(&mut self, name: &str, value: &str) {
-        self.out.push(if self.out.is_empty() { '{' } else { ',' });
-        self.out.push_str(&quoted(name));
-        self.out.push(':');
-        self.out.push_str(value);
-    }
-
-    pub(crate) fn text(&mut self, name: &str, value: &str) {
-        self.raw(name, &quoted(value));
-    }
-
-    pub(crate) fn optional(&mut self, name: &str, value: Option<&str>) {
-        if let Some(value) = value {
-            self.text(name, value);
-        }
-    }
-
-    pub(crate) fn integer(&mut self, name: &str, value: u64) {
-        self.raw(name, &value.to_string());
-    }
-
-    pub(crate) fn list<'a>(&mut self, name: &str, items: impl Iterator<Item = &'a str>) {
-        let items: Vec<String> = items.map(quoted).collect();
-        self.raw(name, &format!("[{}]", items.join(",")));
-    }
-
-    pub(crate) fn finish(self) -> String {
-        if self.out.is_empty() {
-            "{}".to_owned()
-        } else {
-            self.out + "}"
-        }
-    }
 }

@@ -13,6 +13,8 @@ mod incoming;
 mod log_files;
 mod memory;
 mod parts;
+#[cfg(feature = "rocksdb")]
+mod payload_folder;
 mod payloads;
 #[cfg(feature = "rocksdb")]
 mod rocks;

@@ -66,10 +66,7 @@ struct Platter {
     dead: bool,
     /// Which start of the machine this is; engines of earlier ones are dead.
     boot: u64,
-    /// Writes find no room.
-    full: bool,
-    /// The next sync fails.
-    sync_fails: bool,
+    faults: DiskFaults,
     syncs: SyncDelays,
     /// Log and meta as a reader sees them.
     live: MemoryLog,
@@ -93,6 +90,14 @@ enum Aside {
     Part(IncomingPart),
     /// A head's beginning that waits.
     Staged,
+}
+
+#[derive(Debug, Default)]
+struct DiskFaults {
+    /// Writes find no room.
+    full: bool,
+    /// The next sync fails.
+    sync_fails: bool,
 }
 
 /// How long syncs take.
@@ -213,10 +218,10 @@ impl Platter {
         }
         self.power(boot)?;
         match step {
-            DiskStep::Sync if std::mem::take(&mut self.sync_fails) => {
+            DiskStep::Sync if std::mem::take(&mut self.faults.sync_fails) => {
                 Err(failed("sync", io::ErrorKind::Other))
             }
-            DiskStep::Write if self.full => Err(failed("write", io::ErrorKind::StorageFull)),
+            DiskStep::Write if self.faults.full => Err(failed("write", io::ErrorKind::StorageFull)),
             DiskStep::Sync | DiskStep::Write => Ok(()),
         }
     }
@@ -264,7 +269,7 @@ impl Platter {
         self.boot += 1;
         self.dead = false;
         self.fail_at = None;
-        self.sync_fails = false;
+        self.faults.sync_fails = false;
         self.syncs.stall_us = 0;
     }
 }
@@ -334,18 +339,18 @@ impl Disk {
 
     /// Writes find no room, or find it again. Outlives a crash.
     pub fn fill(&self, full: bool) {
-        self.lock().full = full;
+        self.lock().faults.full = full;
     }
 
     /// Whether writes find no room.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.lock().full
+        self.lock().faults.full
     }
 
     /// The next sync fails, and what it was to make durable is not.
     pub fn fail_sync(&self) {
-        self.lock().sync_fails = true;
+        self.lock().faults.sync_fails = true;
     }
 
     /// Syncs take up to `usual_us` from here on, of which the seed picks.
@@ -368,8 +373,8 @@ impl Disk {
     /// Ends all faults that are still to strike, but not a power loss that has struck.
     pub fn mend(&self) {
         let mut platter = self.lock();
-        platter.full = false;
-        platter.sync_fails = false;
+        platter.faults.full = false;
+        platter.faults.sync_fails = false;
         platter.fail_at = None;
         platter.syncs.stall_us = 0;
     }

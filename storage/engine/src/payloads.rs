@@ -1,15 +1,9 @@
 //! The payload files beside the audit log's segments. A file is a sequence of ciphertexts at
 //! offsets that the state machine chooses, so every node and every replay writes the same bytes.
 
-#[cfg(feature = "rocksdb")]
-mod folder;
-
 use std::collections::BTreeMap;
 
 use crate::error::EngineError;
-
-#[cfg(feature = "rocksdb")]
-pub(crate) use self::folder::PayloadFolder;
 
 /// A fingerprint of each payload file's metadata, by file number. It changes with the file.
 pub type PayloadStamps = BTreeMap<u64, u64>;

@@ -43,7 +43,8 @@ use crate::limits::{
 };
 use crate::log_files::LogFiles;
 use crate::parts::PartWriters;
-use crate::payloads::{PayloadFolder, PayloadStore};
+use crate::payload_folder::PayloadFolder;
+use crate::payloads::PayloadStore;
 use crate::segments::Segments;
 use crate::wal::{self, Writes};
 

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use tollbook_control::dir::Dir;
 use tollbook_control::offline::restore::RestoreKey;
-use tollbook_control::payload::Decryptor;
 use tollbook_control::payload_reader::DecryptingReader;
 use tollbook_evidence::calls::{CallFilter, CallLine, CallLog, CallQuery, search};
 
@@ -16,7 +15,7 @@ use crate::dev_gateway::Trial;
 pub(super) fn first_denied(trial: &Trial, dir: &Path) -> io::Result<String> {
     let keys = Dir::seal_keys_at(&dir.join("keys/seal.key")).map_err(io::Error::other)?;
     let (cluster, key) = (&trial.running.node.cluster, RestoreKey::Seal(keys));
-    let decryptor = cluster.read(|state| Decryptor::offline(state, &key));
+    let decryptor = cluster.read(|state| key.decryptor(state));
     let mut payloads = DecryptingReader::new(dir, decryptor.map_err(io::Error::other)?);
     let query = CallQuery {
         filter: CallFilter {

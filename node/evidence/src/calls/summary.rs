@@ -12,7 +12,6 @@
 //!
 //! The layout is private: a summary with another `FORMAT` is built again.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fs::File;
 use std::ops::RangeInclusive;
@@ -28,6 +27,7 @@ use tollbook_state::UserKey;
 use super::id;
 use super::pages::{PageReader, paged};
 use super::row::is_final;
+use crate::borrowed_text::BorrowedText;
 
 const FORMAT: u32 = 1;
 const PLACE_BYTES: usize = 16;
@@ -127,10 +127,6 @@ impl RecordPlace {
         })
     }
 }
-
-/// A string that borrows from the record even inside an `Option`.
-#[derive(Deserialize)]
-struct BorrowedText<'r>(#[serde(borrow)] Cow<'r, str>);
 
 /// The fields of an intent, an outcome or an approval that a summary needs.
 #[derive(Deserialize)]

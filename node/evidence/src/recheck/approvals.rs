@@ -1,5 +1,5 @@
-//! Follows approval requests from the call that was denied, through the approvers' decisions, to the
-//! call that passed.
+//! Follows approval requests from the call that was denied, through the approvers' decisions, to
+//! the call that passed.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,17 +17,17 @@ pub(super) const REQUEST_LIFE_US: u64 = 8 * 24 * 3_600_000_000;
 const REQUESTS_KEPT: usize = 1 << 16;
 
 /// A grant's ID and a request's.
-pub(super) type RequestKey = (String, String);
+pub(super) type ApprovalKey = (String, String);
 
 /// What identifies the call that approvers saw.
 #[derive(Debug, PartialEq, Eq)]
-struct AskedCall {
+struct RequestedCall {
     tool: Option<String>,
     policy: Option<String>,
     definition: Option<String>,
 }
 
-impl AskedCall {
+impl RequestedCall {
     fn of(intent: &CheckedIntent<'_>) -> Self {
         Self {
             tool: intent.tool.as_deref().map(String::from),
@@ -44,7 +44,7 @@ impl AskedCall {
 struct TrackedRequest {
     first_attempt: String,
     asked_at: u64,
-    call: AskedCall,
+    call: RequestedCall,
     /// The digest of the first attempt's arguments, if they are known.
     arguments: Option<[u8; 32]>,
     /// Each approver with the time of the approval.
@@ -68,13 +68,13 @@ pub(super) struct ApprovalNeed<'a> {
 
 #[derive(Debug, Default)]
 pub(super) struct ApprovalLedger {
-    requests: HashMap<RequestKey, TrackedRequest>,
+    requests: HashMap<ApprovalKey, TrackedRequest>,
     /// How many requests the last cleanup left.
     left: usize,
     pub(super) has_unknown_roles: bool,
 }
 
-pub(super) fn request_key(intent: &CheckedIntent<'_>) -> Option<RequestKey> {
+pub(super) fn request_key(intent: &CheckedIntent<'_>) -> Option<ApprovalKey> {
     Some((
         (*intent.grant).to_owned(),
         intent.request.as_deref()?.to_owned(),
@@ -104,7 +104,7 @@ impl ApprovalLedger {
             let request = TrackedRequest {
                 first_attempt: (*intent.call).to_owned(),
                 asked_at: intent.t,
-                call: AskedCall::of(intent),
+                call: RequestedCall::of(intent),
                 arguments,
                 approvals: Vec::new(),
                 rejected_by: None,
@@ -114,7 +114,7 @@ impl ApprovalLedger {
         }
     }
 
-    /// Takes an approver's decision. One about another call, policy or definition counts for nothing.
+    /// Takes an approver's decision. One about another call, policy or definition is ignored.
     pub(super) fn decided(&mut self, approval: CheckedApproval) {
         let Some(request) = self.requests.get_mut(&(approval.grant, approval.request)) else {
             return;
@@ -169,7 +169,7 @@ impl ApprovalLedger {
             fault(format!("was already used by call {call}"));
         } else if let Some(person) = &request.rejected_by {
             fault(format!("was rejected by `{person}`"));
-        } else if request.call != AskedCall::of(intent) {
+        } else if request.call != RequestedCall::of(intent) {
             fault("was for another tool, tool definition or policy".to_owned());
         } else if arguments.is_some_and(|(approved, sent)| approved != sent) {
             fault("was for other arguments".to_owned());
@@ -186,14 +186,14 @@ impl ApprovalLedger {
     }
 
     /// An allowed call has used its approval, whether or not that could be checked.
-    pub(super) fn used(&mut self, key: &RequestKey, call: &str) {
+    pub(super) fn used(&mut self, key: &ApprovalKey, call: &str) {
         if let Some(request) = self.requests.get_mut(key) {
             request.used_by.get_or_insert_with(|| call.to_owned());
         }
     }
 
     /// That call did not run.
-    pub(super) fn freed(&mut self, key: &RequestKey, call: &str) {
+    pub(super) fn freed(&mut self, key: &ApprovalKey, call: &str) {
         if let Some(request) = self.requests.get_mut(key) {
             request.used_by.take_if(|user| user == call);
         }

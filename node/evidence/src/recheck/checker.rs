@@ -8,7 +8,7 @@ use tollbook_audit::partial::PartialFacts;
 use tollbook_audit::read::RecordKind;
 use tollbook_policy::{Ask, Deferred, Policy};
 
-use super::approvals::{ApprovalLedger, ApprovalNeed, REQUEST_LIFE_US, RequestKey, request_key};
+use super::approvals::{ApprovalKey, ApprovalLedger, ApprovalNeed, REQUEST_LIFE_US, request_key};
 use super::evaluate::{self, CallArguments, CallEvaluator};
 use super::labels::{LABEL_SPAN_US, LabelLedger};
 use super::quotas::{CallCharges, QuotaCoverage, QuotaHold, QuotaLedger, ResumedCalls};
@@ -43,7 +43,7 @@ struct UnsettledCall {
     t: u64,
     holds: Vec<QuotaHold>,
     labels: Vec<String>,
-    request: Option<RequestKey>,
+    request: Option<ApprovalKey>,
 }
 
 #[derive(Debug)]

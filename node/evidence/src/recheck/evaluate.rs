@@ -187,7 +187,7 @@ impl<'h> CallEvaluator<'h> {
         json.inspect_err(|reason| found.cannot_check(*reason)).ok()
     }
 
-    /// Users can be shown different definitions of one tool, and no record says who was shown which.
+    /// Users can be shown different definitions of one tool, and no record says who saw which.
     /// So only a tool without any accepted definition is provably not callable.
     fn check_pinning(
         &self,

@@ -1,29 +1,15 @@
 //! The fields of call records that a recheck reads. The verifier has accepted these records.
 
-use std::borrow::Cow;
-use std::ops::Deref;
-
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use tollbook_audit::unhex;
 
+use crate::borrowed_text::BorrowedText;
 use crate::history::HistoryError;
 
 /// Ends a string that was too long for its record.
 pub(super) const CUT: char = '…';
-
-/// A string that is borrowed unless it has escapes, also inside an `Option` or a list.
-#[derive(Debug, Deserialize)]
-pub(super) struct BorrowedText<'a>(#[serde(borrow)] Cow<'a, str>);
-
-impl Deref for BorrowedText<'_> {
-    type Target = str;
-
-    fn deref(&self) -> &str {
-        &self.0
-    }
-}
 
 pub(super) fn parse<'a, T: Deserialize<'a>>(
     index: u64,

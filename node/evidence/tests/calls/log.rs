@@ -93,7 +93,9 @@ impl TestLog {
     /// `rest` begins with the verdict.
     pub(crate) fn intent_as(&mut self, call: &str, user: &str, tool: &str, rest: &str) {
         let fields = format!(
-            r#""grant":"id-{user}","label":"{user}-bot","owner":"{user}@example.com","client":"c","server":"sid","server_name":"shop","method":"tools/call","tool":"{tool}","verdict":{rest}"#
+            "\"grant\":\"id-{user}\",\"label\":\"{user}-bot\",\"owner\":\"{user}@example.com\",\
+                 \"client\":\"c\",\"server\":\"sid\",\"server_name\":\"shop\",\
+                 \"method\":\"tools/call\",\"tool\":\"{tool}\",\"verdict\":{rest}"
         );
         self.record("intent", call, &fields);
     }

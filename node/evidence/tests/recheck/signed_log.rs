@@ -16,10 +16,9 @@ use tollbook_audit::note::LogKey;
 use tollbook_audit::record::{
     AdminRecord, GenesisRecord, IntentRecord, Manifest, ManifestTool, OutcomeRecord, PayloadRef,
     PolicyRef, RecordVersion, RecordedPayload, ReplyInspection, Reservation, TextRecord, Verdict,
-    text_chunks,
 };
 use tollbook_audit::trust::single_signer_text;
-use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, Record, hex};
+use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, Record, hex, text_chunks};
 use tollbook_evidence::package::{PackageError, Recipients, attach_payloads};
 use tollbook_policy::ToolDefinition;
 

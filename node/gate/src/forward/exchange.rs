@@ -77,10 +77,14 @@ pub(super) struct Exchange<'a> {
     /// Who asks, for what is recorded meanwhile: what the client calls itself, and the address that
     /// its connection came from.
     pub(super) caller: (Option<HeaderValue>, Option<IpAddr>),
-    /// Kept credentials that went along, once it is sent.
-    pub(super) carried: Mutex<SentCredentials>,
-    /// The request's body. An exchange sends one request.
-    pub(super) sent: OnceLock<Bytes>,
+    pub(super) sent: SentParts,
+}
+
+/// What remains of the request once it is sent. An exchange sends one request.
+#[derive(Default)]
+pub(super) struct SentParts {
+    pub(super) body: OnceLock<Bytes>,
+    pub(super) credentials: Mutex<SentCredentials>,
 }
 
 /// How a reply begins.
@@ -140,8 +144,7 @@ impl<'a> Exchange<'a> {
             position: None,
             follows: None,
             caller: (client, call.from()),
-            carried: Mutex::default(),
-            sent: OnceLock::new(),
+            sent: SentParts::default(),
         }
     }
 
@@ -254,7 +257,7 @@ impl<'a> Exchange<'a> {
         let hangs_up = self.asker.era == Era::Modern || call.is_get();
         let headers = self.headers(&mut call);
         let (method, body) = call.into_body(&self.gate.readers);
-        let body = self.sent.get_or_init(|| body.into()).clone();
+        let body = self.sent.body.get_or_init(|| body.into()).clone();
         let outgoing = Outgoing {
             method,
             headers,

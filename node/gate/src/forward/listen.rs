@@ -67,7 +67,7 @@ pub(crate) async fn open<'a>(
         exchange.go_on(debt).await;
     }
     let sent = exchange.send(call, send_by, answer).await;
-    let credentials = exchange.carried.lock().clone();
+    let credentials = exchange.sent.credentials.lock().clone();
     let (status, never_reached, cause, came) = match sent {
         Err(judged) => (
             judged.status,
@@ -323,7 +323,7 @@ async fn late(
         duration_us: gate.clock.moment().micros_since(debt.began),
         handed,
         evidence,
-        credentials: exchange.carried.lock().clone(),
+        credentials: exchange.sent.credentials.lock().clone(),
     };
     let recorded = gate
         .ledger

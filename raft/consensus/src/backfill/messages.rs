@@ -4,10 +4,10 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use tollbook_storage::{Engine, EngineError, Extent};
+use tollbook_audit::payload::parse_expired;
+use tollbook_storage::{Engine, EngineError, Extent, PayloadNote};
 
 use super::limits::{LIST_ENTRIES_LIMIT, READ_BYTES_LIMIT};
-use crate::payloads::expired_before;
 
 const VERSION: u8 = 1;
 
@@ -192,6 +192,12 @@ pub fn answer<E: Engine>(engine: &E, message: &[u8]) -> Bytes {
         None => SegmentsAnswer::Refused,
     };
     answer.encode()
+}
+
+/// The index of the first record whose payload this node retains.
+pub(crate) fn expired_before(engine: &dyn Engine) -> Result<u64, EngineError> {
+    let content = engine.payloads().note(PayloadNote::Expired)?;
+    Ok(parse_expired(&content).unwrap_or(0))
 }
 
 fn of_payloads(read: Result<Vec<u8>, EngineError>) -> SegmentsAnswer {

@@ -31,6 +31,7 @@ use crate::types::NodeId;
 
 use self::limits::{LIST_ENTRIES_LIMIT, LISTS_LIMIT, READ_BYTES_LIMIT, RETRY_PAUSE};
 pub use self::messages::answer;
+pub(crate) use self::messages::expired_before;
 use self::messages::{ListedSegment, SegmentsAnswer, SegmentsRequest};
 pub(crate) use self::sources::BackfillPeers;
 

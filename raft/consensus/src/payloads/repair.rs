@@ -36,7 +36,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_mins(10);
 const WORK_SLICE: Duration = Duration::from_millis(10);
 
 /// A payload reference, and the index of its record.
-type Reference = (u64, PayloadRef);
+type PayloadToCheck = (u64, PayloadRef);
 
 /// Records whose payloads could not all be obtained.
 #[derive(Clone, Debug)]
@@ -248,7 +248,7 @@ impl PayloadRepair {
         segment: u64,
         offset: &mut u64,
         next: &mut u64,
-    ) -> Option<Vec<Reference>> {
+    ) -> Option<Vec<PayloadToCheck>> {
         let length = usize::try_from(READ_BYTES_LIMIT).ok()?;
         let bytes = self.engine.read_segment(segment, *offset, length).ok()?;
         let (mut rest, mut references) = (bytes.as_slice(), Vec::new());
@@ -266,7 +266,7 @@ impl PayloadRepair {
     }
 
     /// Makes the payloads of a run intact on this node. Returns those for which that failed.
-    async fn obtain(&mut self, mut run: Vec<Reference>) -> Vec<Reference> {
+    async fn obtain(&mut self, mut run: Vec<PayloadToCheck>) -> Vec<PayloadToCheck> {
         let shared = Arc::clone(&self.payloads.shared);
         if let Some((file, span)) = span_of(&run) {
             let length = usize::try_from(span.end - span.start).unwrap_or(usize::MAX);
@@ -287,7 +287,7 @@ impl PayloadRepair {
                 continue;
             };
             self.slice.1 += bytes.len() as u64;
-            let is_intact = |(_, payload): &Reference| is_in(&bytes, span.start, payload);
+            let is_intact = |(_, payload): &PayloadToCheck| is_in(&bytes, span.start, payload);
             let (intact, rest): (Vec<_>, Vec<_>) = run.iter().copied().partition(is_intact);
             if let Err(error) = self.store(intact, &bytes, span.start) {
                 warn(&error, "cannot store payloads that another node supplied");
@@ -303,7 +303,7 @@ impl PayloadRepair {
     /// Writes checked payloads from `bytes`, which a peer has at offset `start`.
     fn store(
         &mut self,
-        intact: Vec<Reference>,
+        intact: Vec<PayloadToCheck>,
         bytes: &[u8],
         start: u64,
     ) -> Result<(), EngineError> {
@@ -394,10 +394,10 @@ fn warn(error: &(dyn std::error::Error + 'static), what: &str) {
 }
 
 /// Groups references into runs of adjacent payloads that fit one message, or of one larger payload.
-fn runs(references: impl IntoIterator<Item = Reference>) -> Vec<Vec<Reference>> {
-    let mut runs: Vec<Vec<Reference>> = Vec::new();
+fn runs(references: impl IntoIterator<Item = PayloadToCheck>) -> Vec<Vec<PayloadToCheck>> {
+    let mut runs: Vec<Vec<PayloadToCheck>> = Vec::new();
     for (index, payload) in references {
-        let continues = |run: &&mut Vec<Reference>| {
+        let continues = |run: &&mut Vec<PayloadToCheck>| {
             span_of(run).is_some_and(|(file, span)| {
                 (file, span.end) == (payload.file, payload.at)
                     && end_of(&payload) - span.start <= u64::from(READ_BYTES_LIMIT)
@@ -412,7 +412,7 @@ fn runs(references: impl IntoIterator<Item = Reference>) -> Vec<Vec<Reference>> 
 }
 
 /// The file of a run, and the offsets from its first payload to the end of its last.
-fn span_of(run: &[Reference]) -> Option<(u64, Range<u64>)> {
+fn span_of(run: &[PayloadToCheck]) -> Option<(u64, Range<u64>)> {
     let ((_, first), (_, last)) = run.first().zip(run.last())?;
     Some((first.file, first.at..end_of(last)))
 }

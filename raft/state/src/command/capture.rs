@@ -1,5 +1,7 @@
 //! Captured payloads, and the setting that says which ones are captured.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -125,4 +127,17 @@ impl Visitor<'_> for CiphertextVisitor {
     fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Ciphertext, E> {
         Ok(Ciphertext(bytes.to_vec()))
     }
+}
+
+const SECRET_PREFIX: &str = "payload:";
+
+/// The name of the internal credential that holds this generation of the payload secret.
+#[must_use]
+pub fn payload_secret(generation: u32) -> String {
+    format!("{SECRET_PREFIX}{generation}")
+}
+
+/// The generation of the payload secret that a credential of this name holds.
+pub(crate) fn generation_of(name: &str) -> Option<u32> {
+    name.strip_prefix(SECRET_PREFIX)?.parse().ok()
 }

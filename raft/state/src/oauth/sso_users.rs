@@ -228,7 +228,7 @@ impl State {
         Ok(self.described_record(entry, (actor, "owner_allow"), ("people", owner), &fields))
     }
 
-    pub(crate) fn user_fields(&self, owner: &str) -> describe::Fields {
+    pub(crate) fn user_fields(&self, owner: &str) -> describe::DescribedFields {
         let person = self.person(owner);
         let is_removed = person.is_some_and(|person| person.removed);
         let status = if is_removed { "removed" } else { "allowed" };

@@ -113,8 +113,8 @@ fn rows_that_are_no_state_are_refused_by_name() {
         .cloned()
         .collect();
     assert_eq!(load(without_meta), LoadError::Meta);
-    let strange = vec![(b"z".to_vec(), vec![1])];
-    assert_eq!(load(strange), LoadError::UnknownRow { key: b"z".to_vec() });
+    let strange = vec![(b"~".to_vec(), vec![1])];
+    assert_eq!(load(strange), LoadError::UnknownRow { key: b"~".to_vec() });
     let (key, value) = rows
         .iter()
         .find(|(key, _)| key[0] == b't')

@@ -1,5 +1,8 @@
 //! Reads and verifies the files of a partial export.
 
+mod checks;
+pub(crate) mod links;
+
 use std::borrow::ToOwned;
 use std::format;
 use std::fs::File;
@@ -8,13 +11,16 @@ use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
 use std::vec::Vec;
 
+use self::checks::PartialChecks;
 use super::{CheckedBytes, VerifyOptions, log_dir, open_file, open_held, read_saved, read_trust};
 use crate::check::Check;
-use crate::evidence::{PartialChecks, parse_selection};
 use crate::layout::{CHECKPOINT, SEGMENTS};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::partial::gaps::first_height;
 use crate::partial::{PARTIAL, PROOF, PartialSelection, RECORDS, SELECTION};
+use crate::read::RecordText;
+use crate::read::fields::Fields;
+use crate::record::Micros;
 use crate::report::{BookVerdict, Covered, Report};
 use crate::text_files;
 use crate::tree::{Hash, Tree, leaf_hash};
@@ -278,4 +284,23 @@ fn cut_or_unreadable(error: &io::Error) -> Stop {
     } else {
         unreadable(PROOF, error)
     }
+}
+
+/// Reads `selection.json`, which has exactly one spelling.
+fn parse_selection(text: &str) -> Result<PartialSelection, Check> {
+    let fields = Fields::of(text);
+    if fields.integer("format").is_some_and(|format| format > 1) {
+        return Err(Check::Unsupported);
+    }
+    let decoded = |text: RecordText<'_>| text.decode().as_ref().to_owned();
+    let selection = PartialSelection {
+        grant: fields.text("grant").map(decoded),
+        user: fields.text("user").map(decoded),
+        from: fields.integer("from_us").map(Micros),
+        until: fields.integer("until_us").map(Micros),
+        grants: fields.texts("grants").map(decoded).collect(),
+    };
+    let is_named = selection.grant.is_some() || selection.user.is_some();
+    let is_sound = is_named && !selection.grants.is_empty() && selection.to_json() == text;
+    is_sound.then_some(selection).ok_or(Check::Selection)
 }

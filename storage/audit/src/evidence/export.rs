@@ -24,7 +24,8 @@ use crate::layout::{
     CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, parse_note_name, segment_name,
 };
 use crate::partial::{PARTIAL, PROOF, PartialSelection, RECORDS, SELECTION};
-use crate::report::{Report, shown};
+use crate::quoting::shown;
+use crate::report::Report;
 
 /// The file of an export that holds the calls' payloads, encrypted to the auditor.
 pub const PAYLOADS_FILE: &str = "payloads.jsonl.age";

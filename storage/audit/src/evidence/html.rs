@@ -62,8 +62,8 @@ fn head(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
          <meta http-equiv=\"Content-Security-Policy\" \
          content=\"default-src 'none'; style-src 'unsafe-inline'\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>Audit report: {whom}, {when} ({verdict})</title>\n<style>\n{STYLE}</style>\n</head>\n\
-         <body>\n"
+         <title>Audit report: {whom}, {when} ({verdict})</title>\n<style>\n{STYLE}</style>\n\
+         </head>\n<body>\n"
     )
 }
 

@@ -9,8 +9,8 @@ use super::row::{Cell, EvidenceRow};
 use super::summary::OversightTotals;
 use super::tally::{CallsByName, GrantTotals, VerdictCounts};
 use super::{Evidence, order, time};
+use crate::quoting::ReportJson;
 use crate::read::RecordText;
-use crate::report::ReportJson;
 
 pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let wanted = &evidence.wanted;

@@ -119,7 +119,7 @@ impl Order<'_> {
             if row.label.is_none()
                 && let Some(grant) = &row.grant
             {
-                let label = self.evidence.tally.label(&crate::report::shown(grant));
+                let label = self.evidence.tally.label(&crate::quoting::shown(grant));
                 row.label = label.map(Into::into);
             }
             sink(&row)?;

@@ -6,8 +6,8 @@ use std::string::{String, ToString};
 use std::vec;
 use std::vec::Vec;
 
-use super::fields::Fields;
 use super::show;
+use crate::read::fields::Fields;
 use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
 use crate::record::Micros;
 

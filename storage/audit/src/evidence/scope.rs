@@ -8,8 +8,8 @@ use super::{EvidenceQuery, each, parse};
 use crate::read::{RecordKind, RecordText, RecordView};
 use crate::record::Micros;
 
-use super::fields::Fields;
-use super::partial::links::{GrantNames, names_user};
+use crate::dir::partial::links::{GrantNames, names_user};
+use crate::read::fields::Fields;
 
 /// Texts are as records spell them, so that equal ones are equal bytes.
 #[derive(Clone, Debug)]

@@ -7,8 +7,8 @@ use std::string::String;
 use std::vec::Vec;
 
 use super::Evidence;
-use super::fields::Fields;
 use super::show::{count, plural};
+use crate::read::fields::Fields;
 use crate::read::{RecordKind, RecordText, RecordView};
 use crate::record::Micros;
 use crate::report::{BookVerdict, Covered, TrustOrigin};

@@ -9,11 +9,11 @@ use std::vec::Vec;
 
 use blake3::Hasher;
 
-use super::fields::Fields;
 use super::row::OutcomeFields;
 use super::scope::EvidenceScope;
 use super::show::{count, plural};
 use super::summary::OversightTotals;
+use crate::read::fields::Fields;
 use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
 use crate::record::Micros;
 

@@ -4,9 +4,6 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::encode::is_escaped;
-use crate::limits::CHUNK_BYTES_MAX;
-
 /// One object as it is now, whether or not an earlier record describes it.
 #[derive(Clone, Copy, Debug)]
 pub struct BaselineRecord<'a> {
@@ -33,28 +30,8 @@ pub struct TextRecord<'a> {
     pub part: u32,
     /// The number of parts.
     pub parts: u32,
-    /// One of [`text_chunks`].
+    /// One of `text_chunks`.
     pub chunk: &'a str,
-}
-
-/// Splits a text into at least one chunk, so that the encoder cuts none of them.
-#[must_use]
-pub fn text_chunks(text: &str) -> Vec<&str> {
-    let (mut chunks, mut start, mut encoded) = (Vec::new(), 0, 0);
-    for (at, c) in text.char_indices() {
-        let length = match c {
-            '"' | '\\' => 2,
-            _ if is_escaped(c) => 6,
-            _ => c.len_utf8(),
-        };
-        if encoded + length > CHUNK_BYTES_MAX {
-            chunks.extend(text.get(start..at));
-            (start, encoded) = (at, 0);
-        }
-        encoded += length;
-    }
-    chunks.extend(text.get(start..));
-    chunks
 }
 
 /// One line about the `fields` of an `admin` record: the values of an object that was created or
@@ -98,18 +75,6 @@ fn shorten(name: &str, value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encode::fits;
-
-    #[test]
-    fn chunks_fit_their_records_and_add_up_to_the_text() {
-        for unit in ["", "a", "\n", "\"", "é\u{2028}x", "😀"] {
-            let text = unit.repeat(40_000);
-            let chunks = text_chunks(&text);
-            assert!(!chunks.is_empty());
-            assert!(chunks.iter().all(|chunk| fits(chunk, CHUNK_BYTES_MAX)));
-            assert_eq!(chunks.concat(), text);
-        }
-    }
 
     #[test]
     fn a_summary_names_only_what_changed() {

@@ -40,13 +40,15 @@ pub(in crate::commands) struct ChangesArgs {
     #[arg(long, value_name = "USER")]
     actor: Option<String>,
     /// Kind of object. Sign-ins and counted labels are listed only if you name their kind
-    #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(RecordedChange::OBJECTS))]
+    #[arg(long, value_name = "KIND")]
+    #[arg(value_parser = PossibleValuesParser::new(RecordedChange::OBJECTS))]
     object: Option<String>,
     /// Name or ID of the object
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// Print the policy, tool definition or SSO rules whose digest begins with these digits
-    #[arg(long, value_name = "DIGEST", conflicts_with_all = ["since", "until", "actor", "object", "name", "format"])]
+    #[arg(long, value_name = "DIGEST")]
+    #[arg(conflicts_with_all = ["since", "until", "actor", "object", "name", "format"])]
     text: Option<String>,
     #[command(flatten)]
     of: HistoryArgs,
@@ -86,7 +88,7 @@ enum HistoryFormat {
 enum CopyError {
     #[error("`{}` has no audit log; give a data directory, a backup or an export", .0.display())]
     NoLog(PathBuf),
-    #[error("cannot read the audit log in `{}`; check it with `tollbook audit verify`", .0.display())]
+    #[error("cannot read the audit log in `{}`; run `tollbook audit verify`", .0.display())]
     Read(PathBuf, #[source] io::Error),
 }
 

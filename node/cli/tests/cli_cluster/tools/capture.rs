@@ -55,7 +55,7 @@ fn read_with(office: &Office, node: usize, decryptor: &Decryptor) -> Vec<String>
 }
 
 fn payloads(office: &Office) -> Vec<String> {
-    let decryptor = Decryptor::offline(&backed_up(office), &seal_key(office)).unwrap();
+    let decryptor = seal_key(office).decryptor(&backed_up(office)).unwrap();
     read_with(office, 0, &decryptor)
 }
 
@@ -106,7 +106,7 @@ fn a_new_cluster_stores_the_exact_arguments_of_every_call_on_every_node() {
         r#"args {"n":3}"#,
         r#"args {"n":4}"#,
     ];
-    let decryptor = Decryptor::offline(&backed_up(&office), &seal_key(&office)).unwrap();
+    let decryptor = seal_key(&office).decryptor(&backed_up(&office)).unwrap();
     assert_eq!(read_with(&office, 0, &decryptor), expected);
     for node in 1..3 {
         eventually(|| (read_with(&office, node, &decryptor) == expected).then_some(()));
@@ -193,6 +193,7 @@ fn the_setting_is_validated_and_a_shorter_retention_is_confirmed() {
     assert_eq!(removal.status(), 404);
 }
 
+/// `Refusal::NoPayloadKey`
 #[test]
 fn a_node_that_cannot_encrypt_forwards_nothing_that_must_be_captured() {
     let mut office = Office::of(1, "");
@@ -213,7 +214,7 @@ fn after_a_leak_new_payloads_have_a_new_secret_and_old_ones_stay_readable() {
     office.server("s", &tools("a"));
     let agent = office.agent("s", &json!({}));
     agent.call("a", &json!({"n": 1}));
-    let leaked = Decryptor::offline(&backed_up(&office), &seal_key(&office)).unwrap();
+    let leaked = seal_key(&office).decryptor(&backed_up(&office)).unwrap();
     let leaked_key = seal_key(&office);
     office.run("seal rotate --leaked", 0);
     agent.call("a", &json!({"n": 2}));
@@ -223,7 +224,7 @@ fn after_a_leak_new_payloads_have_a_new_secret_and_old_ones_stay_readable() {
         read_with(&office, 0, &leaked),
         [r#"args {"n":1}"#, "no_key"]
     );
-    assert!(Decryptor::offline(&backed_up(&office), &leaked_key).is_err());
+    assert!(leaked_key.decryptor(&backed_up(&office)).is_err());
 }
 
 #[test]

@@ -19,7 +19,7 @@ use super::{BackupError, io_error, segment_path, signed, size, unrecorded};
 
 /// What an `admin` record says of the object that it is about.
 #[derive(Deserialize)]
-struct RecordedChange {
+struct RecordedObjectChange {
     action: String,
     target: String,
     before: Option<String>,
@@ -113,7 +113,7 @@ impl BookObjects {
         if !RecordKind::Admin.is_of(record) {
             return;
         }
-        let Ok(change) = serde_json::from_slice::<RecordedChange>(record) else {
+        let Ok(change) = serde_json::from_slice::<RecordedObjectChange>(record) else {
             return;
         };
         let kind = change.action.split('_').next().unwrap_or_default();

@@ -3,13 +3,13 @@
 
 use zeroize::Zeroizing;
 
-use tollbook_gate::payload::PayloadSecret;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{Command, CredentialId, CredentialPut, VaultCommand};
 use tollbook_state::{Credential, State, sealed_by};
 use tollbook_upstream::vault::{DataKey, SealContext, VaultError};
 
 use super::ACTOR;
+use crate::payload::Decryptor;
 use crate::vault::{by, key_put, new_id, read_secret};
 
 /// What opens a backup's credentials.
@@ -34,8 +34,8 @@ pub(super) fn open(state: &State, opens: &RestoreKey) -> Result<Vec<OpenedCreden
 }
 
 impl RestoreKey {
-    /// Every generation of the payload secret that a backup's state has.
-    pub(crate) fn payload_secrets(&self, state: &State) -> Result<Vec<PayloadSecret>, VaultError> {
+    /// Decrypts payloads with the keys in a backup's state. Fails for another cluster's key.
+    pub fn decryptor(&self, state: &State) -> Result<Decryptor, VaultError> {
         let mut secrets = Vec::new();
         for one in state.credentials() {
             if let Some(generation) = one.payload_generation() {
@@ -44,7 +44,7 @@ impl RestoreKey {
                 secrets.push(secret.ok_or(VaultError::Closed)?);
             }
         }
-        Ok(secrets)
+        Ok(Decryptor::offline(state, secrets))
     }
 }
 

@@ -42,7 +42,7 @@ impl Exchange<'_> {
         );
         let sent = sent.await.map_err(|reason| self.not_sent(&reason))?;
         // Only now: what was not sent had nothing with it.
-        *self.carried.lock() = carried;
+        *self.sent.credentials.lock() = carried;
         let response = sent.response(self.deadline).await;
         response.map_err(|broken| self.fault(self.trouble_of(&broken)))
     }

@@ -22,7 +22,9 @@ pub(super) fn command(
     // All payloads of a batch share one Raft entry, whose size is limited.
     let mut room = PAYLOAD_BYTES;
     for ((call, committer), mut ruled) in calls.iter().zip(committers).zip(decided.rulings) {
-        let evidence = committer.as_ref().map(|it| it.arguments(call, &mut room));
+        let evidence = committer
+            .as_ref()
+            .map(|it| it.arguments(call.message(), &mut room));
         let evidence = evidence.unwrap_or_default();
         if let Some(why) = evidence.denial {
             ruled.deny_uncaptured(why);

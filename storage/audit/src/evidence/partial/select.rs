@@ -7,10 +7,10 @@ use std::path::Path;
 use std::string::String;
 use std::vec::Vec;
 
-use super::links::{GrantNames, is_same_user};
-use crate::evidence::fields::Fields;
+use crate::dir::partial::links::{GrantNames, is_same_user};
 use crate::evidence::{EvidenceQuery, ExportError, each, parse};
 use crate::partial::PartialSelection;
+use crate::read::fields::Fields;
 
 /// Reads the whole log, because a grant may have been created long before the period.
 pub(in crate::evidence) fn select(

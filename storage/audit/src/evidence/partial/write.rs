@@ -7,13 +7,15 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::string::String;
 
-use super::links::{RecordLink, Referent, counts, is_about_user, is_timeless, referents};
+use crate::dir::partial::links::{
+    RecordLink, Referent, counts, is_about_user, is_timeless, referents,
+};
 use crate::dir::{self, VerifyOptions, read_checkpoint};
-use crate::evidence::fields::Fields;
 use crate::evidence::{CHANGED, SignedRecords, each, parse};
 use crate::layout::{CHECKPOINT, CHECKPOINTS, note_name};
 use crate::partial::PartialSelection;
 use crate::partial::gaps::GapRoots;
+use crate::read::fields::Fields;
 use crate::read::{IntentDecision, RecordKind, RecordView};
 use crate::report::{Covered, Report};
 use crate::tree::leaf_hash;

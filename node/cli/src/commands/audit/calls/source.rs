@@ -9,7 +9,6 @@ use sha2::{Digest as _, Sha256};
 use tollbook_audit::dir::{is_partial, log_dir};
 use tollbook_audit::{hex, layout};
 use tollbook_control::offline::backup::{STATE, read_state};
-use tollbook_control::payload::Decryptor;
 use tollbook_control::payload_reader::DecryptingReader;
 use tollbook_evidence::calls::{
     self, CallLine, CallLog, CallQuery, CallRow, CallsError, SearchEnd,
@@ -72,7 +71,7 @@ impl CallSource {
             Some(_) if !dir.join(STATE).exists() => return Err(usage(KEY_HELP)),
             Some(key) => {
                 let state = read_state(&dir).map_err(of_backup)?.state;
-                let decryptor = Decryptor::offline(&state, &key).map_err(|_| {
+                let decryptor = key.decryptor(&state).map_err(|_| {
                     let text = "the key does not belong to this backup; use the `keys/seal.key` or \
                                 the recovery key that the cluster had when the backup was made";
                     of_search(Exit::NotPermitted, text)

@@ -6,10 +6,56 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::PayloadFault;
 use crate::layout::{PAYLOADS, payload_name};
+use crate::quoting::ReportJson;
 use crate::record::PayloadRef;
-use crate::report::ReportJson;
+
+/// Why a payload cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum PayloadFault {
+    /// It was deleted at the end of its retention period, or pruned with its record.
+    Expired,
+    /// Its file does not exist, or has a hole in its place.
+    Missing,
+    /// Its file ends before the payload does.
+    Cut,
+    /// The bytes at its offset have another hash: the file was edited, damaged or swapped.
+    Changed,
+    /// Its file exists, but reading it failed.
+    Unreadable,
+}
+
+impl PayloadFault {
+    /// The name in JSON output.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Expired => "expired",
+            Self::Missing => "missing",
+            Self::Cut => "cut",
+            Self::Changed => "changed",
+            Self::Unreadable => "unreadable",
+        }
+    }
+
+    /// Whether the payload should have been readable.
+    #[must_use]
+    pub const fn is_damage(self) -> bool {
+        !matches!(self, Self::Expired)
+    }
+}
+
+impl fmt::Display for PayloadFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Expired => "the payload has expired and was deleted",
+            Self::Missing => "the payload is missing",
+            Self::Cut => "the payload file is cut short",
+            Self::Changed => "the payload file was changed or swapped",
+            Self::Unreadable => "the payload file cannot be read",
+        })
+    }
+}
 
 /// Entries of [`PayloadReport::damage`]. Further damaged payloads are only counted.
 const DAMAGE_NAMED_MAX: usize = 256;

@@ -7,8 +7,8 @@ use std::string::String;
 
 use super::links::{GrantNames, RecordLink, Referent, counts, is_about_user, referents};
 use crate::check::Check;
-use crate::evidence::fields::Fields;
 use crate::partial::{CENSUS_AGE_US_MAX, GrantRun, PartialFacts, PartialSelection};
+use crate::read::fields::Fields;
 use crate::read::{IntentDecision, RecordKind, RecordView};
 use crate::record::Micros;
 use crate::report::Report;

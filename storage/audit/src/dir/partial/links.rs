@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::string::String;
 
-use crate::evidence::fields::Fields;
 use crate::partial::PartialSelection;
+use crate::read::fields::Fields;
 use crate::read::{RecordKind, RecordText, RecordView};
 
 /// Something that a call refers to, and that other records describe. Texts are spelt as in records.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Referent {
+pub(crate) enum Referent {
     /// A tool definition or a policy text.
     Digest(String),
     /// The grant's owner, or the ID of a grant without one, without letter case.
@@ -23,7 +23,7 @@ pub(super) enum Referent {
 
 /// Why a record may be in a partial export.
 #[derive(Debug)]
-pub(super) enum RecordLink<'a> {
+pub(crate) enum RecordLink<'a> {
     /// It counts the records of some grants.
     Census,
     /// It belongs to the grant with this ID.
@@ -37,7 +37,7 @@ pub(super) enum RecordLink<'a> {
 }
 
 impl<'a> RecordLink<'a> {
-    pub(super) fn of(view: &RecordView<'a>, fields: &Fields<'a>) -> Self {
+    pub(crate) fn of(view: &RecordView<'a>, fields: &Fields<'a>) -> Self {
         if let Some(grant) = view.grant {
             return Self::Grant(grant.decode());
         }
@@ -82,7 +82,7 @@ fn is_sign_in(action: &str) -> bool {
 }
 
 /// What a call, a list or an approval refers to.
-pub(super) fn referents(
+pub(crate) fn referents(
     view: &RecordView<'_>,
     fields: &Fields<'_>,
 ) -> impl Iterator<Item = Referent> + use<> {
@@ -108,7 +108,7 @@ pub(super) fn referents(
 }
 
 /// The grants of a census, each with its last sequence number.
-pub(super) fn counts<'a>(
+pub(crate) fn counts<'a>(
     view: &RecordView<'a>,
     fields: &Fields<'a>,
 ) -> impl Iterator<Item = (Cow<'a, str>, u64)> {
@@ -119,12 +119,12 @@ pub(super) fn counts<'a>(
 
 /// Whether a record explains earlier records, so that an export needs it even if it was written
 /// after the period.
-pub(super) fn is_timeless(view: &RecordView<'_>) -> bool {
+pub(crate) fn is_timeless(view: &RecordView<'_>) -> bool {
     matches!(view.kind.name(), "baseline" | "erase" | "text")
 }
 
 /// Whether a record is about the user's own account, in an export of all that user's grants.
-pub(super) fn is_about_user(
+pub(crate) fn is_about_user(
     selection: &PartialSelection,
     view: &RecordView<'_>,
     fields: &Fields<'_>,
@@ -135,11 +135,7 @@ pub(super) fn is_about_user(
 }
 
 /// Whether a record changes this user's role, credentials or sign-ins.
-pub(in crate::evidence) fn names_user(
-    user: &str,
-    view: &RecordView<'_>,
-    fields: &Fields<'_>,
-) -> bool {
+pub(crate) fn names_user(user: &str, view: &RecordView<'_>, fields: &Fields<'_>) -> bool {
     if !matches!(view.kind.name(), "admin" | "baseline") {
         return false;
     }
@@ -155,17 +151,17 @@ pub(in crate::evidence) fn names_user(
 
 /// What one record says about whose grant it is.
 #[derive(Debug)]
-pub(in crate::evidence) struct GrantNames<'a> {
-    pub(super) id: Cow<'a, str>,
-    pub(super) label: Option<Cow<'a, str>>,
-    pub(super) owner: Option<Cow<'a, str>>,
+pub(crate) struct GrantNames<'a> {
+    pub(crate) id: Cow<'a, str>,
+    pub(crate) label: Option<Cow<'a, str>>,
+    pub(crate) owner: Option<Cow<'a, str>>,
     /// The record would name the owner if the grant had one.
     tells_owner: bool,
 }
 
 impl<'a> GrantNames<'a> {
     /// `None` for a record that belongs to no grant.
-    pub(in crate::evidence) fn of(view: &RecordView<'a>, fields: &Fields<'a>) -> Option<Self> {
+    pub(crate) fn of(view: &RecordView<'a>, fields: &Fields<'a>) -> Option<Self> {
         let text = |name| fields.text(name).map(RecordText::decode);
         if let Some(id) = view.grant {
             let tells_owner = view.kind == RecordKind::Intent;
@@ -193,21 +189,21 @@ impl<'a> GrantNames<'a> {
     }
 
     /// Whether the record shows that the grant has this name or ID, and this owner.
-    pub(in crate::evidence) fn matches(&self, grant: Option<&str>, user: Option<&str>) -> bool {
+    pub(crate) fn matches(&self, grant: Option<&str>, user: Option<&str>) -> bool {
         let owner = self.owner.as_deref();
         grant.is_none_or(|grant| self.id == grant || self.label.as_deref() == Some(grant))
             && user.is_none_or(|user| owner.is_some_and(|owner| is_same_user(owner, user)))
     }
 
     /// Whether the record shows that the grant has another name or another owner.
-    pub(super) fn contradicts(&self, grant: Option<&str>, user: Option<&str>) -> bool {
+    pub(crate) fn contradicts(&self, grant: Option<&str>, user: Option<&str>) -> bool {
         let grant = grant.filter(|_| self.label.is_some());
         !self.matches(grant, user.filter(|_| self.tells_owner))
     }
 }
 
 /// Compares users without letter case, as the cluster does.
-pub(super) fn is_same_user(one: &str, other: &str) -> bool {
+pub(crate) fn is_same_user(one: &str, other: &str) -> bool {
     one.chars().map(fold).eq(other.chars().map(fold))
 }
 

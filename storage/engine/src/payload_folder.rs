@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use tollbook_audit::layout::{parse_payload_name, payload_name};
 use tollbook_audit::payload::EXPIRED_FILE;
 
-use super::{OwnWrites, PayloadNote, PayloadStamps, PayloadStore, unexplained};
 use crate::directory::{read_at, sync};
 use crate::error::EngineError;
+use crate::payloads::{OwnWrites, PayloadNote, PayloadStamps, PayloadStore, unexplained};
 
 const CHECKED_FILE: &str = "checked";
 

@@ -9,10 +9,10 @@ use crate::read::RecordText;
 
 /// The fields of a record or of an object in it: name and value as written.
 #[derive(Clone, Debug)]
-pub(super) struct Fields<'a>(Vec<(&'a str, &'a str)>);
+pub(crate) struct Fields<'a>(Vec<(&'a str, &'a str)>);
 
 impl<'a> Fields<'a> {
-    pub(super) fn of(record: &'a str) -> Self {
+    pub(crate) fn of(record: &'a str) -> Self {
         let items = items(inside(record, '{', '}'));
         Self(
             items
@@ -21,25 +21,25 @@ impl<'a> Fields<'a> {
         )
     }
 
-    pub(super) fn text(&self, name: &str) -> Option<RecordText<'a>> {
+    pub(crate) fn text(&self, name: &str) -> Option<RecordText<'a>> {
         self.value(name).and_then(text)
     }
 
-    pub(super) fn integer(&self, name: &str) -> Option<u64> {
+    pub(crate) fn integer(&self, name: &str) -> Option<u64> {
         self.value(name)?.trim_matches('"').parse().ok()
     }
 
-    pub(super) fn object(&self, name: &str) -> Option<Self> {
+    pub(crate) fn object(&self, name: &str) -> Option<Self> {
         self.value(name).map(Self::of)
     }
 
     /// The texts of a list; none where there is no list.
-    pub(super) fn texts(&self, name: &str) -> impl Iterator<Item = RecordText<'a>> + use<'a> {
+    pub(crate) fn texts(&self, name: &str) -> impl Iterator<Item = RecordText<'a>> + use<'a> {
         items(inside(self.value(name).unwrap_or(""), '[', ']')).filter_map(text)
     }
 
     /// One line about the `fields` of an `admin` record; empty if it has none.
-    pub(super) fn changes(&self) -> std::string::String {
+    pub(crate) fn changes(&self) -> std::string::String {
         let all = items(inside(self.value("fields").unwrap_or(""), '[', ']'));
         let all = all.filter_map(|field| {
             let texts = items(inside(field, '[', ']')).filter_map(text);
@@ -50,7 +50,7 @@ impl<'a> Fields<'a> {
     }
 
     /// The texts of each item of a list of lists.
-    pub(super) fn rows(&self, name: &str) -> impl Iterator<Item = Vec<RecordText<'a>>> + use<'a> {
+    pub(crate) fn rows(&self, name: &str) -> impl Iterator<Item = Vec<RecordText<'a>>> + use<'a> {
         let rows = items(inside(self.value(name).unwrap_or(""), '[', ']'));
         rows.map(|row| items(inside(row, '[', ']')).filter_map(text).collect())
     }
