@@ -14,7 +14,7 @@ use tollbook_state::command::{
 };
 use tollbook_state::{CommandResult, GATE_ACTOR, PayloadWrite, Rejection};
 
-use crate::world::{HOUR, World, allow, call, deny, ended, intent};
+use crate::world::{GRANT, HOUR, World, allow, call, deny, ended, intent};
 
 fn stored(bytes: &[u8]) -> Captured {
     Captured::Stored(Ciphertext(bytes.to_vec()))
@@ -74,6 +74,13 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
             Command::OutcomeWith(ended(call(1), Status::Ok), all),
         ),
         ("capture_put", capture_put()),
+        ("baseline", Command::Baseline),
+        (
+            "census_of",
+            Command::CensusOf {
+                grants: vec![GRANT],
+            },
+        ),
     ]
 }
 
