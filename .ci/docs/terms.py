@@ -45,9 +45,7 @@ NAMES = {
 GLOSSARY = Path("docs/reference/glossary.md")
 CHANGELOG = Path("CHANGELOG.md")
 # Frozen names stand in code spans, paths and JSON strings. Hidden tests and records are data.
-NOT_PROSE = re.compile(
-    r"<!--.*?-->|```(json event|rows)\n.*?```|(?<!`)`[^`\n]+`|\]\([^)]*\)|\"[\w-]+\"", re.DOTALL
-)
+NOT_PROSE = re.compile(r"<!--.*?-->|```(json event|rows)\n.*?```|(?<!`)`[^`\n]+`|\]\([^)]*\)|\"[\w-]+\"", re.DOTALL)
 
 
 def findings(text: str, *, check_names: bool = True) -> list[tuple[int, str, str]]:
