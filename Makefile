@@ -111,6 +111,7 @@ bench: gateways ## All benchmarks, with charts: other gateways, etcd and the pre
 	$(PROGRAMS)/parsers
 	$(PROGRAMS)/allocations
 	$(PROGRAMS)/calls
+	$(PROGRAMS)/recheck
 	$(PROGRAMS)/book
 
 # Cedar has a target folder of its own: it builds some of the same crates with other features.
