@@ -95,7 +95,7 @@ pub mod limits {
     /// Commands in one entry.
     pub const BATCH_COMMANDS_LIMIT: usize = tollbook_state::limits::BATCH_COMMANDS;
     /// Bytes of commands in one entry, but for a larger command, which goes alone.
-    pub const BATCH_BYTES_LIMIT: usize = 48 * 1024;
+    pub const BATCH_BYTES_LIMIT: usize = 320 * 1024;
     /// Bytes of one command: a policy and its tables.
     pub const COMMAND_BYTES_LIMIT: usize = 32 << 20;
     /// Full entries of this node that are on their way while the next gathers; of those that are
