@@ -30,6 +30,9 @@ use crate::limits::{LAID_OUT_AHEAD_BYTES, LOG_FILE_BYTES, LOG_FILE_ENTRIES};
 
 use self::record::{Begin, LogOperation, Numbers};
 
+/// No room is laid out behind a write of this size. The next such write would use it up, so every
+/// byte would be written twice.
+const LARGE_WRITE_BYTES: u64 = LAID_OUT_AHEAD_BYTES / 4;
 const IN_USE: &str = "log";
 /// A file that is being begun. Earlier releases also kept purged files under this name.
 const SPARE: &str = "spare";
@@ -371,7 +374,9 @@ impl LogFilesState {
     /// none.
     fn put(&mut self) -> Result<(), EngineError> {
         let end = self.end + self.buffer.len() as u64;
-        if end > self.laid_out {
+        if self.buffer.len() as u64 >= LARGE_WRITE_BYTES {
+            self.laid_out = self.laid_out.max(end);
+        } else if end > self.laid_out {
             self.laid_out = end.next_multiple_of(LAID_OUT_AHEAD_BYTES);
             let ahead = self.buffer.len() as u64 + self.laid_out - end;
             self.buffer
