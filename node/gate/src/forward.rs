@@ -20,7 +20,7 @@ use http::{HeaderValue, StatusCode};
 
 use tollbook_mcp::methods::LISTEN;
 use tollbook_mcp::{Message, sse};
-use tollbook_state::command::{Handle, Status};
+use tollbook_state::command::Status;
 use tollbook_upstream::ReplyBody;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::Forms;
@@ -35,7 +35,7 @@ use self::stream::{Ending, Gathered};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, JSON, Reply};
 use crate::answer::upstream_error::Trouble;
-use crate::call::{Call, again};
+use crate::call::Call;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::inbound::SESSION_ID;
@@ -117,11 +117,7 @@ pub(crate) async fn forward(
         }
     };
     if judged.handed.asks && judged.handed.handles.is_empty() {
-        judged.handed.again = exchange
-            .sent
-            .body
-            .get()
-            .and_then(|body| again_of(gate, body));
+        judged.handed.again = exchange.sent.again(&gate.readers);
     }
     let outcome = Ended {
         status: judged.status,
@@ -141,14 +137,6 @@ pub(crate) async fn forward(
         is_servers: judged.is_servers,
         debt: exchange.follows.map(|follows| follows.debt),
     }
-}
-
-/// Parses the request a second time: this is rare, and hashing every call's arguments is not cheap.
-fn again_of(gate: &Gate, body: &[u8]) -> Option<Handle> {
-    let message = gate
-        .readers
-        .with_reader(|reader| reader.read(body.to_vec()));
-    message.ok().as_ref().map(again)
 }
 
 /// Passes events on; to a client that takes none, only the answer comes, as a message. How the

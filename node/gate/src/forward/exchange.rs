@@ -1,17 +1,17 @@
 //! One exchange with an upstream server: sends the request and handles the start of the response.
 
 mod attempt;
+mod sent;
 
 use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE, LOCATION, USER_AGENT};
 use http::response::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
@@ -23,9 +23,9 @@ use tollbook_state::command::Status;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::{BOTH_FORMS, EVENTS, Forms, PROTOCOL_VERSION, is_event_stream};
 use tollbook_upstream::routes::Route;
-use tollbook_upstream::secret::SentCredentials;
 use tollbook_upstream::{Broken, NotSent, Outgoing, ReplyBody, headers, with_causes};
 
+use self::sent::SentParts;
 use super::classify::JudgedReply;
 use super::send::{authorize, route, send};
 use super::stream::Ending;
@@ -78,13 +78,6 @@ pub(super) struct Exchange<'a> {
     /// its connection came from.
     pub(super) caller: (Option<HeaderValue>, Option<IpAddr>),
     pub(super) sent: SentParts,
-}
-
-/// What remains of the request once it is sent. An exchange sends one request.
-#[derive(Default)]
-pub(super) struct SentParts {
-    pub(super) body: OnceLock<Bytes>,
-    pub(super) credentials: Mutex<SentCredentials>,
 }
 
 /// How a reply begins.
@@ -256,8 +249,7 @@ impl<'a> Exchange<'a> {
     ) -> Result<Came, JudgedReply> {
         let hangs_up = self.asker.era == Era::Modern || call.is_get();
         let headers = self.headers(&mut call);
-        let (method, body) = call.into_body(&self.gate.readers);
-        let body = self.sent.body.get_or_init(|| body.into()).clone();
+        let (method, body) = self.sent.take_body(call, &self.gate.readers);
         let outgoing = Outgoing {
             method,
             headers,

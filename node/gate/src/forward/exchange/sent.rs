@@ -1,0 +1,58 @@
+//! What the outcome's record needs to know of a request after it was sent.
+
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use http::Method;
+use parking_lot::Mutex;
+
+use tollbook_state::command::Handle;
+use tollbook_upstream::secret::SentCredentials;
+
+use crate::call::{Call, CallKind, again};
+use crate::readers::Readers;
+
+/// A larger body is not held in memory while the server works.
+const KEPT_BYTES_MAX: usize = 256 << 10;
+
+/// An exchange sends one request.
+#[derive(Default)]
+pub(in crate::forward) struct SentParts {
+    /// The stored credentials that were sent with it.
+    pub(in crate::forward) credentials: Mutex<SentCredentials>,
+    identity: OnceLock<CallIdentity>,
+}
+
+/// Identifies the call if its server asks for input. That is rare, and hashing is not cheap.
+enum CallIdentity {
+    Body(Bytes),
+    Hashed(Handle),
+}
+
+impl SentParts {
+    /// The HTTP method and body to send.
+    pub(super) fn take_body(&self, call: Call, readers: &Readers) -> (Method, Bytes) {
+        let message = call.message().filter(|_| call.kind() == CallKind::Judged);
+        let is_judged = message.is_some();
+        let large = message.filter(|message| message.body_len() > KEPT_BYTES_MAX);
+        let hashed = large.map(again).map(CallIdentity::Hashed);
+        let (method, body) = call.into_body(readers);
+        let body = Bytes::from(body);
+        if is_judged {
+            let kept = || CallIdentity::Body(body.clone());
+            self.identity.get_or_init(|| hashed.unwrap_or_else(kept));
+        }
+        (method, body)
+    }
+
+    /// See [`again`].
+    pub(in crate::forward) fn again(&self, readers: &Readers) -> Option<Handle> {
+        match self.identity.get()? {
+            CallIdentity::Body(body) => {
+                let message = readers.with_reader(|reader| reader.read(body.to_vec()));
+                message.ok().as_ref().map(again)
+            }
+            CallIdentity::Hashed(handle) => Some(*handle),
+        }
+    }
+}
