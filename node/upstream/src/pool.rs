@@ -44,6 +44,9 @@ use crate::clock::{Clock, Moment};
 
 /// Connections that are tried for one request: a kept one, then new ones only.
 const CONNECTIONS_TRIED_MAX: u32 = 3;
+/// A request on another runtime's connection wakes a thread six times. After this many in a row
+/// the connection is closed, so that the next one is opened where it is used.
+const FOREIGN_USES_MAX: u32 = 16;
 
 /// The pool's bounds.
 #[derive(Clone, Debug)]
@@ -116,6 +119,8 @@ struct Connection {
     gate: Arc<SendGuard>,
     /// The runtime that drives its socket.
     runtime: runtime::Id,
+    /// Requests in a row from other runtimes.
+    foreign_uses: u32,
 }
 
 /// A connection in use. Returning it is [`Lease::finish`]; dropping it closes it.
@@ -312,6 +317,7 @@ impl PoolShared {
                 sender,
                 gate,
                 runtime: Handle::current().id(),
+                foreign_uses: 0,
             }),
             Err(_never_polled) => Err(NotSent::HandedBack { connections: 1 }),
         }
@@ -358,7 +364,8 @@ impl Lease {
             permit,
         } = self;
         let keep = server_limit.map_or(lane.idle_limit, |limit| limit.min(lane.idle_limit));
-        if keep.is_zero() || connection.sender.is_closed() || lane.permits.is_closed() {
+        let is_closed = connection.sender.is_closed() || lane.permits.is_closed();
+        if keep.is_zero() || is_closed || connection.foreign_uses >= FOREIGN_USES_MAX {
             return;
         }
         connection.gate.disarm();

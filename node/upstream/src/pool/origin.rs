@@ -24,8 +24,8 @@ const READY_WAIT: Duration = Duration::from_millis(50);
 pub(super) struct OriginPool {
     pub(super) clock: Clock,
     pub(super) idle_limit: Duration,
-    /// One permit for each busy connection. `take_idle` keeps busy and idle ones together within
-    /// the limit.
+    /// One permit for each busy connection. A new one is opened only if none is idle, so busy and
+    /// idle ones together never exceed the limit.
     pub(super) permits: Arc<Semaphore>,
     idle: Mutex<Vec<Idle>>,
     health: Mutex<Reachability>,
@@ -107,18 +107,18 @@ impl OriginPool {
         }
     }
 
-    /// The newest idle connection of the caller's runtime. A call on another runtime's connection
-    /// would wake a thread six times, so one of those is taken only if no new one may be opened.
+    /// The newest idle connection, if possible one of the caller's runtime.
     fn pop_idle(&self) -> Option<Idle> {
-        let (here, mut idle) = (Handle::current().id(), self.idle());
-        match idle
+        let (here, mut all) = (Handle::current().id(), self.idle());
+        let is_here = |idle: &Idle| idle.connection.runtime == here;
+        let at = all
             .iter()
-            .rposition(|idle| idle.connection.runtime == here)
-        {
-            Some(at) => Some(idle.remove(at)),
-            None if idle.len() > self.permits.available_permits() => idle.pop(),
-            None => None,
-        }
+            .rposition(is_here)
+            .or_else(|| all.len().checked_sub(1))?;
+        let mut idle = all.remove(at);
+        let uses = idle.connection.foreign_uses + 1;
+        idle.connection.foreign_uses = if is_here(&idle) { 0 } else { uses };
+        Some(idle)
     }
 
     /// An idle connection that is still open and ready for a request. The caller has a permit.

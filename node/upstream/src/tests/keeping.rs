@@ -335,24 +335,25 @@ async fn a_closed_pool_finishes_what_is_on_its_way_and_ends_its_tasks() {
 }
 
 #[tokio::test]
-async fn each_runtime_has_its_own_connection_while_the_limit_allows() {
-    for limit in [1, 2] {
-        let bench = Arc::new(Bench::with(PoolLimits {
-            connections: limit,
-            ..PoolLimits::default()
-        }));
-        let (target, seen) = bench
-            .server(|_, stream, seen| answer_all(stream, seen, OK))
-            .await;
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let other = builder.worker_threads(1).enable_all().build().unwrap();
-        for _ in 0..3 {
-            assert_eq!(bench.exchange(&target).await.unwrap(), "ok");
-            let (bench, target) = (Arc::clone(&bench), target.clone());
-            let there = other.spawn(async move { bench.exchange(&target).await.unwrap() });
-            assert_eq!(there.await.unwrap(), "ok");
-        }
-        assert_eq!((seen.requests(), seen.connections()), (6, limit));
-        other.shutdown_background();
+async fn a_connection_is_replaced_only_if_another_runtime_keeps_using_it() {
+    let bench = Arc::new(Bench::new());
+    let (target, seen) = bench
+        .server(|_, stream, seen| answer_all(stream, seen, OK))
+        .await;
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let other = builder.worker_threads(1).enable_all().build().unwrap();
+    let there = || {
+        let (bench, target) = (Arc::clone(&bench), target.clone());
+        other.spawn(async move { bench.exchange(&target).await.unwrap() })
+    };
+    for _ in 0..50 {
+        assert_eq!(bench.exchange(&target).await.unwrap(), "ok");
+        assert_eq!(there().await.unwrap(), "ok");
     }
+    assert_eq!(seen.connections(), 1);
+    for _ in 0..50 {
+        assert_eq!(there().await.unwrap(), "ok");
+    }
+    assert_eq!((seen.requests(), seen.connections()), (150, 2));
+    other.shutdown_background();
 }
