@@ -32,6 +32,8 @@ const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 const BASELINE_ENTRIES_AT_ONCE: usize = 16;
 /// Records whose tiles are written before the node's end is looked for again.
 const TILED_AT_ONCE: u64 = 16_384;
+/// Tiles are written at low priority until they lag by this many records, which slows proofs.
+const TILES_BEHIND_MAX: u64 = 262_144;
 /// How long a start or a stop waits for its checkpoint.
 const CHECKPOINT_KEPT_WITHIN: Duration = Duration::from_secs(10);
 
@@ -183,7 +185,12 @@ async fn write_tiles(book: Arc<Book>) {
             let log = book.identity.dir.log();
             let pruned = book.cluster.read(|state| state.pruned().cloned());
             let extend = move || extend_tiles(tiles, &log, size, pruned);
-            let extended = background::run("tiles", extend).await;
+            let extended = if size.saturating_sub(reached) > TILES_BEHIND_MAX {
+                let extended = tokio::task::spawn_blocking(extend).await;
+                extended.map_err(io::Error::other)
+            } else {
+                background::run("tiles", extend).await
+            };
             tiles = match extended {
                 Ok(Ok(tiles)) => Some(tiles),
                 Ok(Err(error)) => {
