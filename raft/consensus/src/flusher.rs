@@ -1,7 +1,7 @@
 //! Syncs the Raft log. One sync covers all waiting writes, and completions are reported in order.
 //!
-//! A sync blocks, for seconds if the disk stalls. It therefore never runs on the consensus thread,
-//! which also serves clients and sends heartbeats.
+//! A sync blocks, for seconds if the disk stalls. Entries are therefore not synced on the
+//! consensus thread, which also serves clients and sends heartbeats.
 
 use std::future::Future;
 use std::io;
