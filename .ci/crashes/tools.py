@@ -48,8 +48,10 @@ class Tools:
         if not used or given != collections.Counter(used + unused):
             yield f"approvals given: {sorted(given)}; used: {used}; unused: {unused}"
         unsent = sum(record.get("status") == "not_sent" for record in book)
-        least, seen = len(allowed) - len(used) - unsent, self.owner["seen"]["public"]
+        # A labelled call counts one byte when it is admitted, and its result's size when it ends.
+        results = sum(size for record in book for _, size in record.get("seen", []))
+        least, seen = len(allowed) - len(used) - unsent + results, self.owner["seen"]["public"]
         if not least <= seen <= least + unsent:
-            yield f"the sum is {seen} after {least} labelled calls without text"
+            yield f"the label counter is {seen}, but the records add up to {least}"
         if [tool["state"] for tool in self.listed["tools"]] != ["accepted"] * len(RULES):
             yield f"the tools are {self.listed}"
