@@ -87,7 +87,7 @@ console: setup ## The console in Chromium, and its verifier compared with `tollb
 	$(ALL_PROGRAMS)
 	bash .ci/console/run
 
-gateways: setup ## Throughput and latency compared with Envoy, mcp-proxy and nginx: 8 minutes
+gateways: setup ## Throughput and latency compared with Envoy, mcp-proxy and nginx: 9 minutes
 	bash .ci/mcp-proxy
 	$(ALL_PROGRAMS)
 	loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook \
