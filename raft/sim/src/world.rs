@@ -382,7 +382,7 @@ impl World {
             invariant: "heal",
             what: format!(
                 "{} s after all faults {} of {LAST_QUOTA} calls were admitted, nodes {down:?} \
-                 do not serve, or lack some of the book, a payload or a note",
+                 do not serve, or lack audit records, a payload or a checkpoint",
                 HEAL_US / 1_000_000,
                 result.admitted
             ),
