@@ -104,25 +104,25 @@ impl Cluster {
         let (started, start) = tokio::sync::oneshot::channel();
         let (ended_sender, ended) = watch::channel(false);
         let raft = move || {
-            // The core, batching and apply share one thread: less waking up on few cores.
-            let runtime = match tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-            {
+            let runtime = match crate::workers::consensus_runtime() {
                 Ok(runtime) => runtime,
                 Err(source) => return drop(started.send(Err(StartError::Thread { source }))),
             };
-            let mut workers = Workers::on_threads();
-            let refused = runtime.block_on(async {
-                match launch(options, engine, &mut workers, ended).await {
+            let node = runtime.spawn(async move {
+                let mut workers = Workers::on_threads();
+                let refused = match launch(options, engine, &mut workers, ended).await {
                     Ok((cluster, node)) => {
                         drop(started.send(Ok(cluster)));
                         node.run().await;
                         None
                     }
                     Err(error) => Some((started, error)),
-                }
+                };
+                (workers, refused)
             });
+            let finished = runtime.block_on(node);
+            let (workers, refused) =
+                finished.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
             // Tasks hold the engine until their runtime is gone, and threads until they end.
             drop(runtime);
             workers.join();

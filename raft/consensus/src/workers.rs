@@ -116,6 +116,17 @@ impl Workers {
     }
 }
 
+/// The runtime on which consensus, batching and the state machine run.
+///
+/// It has one worker, which saves cross-thread wake-ups. It is of the multi-threaded kind so that
+/// another thread can take over while a task waits for the disk.
+#[cfg(feature = "rocksdb")]
+pub(crate) fn consensus_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    let builder = builder.worker_threads(1).thread_name("raft");
+    builder.enable_all().build()
+}
+
 pub(crate) fn spawn(
     name: &'static str,
     work: impl FnOnce() + Send + 'static,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use tollbook_audit::order::{ORDER, ROW_BYTES, SegmentLink};
 
+use crate::blocking::wait_for_disk;
 use crate::error::EngineError;
 use crate::incoming::IncomingPart;
 use crate::parts::PartFiles;
@@ -186,12 +187,13 @@ impl Files for Directory {
 
     fn cut(&mut self, segment: u64, length: u64) -> Result<(), EngineError> {
         let file = self.growing(segment)?;
-        let result = file.set_len(length).and_then(|()| file.sync_all());
+        let result = wait_for_disk(|| file.set_len(length).and_then(|()| file.sync_all()));
         result.map_err(|source| self.file_error("cut", segment, source))
     }
 
     fn sync(&mut self, segment: u64) -> Result<(), EngineError> {
-        let result = self.growing(segment)?.sync_data();
+        let file = self.growing(segment)?;
+        let result = wait_for_disk(|| file.sync_data());
         result.map_err(|source| self.file_error("sync", segment, source))
     }
 
@@ -325,7 +327,7 @@ impl PartFiles for DirectoryParts {
     }
 
     fn sync(&mut self, part: IncomingPart) -> Result<(), EngineError> {
-        self.on_file("sync", part, |file| file.sync_all())
+        self.on_file("sync", part, |file| wait_for_disk(|| file.sync_all()))
     }
 }
 
@@ -353,7 +355,7 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn sync(directory: &Path) -> io::Result<()> {
-    File::open(directory).and_then(|directory| directory.sync_all())
+    wait_for_disk(|| File::open(directory)?.sync_all())
 }
 
 /// The number in `00000000000000000042.tbs`; other files of the directory are not ours.

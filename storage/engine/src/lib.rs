@@ -4,6 +4,7 @@
 //! The [`Engine`] trait has two implementations: `Rocks`, on `RocksDB` and plain files, and
 //! [`Memory`], a simulation that loses unsynced data in a crash.
 
+mod blocking;
 #[cfg(feature = "rocksdb")]
 mod directory;
 mod engine;

@@ -22,8 +22,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
+use crate::blocking::{DiskMutex, wait_for_disk};
+use crate::directory;
 use crate::engine::MetaKey;
 use crate::error::EngineError;
 use crate::limits::{LAID_OUT_AHEAD_BYTES, LOG_FILE_BYTES, LOG_FILE_ENTRIES};
@@ -40,7 +41,7 @@ const DIGITS: usize = 20;
 
 /// The log, open.
 #[derive(Debug)]
-pub(crate) struct LogFiles(Mutex<LogFilesState>);
+pub(crate) struct LogFiles(DiskMutex<LogFilesState>);
 
 #[derive(Debug)]
 struct LogFilesState {
@@ -166,7 +167,7 @@ impl LogFiles {
         held.content.meta = meta;
         held.next_file()?;
         sync_directory(held.folder.parent().unwrap_or(&held.folder))?;
-        Ok(Self(Mutex::new(held)))
+        Ok(Self(DiskMutex::new(held)))
     }
 
     /// Removes a log that is none, or none yet.
@@ -211,7 +212,7 @@ impl LogFiles {
         // A process that was killed left in memory what it had not synced: the name of its newest
         // file, and that file's last writes. It may also have left files that were purged.
         sync_directory(&held.folder)?;
-        let log = Self(Mutex::new(held));
+        let log = Self(DiskMutex::new(held));
         log.sync()?;
         log.0.lock().remove_purged()?;
         Ok(log)
@@ -264,7 +265,7 @@ impl LogFiles {
     pub(crate) fn purge(&self, upto: u64, purged: &[u8]) -> Result<(), EngineError> {
         self.0.lock().write(&LogOperation::Purge { upto, purged })?;
         self.sync()?;
-        self.0.lock().remove_purged()
+        wait_for_disk(|| self.0.lock().remove_purged())
     }
 
     pub(crate) fn put_meta(&self, key: MetaKey, value: &[u8]) -> Result<(), EngineError> {
@@ -280,7 +281,7 @@ impl LogFiles {
         let held = self.0.lock();
         let (part, number) = (held.newest().clone(), held.numbers.number);
         drop(held);
-        let result = part.file.sync_data();
+        let result = wait_for_disk(|| part.file.sync_data());
         let mut held = self.0.lock();
         held.noted("sync", part.number, result)?;
         // Files before the newest were synced when it was begun.
@@ -292,10 +293,11 @@ impl LogFiles {
 impl Drop for LogFiles {
     /// Says behind the last write that it was synced, so that damage to it is found.
     fn drop(&mut self) {
-        let held = self.0.get_mut();
+        let held = self.0.lock();
         if held.failed || !held.written {
             return;
         }
+        drop(held);
         let noted = self.sync().and_then(|()| {
             self.0.lock().write(&LogOperation::Note)?;
             self.sync()
@@ -348,7 +350,7 @@ impl LogFilesState {
         self.encode(body);
         if self.end + self.buffer.len() as u64 > self.file_bytes || self.entries >= LOG_FILE_ENTRIES
         {
-            self.next_file()?;
+            wait_for_disk(|| self.next_file())?;
             self.encode(body);
         }
         let (file, at) = (self.newest().number, self.end);
@@ -561,8 +563,7 @@ impl LogFilesState {
 }
 
 fn sync_directory(path: &Path) -> Result<(), EngineError> {
-    let synced = File::open(path).and_then(|directory| directory.sync_all());
-    synced.map_err(|source| failed("sync directory", path, source))
+    directory::sync(path).map_err(|source| failed("sync directory", path, source))
 }
 
 fn failed(op: &'static str, path: &Path, source: io::Error) -> EngineError {

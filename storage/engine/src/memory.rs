@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::blocking::DiskMutex;
 use crate::engine::{
     Applied, Engine, HeadPlace, HeldSegment, MetaKey, SegmentFrame, SegmentTail, StateView,
     StateWrite, StoredRow, WriteRows, Wrote, check_format,
@@ -472,7 +473,7 @@ impl Disk {
 pub struct Memory {
     disk: Disk,
     boot: u64,
-    segments: Mutex<Segments<DiskFiles>>,
+    segments: DiskMutex<Segments<DiskFiles>>,
     parts: Mutex<PartWriters<DiskFiles>>,
     staged: Mutex<StagedRows>,
     payloads: DiskPayloads,
@@ -502,7 +503,7 @@ impl Memory {
         Ok(Self {
             disk: disk.clone(),
             boot,
-            segments: Mutex::new(Segments::open(files())?),
+            segments: DiskMutex::new(Segments::open(files())?),
             parts: Mutex::new(PartWriters::new(files())),
             staged: Mutex::default(),
             payloads: DiskPayloads::new(disk, boot),

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use parking_lot::Mutex;
-
+use crate::blocking::DiskMutex;
 use crate::error::{EngineError, TakeError};
 use crate::incoming::{FrameMisfit, Incoming, IncomingPart};
 use crate::limits::SYNC_INCOMING_BYTES;
@@ -46,7 +45,7 @@ impl<P: PartFiles> PartWriters<P> {
     /// Checks bytes, then writes them.
     pub(crate) fn take<F: Files>(
         &mut self,
-        book: &Mutex<Segments<F>>,
+        book: &DiskMutex<Segments<F>>,
         incoming: &mut Incoming,
         bytes: &[u8],
     ) -> Result<(), TakeError> {
@@ -75,7 +74,7 @@ impl<P: PartFiles> PartWriters<P> {
     /// Puts it where it belongs.
     pub(crate) fn put<F: Files>(
         &mut self,
-        book: &Mutex<Segments<F>>,
+        book: &DiskMutex<Segments<F>>,
         incoming: &Incoming,
     ) -> Result<(), TakeError> {
         incoming.check_whole()?;

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tollbook_audit::layout::{parse_payload_name, payload_name};
 use tollbook_audit::payload::EXPIRED_FILE;
 
+use crate::blocking::{DiskMutex, wait_for_disk};
 use crate::directory::{read_at, sync};
 use crate::error::EngineError;
 use crate::payloads::{OwnWrites, PayloadNote, PayloadStamps, PayloadStore, unexplained};
@@ -27,9 +28,9 @@ pub(crate) struct PayloadFolder {
     writing: Mutex<WrittenFiles>,
     /// Whether a sync has failed. Held during a sync, so that a second caller does not return
     /// before the first has finished.
-    sync_failed: Mutex<bool>,
+    sync_failed: DiskMutex<bool>,
     /// Held while a note is replaced.
-    noting: Mutex<()>,
+    noting: DiskMutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -65,8 +66,8 @@ impl PayloadFolder {
         Self {
             path,
             writing: Mutex::default(),
-            sync_failed: Mutex::new(false),
-            noting: Mutex::new(()),
+            sync_failed: DiskMutex::new(false),
+            noting: DiskMutex::new(()),
         }
     }
 
@@ -199,7 +200,7 @@ impl PayloadStore for PayloadFolder {
         }
         drop(writing);
         for (number, file) in unsynced {
-            file.sync_data()
+            wait_for_disk(|| file.sync_data())
                 .map_err(|source| failed("sync", &self.file(number))(source))?;
         }
         if has_new_names {
@@ -273,7 +274,7 @@ impl PayloadStore for PayloadFolder {
             fs::create_dir_all(&self.path)?;
             let mut file = File::create(&unfinished)?;
             file.write_all(content)?;
-            file.sync_all()?;
+            wait_for_disk(|| file.sync_all())?;
             // A crash here leaves the former note, and a temporary file that is overwritten later.
             fs::rename(&unfinished, &path)
         };

@@ -23,7 +23,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::MutexGuard;
 use rocksdb::{
     BoundColumnFamily, ColumnFamilyDescriptor, DB, Direction, ErrorKind, FlushOptions,
     IteratorMode, WriteBatch,
@@ -31,6 +31,7 @@ use rocksdb::{
 
 use tollbook_audit::layout::PAYLOADS;
 
+use crate::blocking::{DiskMutex, wait_for_disk};
 use crate::directory::{Directory, DirectoryParts};
 use crate::engine::{
     Applied, Engine, HeadPlace, HeldSegment, MetaKey, SegmentFrame, SegmentTail, StateView,
@@ -88,17 +89,17 @@ pub struct Rocks {
     /// The log, once it stands in files.
     files: OnceLock<LogFiles>,
     /// The log's rows before that. Held while they are carried over.
-    log: Mutex<LogEnds>,
+    log: DiskMutex<LogEnds>,
     /// Held over a write to the log, so that their numbers ascend.
-    writes: Mutex<Writes>,
+    writes: DiskMutex<Writes>,
     /// Held over a state write, and by a flush while it draws its line.
-    gate: Mutex<FlushState>,
+    gate: DiskMutex<FlushState>,
     /// One flush at a time.
-    flushing: Mutex<()>,
-    staged: Mutex<StagedFile>,
-    segments: Mutex<Segments<Directory>>,
+    flushing: DiskMutex<()>,
+    staged: DiskMutex<StagedFile>,
+    segments: DiskMutex<Segments<Directory>>,
     /// Taken before `segments` where both are.
-    parts: Mutex<PartWriters<DirectoryParts>>,
+    parts: DiskMutex<PartWriters<DirectoryParts>>,
     payloads: PayloadFolder,
     /// Released by the operating system, however this process ends.
     _in_use: File,
@@ -150,13 +151,13 @@ impl Rocks {
         let rocks = Self {
             db,
             files: OnceLock::new(),
-            log: Mutex::new(LogEnds { range: None }),
-            writes: Mutex::new(Writes::new()),
-            gate: Mutex::default(),
-            flushing: Mutex::new(()),
-            staged: Mutex::default(),
-            segments: Mutex::new(segments),
-            parts: Mutex::new(PartWriters::new(DirectoryParts::new(
+            log: DiskMutex::new(LogEnds { range: None }),
+            writes: DiskMutex::new(Writes::new()),
+            gate: DiskMutex::default(),
+            flushing: DiskMutex::new(()),
+            staged: DiskMutex::default(),
+            segments: DiskMutex::new(segments),
+            parts: DiskMutex::new(PartWriters::new(DirectoryParts::new(
                 paths.segments.clone(),
             ))),
             payloads: PayloadFolder::new(paths.segments.with_file_name(PAYLOADS)),
@@ -208,14 +209,16 @@ impl Rocks {
         gate.unflushed_bytes = gate.unflushed_bytes.saturating_add(bytes);
         let unflushed = gate.unflushed_bytes;
         drop(gate);
-        while unflushed > UNFLUSHED_BYTES_LIMIT && !self.set_aside()? {
-            if unflushed < WAIT_FROM_BYTES {
-                break;
-            }
-            self.check_background()?;
-            thread::sleep(FLUSH_CHECK_EVERY);
+        if unflushed <= UNFLUSHED_BYTES_LIMIT {
+            return Ok(());
         }
-        Ok(())
+        wait_for_disk(|| {
+            while !self.set_aside()? && unflushed >= WAIT_FROM_BYTES {
+                self.check_background()?;
+                thread::sleep(FLUSH_CHECK_EVERY);
+            }
+            Ok(())
+        })
     }
 
     /// From here on writes go to new tables, and `RocksDB` writes the old ones to disk in its own
@@ -361,8 +364,10 @@ impl Engine for Rocks {
     /// The format stands in the database however the log does: it says where that is.
     fn put_meta(&self, key: MetaKey, value: &[u8]) -> Result<(), EngineError> {
         if key == MetaKey::Format {
-            format_file::write(self.db.path(), value)?;
-            return self.stamp(value);
+            return wait_for_disk(|| {
+                format_file::write(self.db.path(), value)?;
+                self.stamp(value)
+            });
         }
         match self.log_place() {
             LogPlace::Files(files) => files.put_meta(key, value),
@@ -452,7 +457,7 @@ impl Engine for Rocks {
         };
         let file = book.files().open_file(segment)?;
         drop(book);
-        let result = file.sync_data();
+        let result = wait_for_disk(|| file.sync_data());
         let mut book = self.book();
         result.map_err(|source| book.files().sync_failed(segment, source))?;
         book.synced(segment, end);

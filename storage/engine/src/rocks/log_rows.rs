@@ -9,6 +9,7 @@ use bytes::Bytes;
 use parking_lot::MutexGuard;
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 
+use crate::blocking::wait_for_disk;
 use crate::engine::{LOG_IN_FILES, MetaKey};
 use crate::error::EngineError;
 use crate::log_files::LogFiles;
@@ -234,8 +235,7 @@ impl Rocks {
 
     pub(super) fn sync_rows(&self) -> Result<(), EngineError> {
         let written = self.writes.lock().last();
-        self.db
-            .flush_wal(true)
+        wait_for_disk(|| self.db.flush_wal(true))
             .map_err(|source| store("sync the Raft log", source))?;
         self.writes.lock().synced(written);
         Ok(())
