@@ -144,16 +144,19 @@ impl PayloadRepair {
             .retain(|deferred| deferred.records.end > floor);
         self.publish(floor..size, snapshots);
         self.repair(floor..size).await?;
+        self.save()?;
         self.publish(floor..size, snapshots);
-        self.save()
+        Ok(())
     }
 
-    /// Forgets the checks of files that were changed, or that a reader found damaged.
-    fn notice_damage(&mut self) {
+    /// Forgets the checks of files that were changed, or that a reader found damaged. Returns
+    /// whether the stamps are now current.
+    fn notice_damage(&mut self) -> bool {
         let before = self.checked.records.clone();
-        match self.engine.payloads().changed(&mut self.checked.stamps) {
-            Ok(files) => files.into_iter().for_each(|file| self.checked.doubt(file)),
-            Err(error) => warn(&error, "cannot look for changed payload files"),
+        let changed = self.engine.payloads().changed(&mut self.checked.stamps);
+        match &changed {
+            Ok(files) => files.iter().for_each(|file| self.checked.doubt(*file)),
+            Err(error) => warn(error, "cannot look for changed payload files"),
         }
         let rechecks = std::mem::take(&mut *self.payloads.shared.rechecks.lock());
         for record in rechecks {
@@ -164,6 +167,7 @@ impl PayloadRepair {
         if self.checked.records != before {
             self.retry_soon();
         }
+        changed.is_ok()
     }
 
     /// Checks the unchecked records of `retained`, newest segment first.
@@ -379,6 +383,10 @@ impl PayloadRepair {
             return Ok(());
         }
         self.save_at = Instant::now() + SAVE_EVERY;
+        // A file that was just fetched has no stamp yet, so its loss would go unnoticed.
+        if !self.notice_damage() {
+            return Ok(());
+        }
         let store = self.engine.payloads();
         store.sync()?;
         match store.put_note(PayloadNote::Checked, &self.checked.encode()) {

@@ -176,6 +176,23 @@ fn lost_cut_changed_and_swapped_files_are_repaired_from_the_intact_copies() {
 }
 
 #[test]
+fn files_that_are_lost_soon_after_they_were_fetched_are_fetched_again() {
+    on_time(async {
+        let mut nodes = Nodes::with_payloads().await;
+        nodes.join(2).await;
+        for round in 0..3 {
+            nodes.stop(2).await;
+            nodes.disks[&2].edit_payloads(BTreeMap::clear);
+            nodes.start(2).await;
+            // Long enough to fetch, and too short to save the checks twice.
+            sleep(Duration::from_secs(20)).await;
+            let [first, second] = [1, 2].map(|node| nodes.disks[&node].payloads());
+            assert!(first == second, "round {round}");
+        }
+    });
+}
+
+#[test]
 fn a_payload_that_no_node_has_is_reported_until_its_file_is_put_back() {
     on_time(async {
         let mut nodes = Nodes::with_payloads().await;

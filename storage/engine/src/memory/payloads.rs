@@ -34,7 +34,6 @@ struct MemoryPayloadFile {
 impl MemoryPayloads {
     /// With `picks`, the power goes: each unsynced write survives whole, in part or not at all.
     pub(super) fn crash(&mut self, picks: Option<&mut Picks>) {
-        self.own.clear();
         let Some(picks) = picks else { return };
         self.files
             .retain(|_, file| file.durable.is_some() || picks.below(2) == 0);
@@ -123,6 +122,8 @@ pub(super) struct DiskPayloads {
 
 impl DiskPayloads {
     pub(super) fn new(disk: &Disk, boot: u64) -> Self {
+        // A new process knows nothing of what happened to the files before it.
+        disk.lock().payloads.own.clear();
         let disk = disk.clone();
         Self { disk, boot }
     }
