@@ -19,29 +19,32 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 use url::Url;
 
-use tollbook_control::admin::api::Problem;
+use tollbook_control::admin::api::{PENDING_HEADER, PendingChange, Problem};
 use tollbook_control::dir::{DirError, read_token};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_upstream::tls::{TlsFileError, explain_handshake};
 
 pub use self::location::NodeLocation;
+pub(crate) use self::saved_login::SavedLogins;
 use self::tls::NodeTrust;
 
 mod lines;
 mod location;
+mod saved_login;
 mod tls;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// Longer than the node takes to say that it has no quorum.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// A node that can be asked.
 pub struct AdminClient {
     base: Url,
     /// How the node proves who it is.
     known: NodeTrust,
-    token: Token,
+    /// None for the routes that need none.
+    token: Option<Token>,
     runtime: Runtime,
 }
 
@@ -95,8 +98,14 @@ pub enum ClientError {
         dir: String,
     },
     /// An address but no token.
-    #[error("no token specified; pass `--token-file FILE` with an admin token or a role token")]
+    #[error(
+        "no token specified; pass `--token-file FILE` with an admin token or a role token, or run \
+         `tollbook login`"
+    )]
     NoToken,
+    /// The change waits for two-person approval.
+    #[error("{}", .0.detail)]
+    Pending(Box<PendingChange>),
     /// The node says no.
     #[error("{}", .0.detail)]
     Problem(Box<Problem>),
@@ -143,10 +152,27 @@ impl AdminClient {
         flags: &NodeLocation,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ClientError> {
-        let place = flags.completed(variable);
+        let mut client = Self::anonymous(flags, &variable)?;
+        let saved = || Some(SavedLogins::find(&variable)?.token_file(&client.base));
+        let file = flags.completed(&variable).token_file;
+        let file = file.or_else(|| saved().filter(|file| file.exists()));
+        let file = file.ok_or(ClientError::NoToken)?;
+        client.token = Some(read_token(&file, TokenClass::Admin)?);
+        Ok(client)
+    }
+
+    /// Finds the node, for requests without a token. If nothing names one, it is that of the latest
+    /// `tollbook login`.
+    pub(crate) fn anonymous(
+        flags: &NodeLocation,
+        variable: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<Self, ClientError> {
+        let mut place = flags.completed(&variable);
+        // A token that was given is not sent to an address that was not.
+        if place.addr.is_none() && place.dir.is_none() && place.token_file.is_none() {
+            place.addr = SavedLogins::find(variable).and_then(|saved| saved.latest_address());
+        }
         let (base, known) = place.base()?;
-        let file = place.token_file.ok_or(ClientError::NoToken)?;
-        let token = read_token(&file, TokenClass::Admin)?;
         let runtime = Builder::new_current_thread()
             .enable_all()
             .build()
@@ -154,9 +180,14 @@ impl AdminClient {
         Ok(Self {
             base,
             known,
-            token,
+            token: None,
             runtime,
         })
+    }
+
+    /// The URL of the admin listener.
+    pub(crate) const fn base(&self) -> &Url {
+        &self.base
     }
 
     /// Asks for an object.
@@ -232,13 +263,14 @@ impl AdminClient {
         self.ask(method, &url, None, body)
     }
 
-    /// Sends a document as it is.
+    /// Sends a document as it is, in place of this revision if one is given.
     pub fn put_text<T: DeserializeOwned>(
         &self,
         path: &[&str],
+        revision: Option<u64>,
         text: String,
     ) -> Result<T, ClientError> {
-        self.ask(Method::PUT, &self.url(path), None, text.into())
+        self.ask(Method::PUT, &self.url(path), revision, text.into())
     }
 
     /// Removes an object; the answer is what it was.
@@ -319,23 +351,31 @@ impl AdminClient {
         revision: Option<u64>,
         body: Bytes,
     ) -> Result<Response<Incoming>, ClientError> {
-        let mut bearer = HeaderValue::try_from(format!("Bearer {}", self.token.expose()))
-            .map_err(|_| wrong(url))?;
-        bearer.set_sensitive(true);
         let mut request = Request::builder()
             .method(method)
-            .header(AUTHORIZATION, bearer)
             .header(ACCEPT, "application/json, application/x-ndjson")
             .header(CONTENT_TYPE, "application/json");
+        if let Some(token) = &self.token {
+            let bearer = HeaderValue::try_from(format!("Bearer {}", token.expose()));
+            let mut bearer = bearer.map_err(|_| wrong(url))?;
+            bearer.set_sensitive(true);
+            request = request.header(AUTHORIZATION, bearer);
+        }
         if let Some(revision) = revision {
             request = request.header(IF_MATCH, format!("\"{revision}\""));
         }
         let response = send(url, &self.known, request, body).await?;
-        if response.status().is_success() {
+        let (status, waits) = (
+            response.status(),
+            response.headers().contains_key(PENDING_HEADER),
+        );
+        if status.is_success() && !waits {
             return Ok(response);
         }
-        let status = response.status();
         let bytes = read_whole(url, response).await?;
+        if waits && let Ok(pending) = serde_json::from_slice(&bytes) {
+            return Err(ClientError::Pending(pending));
+        }
         Err(problem(url, status, &bytes))
     }
 }
@@ -365,6 +405,7 @@ impl ClientError {
             Self::NoNode => "TB-CLIENT-NO-NODE",
             Self::NotJoined { .. } | Self::NotRunning { .. } => "TB-CLIENT-NOT-RUNNING",
             Self::NoToken => "TB-CLIENT-NO-TOKEN",
+            Self::Pending(_) => "TB-ADMIN-SECOND-PERSON",
             Self::Problem(problem) => &problem.code,
             Self::Runtime(_) => "TB-CLIENT-RUNTIME",
             Self::Timeout { .. } => "TB-CLIENT-TIMEOUT",

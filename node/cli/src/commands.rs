@@ -11,7 +11,7 @@ use serde_json::json;
 use tollbook_control::dir::Dir;
 use tollbook_control::version::{COMMIT, SOFTWARE, VERSION, VERSION_AND_COMMIT};
 
-use crate::client::{AdminClient, NodeLocation};
+use crate::client::{AdminClient, ClientError, NodeLocation};
 
 mod approval;
 mod audit;
@@ -23,6 +23,7 @@ mod confine;
 mod connect;
 mod console;
 mod credential;
+mod declarative;
 mod doctor;
 mod failure;
 mod findings;
@@ -30,6 +31,7 @@ mod grant;
 mod init;
 mod join;
 mod load;
+mod login;
 mod manual;
 mod out;
 mod policy;
@@ -50,8 +52,9 @@ pub use out::{note, warn};
 /// An MCP gateway with a tamper-evident audit log
 ///
 /// Commands that talk to a node find it through --dir, or --addr and --token-file. Without these
-/// they use /var/lib/tollbook if it exists, unless `TOLLBOOK_DIR` is set and empty. Any node of a
-/// cluster will do. Data goes to stdout and everything else to stderr.
+/// they use /var/lib/tollbook if it exists, unless `TOLLBOOK_DIR` is set and empty, and else the
+/// node of the latest `tollbook login`. Any node of a cluster will do.
+/// Data goes to stdout and everything else to stderr.
 ///
 /// A TIME is a duration (`1h`, `30d`), a date (`2026-06-30`, `yesterday`) or a timestamp
 /// (`2026-06-30T14:00:00+02:00`), in UTC unless it has a zone. Names that you choose have 1 to 64
@@ -125,6 +128,11 @@ enum ProgramCommand {
     /// The link works once and expires after 10 minutes.
     #[command(after_help = "Examples:\n  tollbook console\n  tollbook console --print")]
     Console(console::OpenConsole),
+    Login(login::LoginArgs),
+    Logout(login::LogoutArgs),
+    Export(declarative::ExportConfigArgs),
+    Plan(declarative::PlanArgs),
+    Apply(declarative::ApplyArgs),
     /// Manage upstream MCP servers and their pinned tools
     #[command(subcommand)]
     Server(server::ServerCommand),
@@ -141,7 +149,7 @@ enum ProgramCommand {
     #[command(subcommand)]
     Client(client::Clients),
     Connect(connect::Connect),
-    /// Inspect and offboard users
+    /// List, inspect, rename and offboard users
     #[command(subcommand, alias = "owner")]
     User(credential::Owners),
     /// Manage admin roles (RBAC) and their tokens
@@ -150,13 +158,13 @@ enum ProgramCommand {
     /// Configure single sign-on (OIDC) and manage sign-ins
     #[command(subcommand, alias = "sign-in")]
     Sso(sso::SignIns),
-    /// Approve or reject pending calls and policy changes
+    /// Approve or reject pending calls and changes
     #[command(subcommand)]
     Approval(approval::ApprovalCommand),
-    /// Show or set which policy changes need two-person approval
+    /// Show or set which changes need two-person approval
     ///
     /// Relaxing the setting needs approval itself. Exits with 75 if the change is pending.
-    #[command(after_help = "Examples:\n  tollbook two-person\n  tollbook two-person loosens")]
+    #[command(after_help = "Examples:\n  tollbook two-person\n  tollbook two-person everything")]
     TwoPerson(policy::two_person::SetSecondPerson),
     /// Search, verify and export the audit log
     #[command(subcommand)]
@@ -245,7 +253,13 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let ran = if arguments.get(1).is_some_and(|word| word == "confine") {
         confine::ConfineArgs::try_parse_from(arguments.into_iter().skip(1)).map(confine::run)
     } else {
-        Cli::try_parse_from(arguments).map(|cli| run(cli.command, cli.output))
+        Cli::try_parse_from(arguments).map(|cli| match run(cli.command, cli.output) {
+            Err(Failure::Client(ClientError::Pending(change))) => {
+                let output = cli.output.unwrap_or(OutputForm::Table);
+                policy::two_person::pending(&change, output.plain()?)
+            }
+            ran => ran,
+        })
     };
     match ran {
         Ok(Ok(exit)) => exit.into(),
@@ -266,6 +280,11 @@ fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failu
         ProgramCommand::Doctor(asked) => doctor::run(asked, form.plain()?),
         ProgramCommand::Config(command) => config::run(command, form.plain()?),
         ProgramCommand::Console(asked) => console::run(asked, form.plain()?),
+        ProgramCommand::Login(asked) => login::login(&asked, form.plain()?),
+        ProgramCommand::Logout(asked) => login::logout(asked),
+        ProgramCommand::Export(asked) => declarative::export(asked, form.plain()?),
+        ProgramCommand::Plan(asked) => declarative::plan(asked, form.plain()?),
+        ProgramCommand::Apply(asked) => declarative::apply(asked, form.plain()?),
         ProgramCommand::Server(server) => server::run(server, form.plain()?),
         ProgramCommand::Grant(grant) => grant::run(grant, form.plain()?),
         ProgramCommand::Credential(command) => credential::run(command, form.plain()?),

@@ -51,4 +51,5 @@ pub use self::entry::{Does, EntryTransport, Move, OpenSecret, ServerEntry, SkipR
 pub use self::error::{FileFault, ReadError};
 pub use self::import::{CommentSecret, Import, read};
 pub use self::secret::Secret;
+pub use self::sensitive::literal_secrets;
 pub use self::snippet::{Snippet, snippet};

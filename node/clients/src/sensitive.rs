@@ -43,6 +43,10 @@ const KEY_FILES: [&str; 8] = ["key", "p12", "p8", "pem", "pfx", "txt", "yaml", "
 const PATH_SECRET_CHARS: usize = 20;
 /// A shorter word after `Bearer` in a comment is one of the sentence.
 const COMMENT_SECRET_CHARS: usize = 12;
+/// A shorter value is taken for a setting, such as `false`.
+const LITERAL_SECRET_CHARS: usize = 8;
+/// How the gateway's references to secrets begin.
+const REFERENCES: [&str; 6] = ["cred:", "env:", "exchange:", "file:", "own:", "stored:"];
 
 /// Whether a header, variable, argument or parameter of this name holds a secret.
 pub(crate) fn is_secret_name(name: &str) -> bool {
@@ -60,6 +64,37 @@ pub(crate) fn detected(text: &str) -> Vec<&str> {
     let mut found = Vec::new();
     Detector::SecretsV2.each(text, &mut |one| found.extend(text.get(one)));
     found
+}
+
+/// The parts of a value that are almost certainly secrets, and not references to them. `name` is
+/// its header, variable or flag. Unlike the import's heuristics, this leaves doubtful values alone.
+#[must_use]
+pub fn literal_secrets<'v>(name: &str, value: &'v str) -> Vec<&'v str> {
+    let assigned = value
+        .split(['?', '&', ';'])
+        .filter_map(|part| part.split_once('='));
+    let named = assigned
+        .chain([(name, value)])
+        .filter(|(name, _)| names_only_secrets(name));
+    let named = named.map(|(_, value)| bare(value)).filter(|value| {
+        value.len() >= LITERAL_SECRET_CHARS && !value.starts_with('/') && !is_key_file(value)
+    });
+    let mut found = Vec::from_iter(named.chain(detected(value)));
+    found.retain(|one| !one.contains('{') && !REFERENCES.iter().any(|word| one.starts_with(word)));
+    found
+}
+
+/// Whether a name ends in a word such as `token`. `AUTH_MODE` and `--max-tokens` do not.
+fn names_only_secrets(name: &str) -> bool {
+    let last = words(name).pop().unwrap_or_default().to_ascii_lowercase();
+    let is_key = last == "key" && words(name).len() == 1
+        || ["apikey", "accesskey", "secretkey", "privatekey"]
+            .iter()
+            .any(|ending| words(name).concat().to_ascii_lowercase().ends_with(ending));
+    is_key
+        || ["authorization", "passwd", "password", "secret", "token"]
+            .iter()
+            .any(|ending| last.ends_with(ending))
 }
 
 /// The words of `X-Api-Key`, `API_KEY`, `apiKey` and `APIKey`.

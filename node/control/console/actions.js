@@ -1,6 +1,7 @@
 // Form helpers. An action form also shows the equivalent CLI command.
 
-import { address, box, button, el, fill, problem } from "./dom.js";
+import { Pending } from "./api.js";
+import { address, box, button, el, fill, line, link, problem } from "./dom.js";
 
 /** @typedef {Record<string, string>} Values */
 
@@ -44,11 +45,24 @@ export function action({ label, fields, words, warning, run }) {
     // A button that is `disabled` would lose the focus.
     submit.ariaDisabled = "true";
     fill(said, el("progress", { ariaLabel: "Waiting for the node" }));
-    fill(said, await run(valuesOf(form)).catch(problem));
+    fill(said, await run(valuesOf(form)).catch(unfinished));
     submit.ariaDisabled = null;
   };
   showCommand();
   return form;
+}
+
+/** @type {(error: Error) => Child} */
+function unfinished(error) {
+  if (!(error instanceof Pending)) return problem(error);
+  const { request, token, link: collect } = error.change;
+  const secret = token ?? collect;
+  return [
+    line(error.message),
+    box("", link("View request", "approvals", { id: request })),
+    secret && line("This is shown only once, and works when the change is approved:"),
+    secret && copyable(secret, token ? "token" : "link"),
+  ];
 }
 
 /** A form whose fields go into the URL.

@@ -15,6 +15,15 @@ export class Refusal extends Error {
   }
 }
 
+/** The change waits for two-person approval. A new token or link is shown only now. */
+export class Pending extends Error {
+  /** @param {Api["PendingChange"]} change */
+  constructor(change) {
+    super(`${change.detail[0].toUpperCase()}${change.detail.slice(1)}.`);
+    this.change = change;
+  }
+}
+
 /** @type {Promise<void> | undefined} */
 let signingIn;
 
@@ -47,6 +56,7 @@ export async function request(path, options = {}) {
       `The node is not responding.${method === "GET" ? "" : " The action may have succeeded, so check before you try again."}`,
     );
   });
+  if (response.headers.has("Tollbook-Pending")) throw new Pending(await response.json());
   if (response.ok) return response;
   const said = await response.json().catch(() => ({}));
   const refusal = new Refusal({

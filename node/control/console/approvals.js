@@ -1,4 +1,4 @@
-// The Approvals page: pending calls and policy changes. A request is always shown in full.
+// The Approvals page: pending calls and changes. A request is always shown in full.
 
 import { action, command, refresh } from "./actions.js";
 import { api, path } from "./api.js";
@@ -62,15 +62,17 @@ export async function page({ query: { id }, me }) {
 }
 
 /** @type {(asked: Api["AskedCallInFull"], me: Api["Me"]) => Child} */
-function decision({ id, change, owner }, me) {
+function decision({ id, change, owner, is_action }, me) {
   if (!me.is_person)
     return line(
       "A node's admin.token cannot approve or reject requests. Sign in with your own token.",
     );
   const isOwn = owner?.toLowerCase() === me.name.toLowerCase();
+  const approves = is_action ? "Approve action once" : "Approve and apply change";
   const give = action({
-    label: change ? "Approve and apply change" : "Approve call once",
-    words: () => ["approval", "approve", id],
+    label: change ? approves : "Approve call once",
+    fields: field("Comment (optional)", { name: "reason" }),
+    words: ({ reason }) => ["approval", "approve", id, reason && `--reason=${reason}`],
     run: (body) =>
       api(path("approvals", id, "give"), { body }).then(() => done("Request approved.")),
   });

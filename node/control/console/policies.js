@@ -8,11 +8,13 @@ const MEANS = {
   never: "An administrator can change a policy without approval.",
   loosens: "A stricter policy is applied immediately. Any other change requires approval.",
   always: "Every policy change requires approval.",
+  everything: "Every change requires approval, unless it only takes access away.",
 };
 const OPTIONS = {
   never: "No changes (never)",
-  loosens: "All but stricter (loosens)",
-  always: "All changes (always)",
+  loosens: "All but stricter policies (loosens)",
+  always: "All policy changes (always)",
+  everything: "Changes of any kind (everything)",
 };
 
 /** @type {Page} */

@@ -8,8 +8,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::ConnectInfo;
-use axum::middleware::from_fn_with_state;
-use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -49,27 +47,35 @@ mod cluster;
 mod console;
 mod counts;
 mod credentials;
+mod declarative;
 mod drafts;
 mod evidence;
 mod grants;
 mod guard;
 mod health;
+mod login;
 mod my_access;
 mod named_change;
 mod oauth;
+mod openapi;
 mod operate;
+mod operations;
 mod policies;
 mod problem;
 pub mod respond;
 mod role_assignments;
-mod roles;
+mod route;
+mod routes;
 mod seal;
 mod servers;
 pub(crate) mod sessions;
 mod sign_in;
+mod sso_roles;
 mod static_files;
+mod submit;
 mod tools;
 mod usage;
+mod users;
 
 /// Connections to the admin plane at once. A browser opens six.
 const CONNECTIONS: usize = 256;
@@ -93,6 +99,8 @@ struct Plane {
     connecting: oauth::Connecting,
     admins: AdminHashes,
     readers: Arc<Semaphore>,
+    /// Held while a copy of the configuration is in use.
+    planning: Arc<Semaphore>,
     console: ConsoleParts,
     /// Under `tollbook dev`, administrators also read payloads.
     is_dev: bool,
@@ -140,6 +148,7 @@ impl AdminService {
             connecting: oauth::Connecting::default(),
             admins: book.identity.dir.admin_hashes()?,
             readers: Arc::new(Semaphore::new(READERS)),
+            planning: Arc::new(Semaphore::new(1)),
             is_dev,
             console: ConsoleParts {
                 sessions: Arc::clone(sessions),
@@ -159,13 +168,14 @@ impl AdminService {
 
     /// Answers requests until the node stops. Each connection is a task of the node.
     pub(crate) async fn run(self, listener: TcpListener) {
-        accept(self.0, listener).await;
+        let roles = sso_roles::keep_confirmed(Arc::clone(&self.0));
+        tokio::join!(accept(self.0, listener), Box::pin(roles));
     }
 }
 
 async fn accept(plane: Arc<Plane>, listener: TcpListener) {
     let (gate, has_tls) = (Arc::clone(&plane.gate), plane.identity.config.tls.admin);
-    let router = router(plane);
+    let router = routes::router(plane);
     let free = Arc::new(Semaphore::new(CONNECTIONS));
     let stopping = &gate.health.stopping;
     while let Some((stream, peer)) = stopping
@@ -222,90 +232,4 @@ where
     if let Err(error) = ended {
         tracing::debug!(%error, "an admin API connection failed");
     }
-}
-
-fn api() -> Router<Arc<Plane>> {
-    let named = get(servers::show)
-        .put(servers::replace)
-        .delete(servers::remove);
-    let policy = get(policies::show)
-        .put(policies::apply)
-        .delete(policies::remove);
-    let credential = get(credentials::show)
-        .put(credentials::set)
-        .delete(credentials::remove);
-    Router::new()
-        .route("/servers", get(servers::list).post(servers::create))
-        .route("/servers/{name}", named)
-        .route("/policies", get(policies::list))
-        .route("/policies/{name}", policy)
-        .route("/grants", get(grants::list).post(grants::create))
-        .route("/grants/{name}", get(grants::show).delete(grants::revoke))
-        .route("/grants/{name}/extend", post(grants::extend))
-        .route("/grants/{name}/rotate", post(grants::rotate))
-        .route("/credentials", get(credentials::list))
-        .route("/credentials/{name}", credential)
-        .route(
-            "/owners/{name}",
-            get(credentials::owner).delete(credentials::owner_remove),
-        )
-        .merge(oauth::routes())
-        .merge(sign_in::routes())
-        .merge(approvals::routes())
-        .merge(role_assignments::routes())
-        .merge(tools::routes())
-        .merge(audit_files::routes())
-        .merge(calls::routes())
-        .merge(changes::routes())
-        .merge(console::routes())
-        .merge(counts::routes())
-        .merge(drafts::routes())
-        .merge(operate::routes())
-        .route("/usage", get(usage::list))
-        .route("/audit/pages", get(audit::page))
-        .route("/seal", get(seal::status))
-        .route("/seal/rotate", post(seal::change))
-        .route(
-            "/seal/recovery-key",
-            post(seal::recovery_key).delete(seal::recovery_kept),
-        )
-        .route("/cluster", get(cluster::status))
-        .route("/cluster/tokens", post(cluster::token))
-        .route("/cluster/nodes/{node}", delete(cluster::remove))
-        .route("/cluster/nodes/{node}/promote", post(cluster::promote))
-        .route("/cluster/transfer", post(cluster::transfer))
-        .route("/cluster/drain", post(cluster::drain))
-        .route("/cluster/authority", post(cluster::renew_authority))
-        .route("/audit/capture", get(capture::show).put(capture::change))
-        .route("/audit/census", post(census::take))
-        .route("/audit/records", get(audit::records))
-        .route("/audit/openings", post(evidence::open))
-        .route("/audit/erasures", post(evidence::erase))
-        .route("/audit/prunings", post(evidence::prune))
-        .route("/backup", get(backup::parts))
-        .route(
-            "/backup/payloads/{file}/{at}/{bytes}",
-            get(backup::payloads),
-        )
-        .route("/backup/state", get(backup::state))
-        .route("/backup/segments/{first_index}", get(backup::segment))
-        .route("/status", get(health::status))
-}
-
-fn router(plane: Arc<Plane>) -> Router {
-    let known = Router::new()
-        .nest("/api/v1", api())
-        .route("/metrics", get(health::metrics));
-    // The token is asked for before the path is looked at: a stranger learns no route.
-    let guarded = known
-        .fallback(problem::path_unknown)
-        .method_not_allowed_fallback(problem::method_unknown)
-        .layer(from_fn_with_state(Arc::clone(&plane), guard::admins_only));
-    // Probes know neither token nor name, and a browser has no session at first.
-    Router::new()
-        .route("/healthz", get(health::alive))
-        .route("/readyz", get(health::ready))
-        .merge(console::open_routes())
-        .fallback_service(guarded.with_state(Arc::clone(&plane)))
-        .with_state(plane)
 }

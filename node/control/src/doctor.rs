@@ -10,6 +10,7 @@ mod users;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use tollbook_gate::ingress::Door;
@@ -23,18 +24,20 @@ use crate::reload::Reloader;
 const DAY_SECONDS: u64 = 86_400;
 
 /// One finding.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Diagnosis {
     /// How serious it is.
     pub level: DiagnosisLevel,
-    /// The check that found it, such as `certificate`. These names are stable.
+    /// The check that found it. These names are stable.
     pub check: String,
     /// What is wrong, and what to do.
     pub message: String,
 }
 
 /// How serious a finding is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum DiagnosisLevel {
     /// Calls fail, redundancy is lost, or the node would not start again.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -44,33 +45,35 @@ pub enum ReloadError {
 }
 
 /// A reload that was applied.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Reloaded {
-    /// The settings whose values changed, by [`Setting::stable_name`].
+    /// The settings whose values changed, named as in `SettingInUse.key`.
     pub changed: Vec<String>,
 }
 
 /// All settings of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingsInUse {
-    /// In the order of the reference.
+    /// Each setting.
     pub settings: Vec<SettingInUse>,
-    /// Why the files cannot be read at present, if they cannot.
+    /// Why the files cannot be read at present.
     pub error: Option<String>,
 }
 
 /// One setting.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingInUse {
-    /// Its [`Setting::stable_name`], such as `limits.body_bytes`.
+    /// Such as `limits.body_bytes`. Renamed settings appear under their former names: `programs.*`
+    /// for `stdio.*`, `people.*` for `sso.*`, `deadlines.*` for `timeouts.*`, `rehearsal.*` for
+    /// `replay.*`, and `rehearsal.keep` for `replay.retention`.
     pub key: String,
-    /// As TOML; none: it is not set.
+    /// As TOML; null if it is not set.
     pub value: Option<String>,
     /// `default`, a file with its line, or an environment variable.
     pub source: String,
     /// Whether a reload can change it.
     pub reloadable: bool,
-    /// What the files say now, if that differs: a value as TOML, or `not set`.
+    /// What the files say now, if that differs.
     pub pending: Option<String>,
 }
 

@@ -29,6 +29,7 @@ use serde_json::{Value, json};
 
 use tollbook_gate::listen::Routes;
 
+use self::builtin_clients::LOGIN_CODE;
 use self::clients::ClientDocuments;
 use self::keys::SignInKeys;
 use self::rate_limit::RateLimit;
@@ -156,6 +157,7 @@ impl AuthorizationServer {
                 Box::pin(self.consented(&parameters(&body)?, headers)).await
             }
             ("GET", "/signed-in", ..) => Box::pin(self.signed_in(&query()?, headers)).await,
+            ("GET", LOGIN_CODE, ..) => Ok(builtin_clients::code_page(&query()?)),
             ("GET", "/connected", ..) => Box::pin(self.connected(&query()?, headers)).await,
             ("POST", "/register", ..) => self.register(&body),
             ("POST", "/revoke", ..) => self.revoke(&form(&body)?, headers).await,

@@ -15,6 +15,8 @@ pub(crate) enum TicketPurpose<'a> {
     Console(&'a str),
     /// The same for "My access". The link for a grant has no challenge.
     Access(&'a str),
+    /// The same for `tollbook login`.
+    Login(&'a str),
     /// It is a cookie.
     Session,
 }
@@ -24,6 +26,7 @@ impl TicketPurpose<'_> {
         let (context, challenge) = match self {
             Self::Console(challenge) => ("tollbook console code 1", challenge),
             Self::Access(challenge) => ("tollbook access code 1", challenge),
+            Self::Login(challenge) => ("tollbook login code 1", challenge),
             Self::Session => ("tollbook session 1", ""),
         };
         TokenHash(

@@ -477,12 +477,5 @@ pub(crate) fn rfc_3339(t: u64) -> String {
 
 /// A user's name without letter case. As in the gateway, only true pairs of letters are folded.
 pub(crate) fn user_key(name: &str) -> String {
-    let fold = |letter: char| {
-        let lower = letter.to_lowercase().next();
-        match lower.filter(|lower| lower.to_uppercase().eq([letter])) {
-            _ if letter == 'ς' => 'σ',
-            lower => lower.unwrap_or(letter),
-        }
-    };
-    name.chars().map(fold).collect()
+    name.chars().map(tollbook_audit::fold_letter).collect()
 }

@@ -47,8 +47,8 @@ const ONCE: [(&HeaderName, &str); 3] = [
 pub(crate) enum RequestPath {
     /// `/mcp/<uuid>` or `/mcp/<uuid>/`.
     Server(ServerId),
-    /// `/mcp/…` that names no server.
-    NoServer,
+    /// Any other `/mcp/…`, which may have a server's name.
+    Named,
     /// `/.well-known/oauth-*`.
     OAuth,
     /// `/readyz`, for what spreads clients over nodes.
@@ -113,19 +113,24 @@ impl RequestPath {
         if path == "/readyz" {
             return Self::Ready;
         }
-        let Some(rest) = path.strip_prefix("/mcp/") else {
+        let Some(name) = last_segment(path) else {
             return Self::Unknown;
         };
-        let name = rest.strip_suffix('/').unwrap_or(rest);
         // Only the hyphenated form in lower case: one server, one path.
         let mut text = Uuid::encode_buffer();
         match Uuid::try_parse(name) {
             Ok(uuid) if uuid.hyphenated().encode_lower(&mut text) == name => {
                 Self::Server(ServerId(uuid.into_bytes()))
             }
-            Ok(_) | Err(_) => Self::NoServer,
+            Ok(_) | Err(_) => Self::Named,
         }
     }
+}
+
+/// What follows `/mcp/`, without a last slash.
+fn last_segment(path: &str) -> Option<&str> {
+    let rest = path.strip_prefix("/mcp/")?;
+    Some(rest.strip_suffix('/').unwrap_or(rest))
 }
 
 impl OwnNames {
@@ -173,10 +178,11 @@ impl Inbound {
         source: Option<IpAddr>,
         received: Moment,
         names: &OwnNames,
+        server_named: impl FnOnce(&str) -> Option<ServerId>,
     ) -> Result<Self, Box<Unaccepted>> {
         let (head, incoming) = request.into_parts();
         let body = RequestBody::new(&head.headers, incoming);
-        match check(&head, source.is_some().then_some(names)) {
+        match check(&head, source.is_some().then_some(names), server_named) {
             Ok(server) => Ok(Self {
                 method: head.method,
                 server,
@@ -244,14 +250,18 @@ impl Unaccepted {
 }
 
 /// The server that the path names, if the request may come in. From a peer the host was checked.
-fn check(head: &Parts, names: Option<&OwnNames>) -> Result<Option<ServerId>, Refusal> {
+fn check(
+    head: &Parts,
+    names: Option<&OwnNames>,
+    server_named: impl FnOnce(&str) -> Option<ServerId>,
+) -> Result<Option<ServerId>, Refusal> {
     check_head(head)?;
     if let Some(names) = names {
         check_names(head, names)?;
     }
     let server = match RequestPath::parse(head.uri.path()) {
         RequestPath::Server(server) => Some(server),
-        RequestPath::NoServer => None,
+        RequestPath::Named => last_segment(head.uri.path()).and_then(server_named),
         RequestPath::OAuth | RequestPath::Ready | RequestPath::Unknown => {
             return Err(Refusal::PathUnknown);
         }
@@ -369,7 +379,7 @@ mod tests {
             format!("/mcp/{uuid}/x"),
             "/mcp/".to_owned(),
         ] {
-            assert_eq!(RequestPath::parse(&other), RequestPath::NoServer, "{other}");
+            assert_eq!(RequestPath::parse(&other), RequestPath::Named, "{other}");
         }
         assert_eq!(
             RequestPath::parse("/.well-known/oauth-protected-resource/mcp"),

@@ -283,7 +283,14 @@ async fn answer(
         let names = gate.door.names();
         let page = cors::origin(request.headers(), &names);
         let received = gate.clock.moment();
-        (page, Inbound::accept(request, source, received, &names))
+        let named = |name: &str| {
+            gate.replica
+                .read(|state| Some(state.server_by_name(name)?.id))
+        };
+        (
+            page,
+            Inbound::accept(request, source, received, &names, named),
+        )
     };
     let mut response = match accepted {
         Ok(inbound) => begin(Arc::clone(gate), inbound).await,

@@ -489,5 +489,6 @@ const fn name_of(command: &Command) -> &'static str {
         Command::Baseline => "baseline",
         Command::CensusOf { .. } => "census_of",
         Command::CapturePut { .. } => "capture_put",
+        Command::Admin(_) => "admin",
     }
 }

@@ -3,14 +3,15 @@
 use alloc::vec::Vec;
 
 use crate::State;
+use crate::applying::ApproverRuling;
 use crate::audit_log::{BatchProposer, Entry, EntryMeta};
 use crate::codec;
 use crate::command::{
-    APPROVAL_TERMS, Batch, Command, IntentField, IntentParts, LASTING, Micros, OutcomeField,
-    OutcomeParts,
+    APPROVAL_TERMS, AdminCommand, Batch, Command, IntentField, IntentParts, LASTING, Micros,
+    OutcomeField, OutcomeParts,
 };
 use crate::describe;
-use crate::effects::{CommandResult, Effects, Receipts, Rejection, Write};
+use crate::effects::{CommandResult, Effects, NotDecided, Receipts, Rejection, Write};
 use crate::limits;
 use crate::planted::{self, Bug};
 use crate::rows::{AppliedEntry, Membership, Row};
@@ -131,6 +132,9 @@ impl State {
         let results = commands
             .into_iter()
             .map(|command| {
+                if self.lacks_approval(&command) {
+                    return CommandResult::NotDecided(NotDecided::Alone);
+                }
                 let may_void = command.may_void_approvals();
                 let result = self.command(entry, place.into(), command);
                 if may_void && self.version() >= APPROVAL_TERMS {
@@ -143,7 +147,12 @@ impl State {
     }
 
     #[expect(clippy::too_many_lines, reason = "an arm for each command")]
-    fn command(&mut self, entry: &mut Entry, by: BatchProposer, command: Command) -> CommandResult {
+    pub(crate) fn command(
+        &mut self,
+        entry: &mut Entry,
+        by: BatchProposer,
+        command: Command,
+    ) -> CommandResult {
         if self.origin.is_none() && !matches!(command, Command::Genesis(_)) {
             return CommandResult::Rejected(Rejection::NoGenesis);
         }
@@ -155,7 +164,8 @@ impl State {
                 server,
                 expected,
             } => self.server_remove(entry, &actor, server, expected),
-            Command::PolicyPut(put) => self.policy_put_alone(entry, put),
+            Command::PolicyPut(put) => self.policy_put(entry, put),
+            Command::Admin(command) => self.admin_command(entry, *command),
             Command::Console(command) => self.console_command(entry, *command),
             Command::GrantPut(put) => self.grant_put(entry, put),
             Command::GrantRevoke {
@@ -272,6 +282,47 @@ impl State {
             Command::CapturePut { actor, setting } => self.capture_put(entry, &actor, setting),
             Command::Vault(command) => self.vault_command(entry, command),
         }
+    }
+
+    fn admin_command(&mut self, entry: &mut Entry, command: AdminCommand) -> CommandResult {
+        let (Ok(result) | Err(result)) = match command {
+            AdminCommand::RoleAssign {
+                actor,
+                role,
+                replaces,
+            } => self.role_assign(entry, &actor, role, replaces),
+            AdminCommand::SsoRole { user, rules, role } => self.sso_role(entry, &user, rules, role),
+            AdminCommand::UserRename { actor, from, to } => {
+                self.user_rename(entry, &actor, (&from, &to))
+            }
+            AdminCommand::ToolsPin {
+                actor,
+                server,
+                hashes,
+            } => self.tools_pin(entry, &actor, server, hashes),
+            AdminCommand::Approve {
+                person,
+                request,
+                reason,
+            } if self.request(&request).is_some() => self.decide(
+                entry,
+                person,
+                &request,
+                ApproverRuling::Approve(Some(&reason)),
+                None,
+            ),
+            AdminCommand::Approve {
+                person,
+                request,
+                reason,
+            } => self.decide_change(
+                entry,
+                &person,
+                &request,
+                ApproverRuling::Approve(Some(&reason)),
+            ),
+        };
+        result
     }
 
     fn clock_accept(&mut self, entry: &mut Entry, actor: &str) -> CommandResult {

@@ -16,6 +16,31 @@ pub(crate) const DONE: CommandResult = CommandResult::Put {
     changed: true,
 };
 
+/// An approver's decision, with its reason.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ApproverRuling<'a> {
+    Approve(Option<&'a str>),
+    Reject(&'a str),
+}
+
+impl<'a> ApproverRuling<'a> {
+    /// As older commands say it: a reason means a rejection.
+    pub(crate) fn of(refusal: Option<&'a str>) -> Self {
+        refusal.map_or(Self::Approve(None), Self::Reject)
+    }
+
+    pub(crate) const fn approves(self) -> bool {
+        matches!(self, Self::Approve(_))
+    }
+
+    pub(crate) const fn reason(self) -> Option<&'a str> {
+        match self {
+            Self::Approve(reason) => reason,
+            Self::Reject(reason) => Some(reason),
+        }
+    }
+}
+
 impl State {
     /// Records a change to something that has no revision.
     pub(crate) fn admin_record(

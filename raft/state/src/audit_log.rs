@@ -27,7 +27,7 @@ pub struct EntryMeta {
 }
 
 /// One entry while it is applied.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) meta: EntryMeta,
     pub(crate) t: Micros,

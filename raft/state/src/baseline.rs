@@ -106,7 +106,7 @@ impl State {
                 let mut all = self.staff().skip_while(|staff| staff.person < from);
                 if let Some(staff) = all.next() {
                     let object = ("role", &*staff.person, staff.role.name());
-                    self.describe(entry, object, 0, &describe::role(Some(staff)));
+                    self.describe(entry, object, 0, &self.role_fields(&staff.person));
                 }
                 let next = all.next().map(|staff| Role(staff.person.clone()));
                 next.unwrap_or(Grant(GrantId([0; 12])))

@@ -3,6 +3,7 @@
 //! Encoded with postcard behind a version byte (`codec.rs`). The order of variants and fields is
 //! the format: append variants, never reorder; a changed variant is a new one.
 
+mod admin;
 mod calls;
 mod capture;
 mod console;
@@ -27,6 +28,7 @@ use serde::{Deserialize, Serialize};
 /// Microseconds since the Unix epoch, as the log counts them.
 pub use tollbook_audit::Micros;
 
+pub use admin::{AdminCommand, ChangeSet, PlanOrigin, ScopedRole, ToolHashes};
 pub use calls::{
     Cause, Charge, Clear, Decision, Element, Intent, IntentFrom, List, Outcome, Refused, Status,
 };
@@ -79,7 +81,10 @@ pub struct Batch {
 
 /// The highest version of commands that this program knows: what it says in its `NodeStart`. A
 /// state whose `version` is above it was changed in ways that this program cannot follow.
-pub const SPEAKS: u16 = 14;
+pub const SPEAKS: u16 = 15;
+/// From this cluster version on, there are change sets, the two-person mode `everything`, roles
+/// from SSO, and all of [`AdminCommand`].
+pub const CHANGE_SETS: u16 = 15;
 
 /// The cluster's version from which on the state keeps a digest of all that it writes, and the book
 /// has it before each seal.
@@ -389,6 +394,14 @@ pub enum Command {
         /// Grants without records are left out.
         grants: Vec<GrantId>,
     },
+    /// See [`AdminCommand`].
+    Admin(Box<AdminCommand>),
+}
+
+impl From<AdminCommand> for Command {
+    fn from(command: AdminCommand) -> Self {
+        Self::Admin(Box::new(command))
+    }
 }
 
 impl From<ConsoleCommand> for Command {
@@ -453,7 +466,8 @@ impl Command {
             | Self::PolicyRemove { .. } => LASTING,
             Self::Vault(_) | Self::OutcomeSent { .. } => VAULT,
             Self::OAuth(_) | Self::IntentSignedIn(..) => OAUTH,
-            Self::Console(_) => CONSOLE,
+            Self::Console(command) => command.version(),
+            Self::Admin(_) => CHANGE_SETS,
             Self::IntentControlled(..) | Self::OutcomeInspected { .. } => TOOL_CONTROL,
             Self::IntentWith(_, fields) => {
                 let versions = fields.iter().map(IntentField::version);

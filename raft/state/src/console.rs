@@ -1,19 +1,25 @@
 //! Tables and command dispatch for two-person approval, policy history and tickets.
 
+mod change_sets;
 mod changes;
 mod policy_history;
 mod tickets;
+mod two_person;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
+pub use self::two_person::{TOKEN_ACTOR, link_actor};
 use crate::State;
+use crate::applying::ApproverRuling;
 use crate::audit_log::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{ConsoleCommand, Micros, Ticket};
 use crate::effects::CommandResult;
-use crate::rows::console::{self as rows, ChangeControl, ChangeRequest, ConsoleRow, FormerText};
+use crate::rows::console::{
+    self as rows, ChangeControl, ChangeRequest, ConsoleRow, FormerText, PolicyAuthors,
+};
 
 /// All rows, and what is made from them.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,6 +27,7 @@ pub(crate) struct ConsoleTables {
     control: Option<ChangeControl>,
     changes: BTreeMap<String, ChangeRequest>,
     former: BTreeMap<(String, u64), FormerText>,
+    authors: BTreeMap<String, PolicyAuthors>,
     tickets: BTreeMap<[u8; 32], Ticket>,
     tickets_by_end: BTreeSet<(Micros, [u8; 32])>,
 }
@@ -36,10 +43,12 @@ impl ConsoleTables {
             .chain(self.control.iter().map(|_| ConsoleRow::Control))
             .chain(self.changes.keys().cloned().map(ConsoleRow::Change))
             .chain(self.tickets.keys().copied().map(ConsoleRow::Ticket))
+            .chain(self.authors.keys().cloned().map(ConsoleRow::Authors))
     }
 
     pub(crate) fn value(&self, row: &ConsoleRow) -> Option<Vec<u8>> {
         match row {
+            ConsoleRow::Authors(name) => self.authors.get(name).map(encode),
             ConsoleRow::Change(id) => self.changes.get(id).map(encode),
             ConsoleRow::Control => self.control.as_ref().map(encode),
             ConsoleRow::Former(name, revision) => {
@@ -56,6 +65,7 @@ impl ConsoleTables {
         value: &[u8],
     ) -> Result<Option<ConsoleRow>, CodecError> {
         Ok(Some(match key.first().copied() {
+            Some(rows::AUTHORS) => self.insert_authors(decode(value)?),
             Some(rows::CHANGE) => self.insert_change(decode(value)?),
             Some(rows::CONTROL) => {
                 self.control = Some(decode(value)?);
@@ -80,7 +90,12 @@ impl State {
                 person,
                 request,
                 refusal,
-            } => self.decide_change(entry, &person, &request, refusal.as_deref()),
+            } => self.decide_change(
+                entry,
+                &person,
+                &request,
+                ApproverRuling::of(refusal.as_deref()),
+            ),
             ConsoleCommand::Force {
                 actor,
                 setting,

@@ -15,7 +15,7 @@ use tollbook_audit::{Record, hex};
 
 use crate::audit_log::Entry;
 use crate::command::{
-    GrantId, JoinTokenId, Micros, OnChange, PAYLOADS, ServerId, Staff, Transport, Upstream,
+    GrantId, JoinTokenId, Micros, OnChange, PAYLOADS, ServerId, Transport, Upstream,
 };
 use crate::rows::VaultRow;
 use crate::{State, text, windows};
@@ -48,15 +48,6 @@ fn value<'f>(fields: &'f DescribedFields, name: &str) -> Option<&'f str> {
 /// The fields of an object that has only one.
 pub(crate) fn single(name: &'static str, value: impl Into<String>) -> DescribedFields {
     Vec::from([(name, value.into())])
-}
-
-pub(crate) fn role(staff: Option<&Staff>) -> DescribedFields {
-    staff.map_or_else(DescribedFields::new, |staff| {
-        Vec::from([
-            ("role", staff.role.name().into()),
-            ("expires", time(Some(staff.expires))),
-        ])
-    })
 }
 
 pub(crate) fn pinning(mode: OnChange) -> DescribedFields {
@@ -158,6 +149,19 @@ impl State {
             ("ca_sha256", ca.unwrap_or_default()),
         ]);
         fields
+    }
+
+    pub(crate) fn role_fields(&self, person: &str) -> DescribedFields {
+        let Some(staff) = self.staff_member(person) else {
+            return DescribedFields::new();
+        };
+        let source = if self.is_sso_role(person) { "sso" } else { "" };
+        Vec::from([
+            ("role", staff.role.name().into()),
+            ("expires", time(Some(staff.expires))),
+            ("servers", self.role_servers(person).join(", ")),
+            ("source", source.into()),
+        ])
     }
 
     pub(crate) fn policy_fields(&self, name: &str) -> DescribedFields {

@@ -167,8 +167,8 @@ pub enum NotDecided {
     /// A change does not wait any more.
     #[error("the change was already decided, or its target has changed since; propose it again")]
     Outdated,
-    /// A policy was to change without the second person that it needs.
-    #[error("this change requires two-person approval; use `tollbook policy apply`")]
+    /// A change came without the approval that it needs.
+    #[error("this change requires two-person approval; repeat it to request approval")]
     Alone,
     /// Changes could no longer be approved.
     #[error("two-person approval requires at least two approvers; see `tollbook role add`")]
@@ -176,6 +176,9 @@ pub enum NotDecided {
     /// The person is no approver.
     #[error("only a user with the role `approver` can approve or reject; see `tollbook role add`")]
     NoRole,
+    /// The approver is limited to other servers.
+    #[error("your role is limited to the calls of other servers; ask another approver")]
+    Limited,
     /// The person owns the grant.
     #[error("you cannot decide on your own calls or label counters; ask another approver")]
     Owner,
@@ -403,6 +406,9 @@ impl Bound {
 /// What is wrong with a batch or a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Rejection {
+    /// A change set has a command that is unknown, or is no change.
+    #[error("the change set contains a command that it cannot have")]
+    ChangeSet,
     /// A decision that its policy cannot have made: an allow without policy, `no_policy` with one.
     #[error("the decision does not match the policy that it names")]
     Decision,

@@ -161,7 +161,7 @@ impl State {
         revoked
     }
 
-    fn grant_change(
+    pub(crate) fn grant_change(
         &mut self,
         entry: &mut Entry,
         actor: &str,
@@ -184,8 +184,7 @@ impl State {
         self.grants.insert(id, grant);
         self.void_outdated_requests(entry, Some(id));
         let after = self.row_digest(&row);
-        entry.touch(row);
-        if !entry.changed.grants.contains(&id) {
+        if entry.dirty.insert(row) {
             entry.changed.grants.push(id);
         }
         let (target, name) = (&text::grant(&id), &name);

@@ -56,6 +56,7 @@ pub use apply::Payload;
 pub use audit_log::EntryMeta;
 pub use command::payload_secret;
 pub use command::{Account, Counter, CounterKey, Micros, Pruned};
+pub use console::{TOKEN_ACTOR, link_actor};
 pub use effects::{
     AdmittedCall, Bound, Changed, CommandResult, Denial, DenialHint, DeniedBy, Effects,
     ElementResult, JoinRefusal, NotDecided, PayloadWrite, Receipts, Rejection, Sealed,
@@ -149,6 +150,27 @@ impl State {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// A copy for reading, without the large tables that calls fill, such as quota counters.
+    #[must_use]
+    pub fn without_calls(&self) -> Self {
+        Self {
+            meta: self.meta.clone(),
+            cluster: self.cluster.clone(),
+            starts: self.starts.clone(),
+            servers: self.servers.clone(),
+            server_names: self.server_names.clone(),
+            policies: self.policies.clone(),
+            grants: self.grants.clone(),
+            grant_labels: self.grant_labels.clone(),
+            credentials: self.credentials.clone(),
+            oauth: self.oauth.clone(),
+            tools: self.tools.clone(),
+            console: self.console.clone(),
+            capture: self.capture,
+            ..Self::default()
+        }
     }
 
     /// The newest entry that was applied; replay goes on behind it.

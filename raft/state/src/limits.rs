@@ -215,6 +215,10 @@ pub const LABELS_BYTES: usize = 256;
 pub const OWNER_LABELS: usize = 256;
 /// People with roles.
 pub const STAFF: usize = 1024;
+/// Servers that one approver can be limited to.
+pub const ROLE_SERVERS: usize = 256;
+/// Hashes that can be set in advance for one tool.
+pub const TOOL_HASHES: usize = 64;
 /// Requests for approval, decided ones included until their time is over.
 pub const REQUESTS: usize = 32_768;
 /// Bytes of their sealed arguments together.
@@ -228,6 +232,14 @@ pub const TASK_POLICIES_BYTES: usize = 64 << 20;
 
 /// Changes that a second person was asked about. Decided ones make room.
 pub const CHANGES: usize = 64;
+/// Commands of one change set. Calls wait while it is applied.
+pub const SET_COMMANDS: usize = 16_384;
+/// Bytes of these commands together.
+pub const SET_BYTES: usize = 24 << 20;
+/// Bytes of a change's title.
+pub const TITLE_BYTES: usize = 256;
+/// How long the approval of an action can be used.
+pub const ACTION_US: u64 = 86_400_000_000;
 /// How long a change waits, and how long a ticket is remembered after its end.
 pub const WEEK_US: u64 = 7 * 86_400_000_000;
 /// Former revisions of one policy whose text is kept.

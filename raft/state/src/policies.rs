@@ -46,6 +46,7 @@ impl State {
         if let Some(former) = self.policies.insert(put.name.clone(), policy) {
             self.keep_former(entry, former);
         }
+        self.keep_author(entry, &put.name, (revision, put.actor.clone()));
         self.void_changes(entry, Some(&put.name));
         self.void_outdated_requests(entry, None);
         let after = self.row_digest(&row);
@@ -104,6 +105,7 @@ impl State {
         let (before, old) = (self.row_digest(&row), self.policy_fields(&name));
         self.policies.remove(&name);
         self.forget_former(entry, &name, u64::MAX);
+        self.forget_authors(entry, &name);
         self.void_changes(entry, Some(&name));
         entry.touch(row);
         self.described_change(

@@ -36,6 +36,7 @@
 //! | `D` | change pending two-person approval | its id |
 //! | `E` | two-person approval setting | |
 //! | `F` | former text of a policy | revision, name |
+//! | `G` | authors of a policy's revisions | name |
 //! | `H` | ticket | its hash |
 //! | `I` | a server's tool pinning mode | server id |
 //! | `J` | tool and policy of a task | grant id, hash |
@@ -43,7 +44,9 @@
 //! | `L` | [`RenewalLease`] | credential id |
 //! | `M` | user with a role | name |
 //! | `N` | connector | server id |
+//! | `O` | limits and source of a role | name |
 //! | `P` | SSO user | owner |
+//! | `Q` | tool hashes that were set in advance | server id |
 //! | `R` | [`SignInRules`] | |
 //! | `S` | [`SignIn`] | its id |
 //! | `T` | tool | server id, name |

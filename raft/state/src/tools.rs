@@ -5,6 +5,7 @@ mod approval_terms;
 mod approvals;
 pub(crate) mod inventory;
 mod label_counters;
+mod pinned_hashes;
 mod roles;
 mod tasks;
 mod variants;
@@ -15,6 +16,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::State;
+use crate::applying::ApproverRuling;
 use crate::audit_log::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
@@ -22,7 +24,9 @@ use crate::command::{
     ToolCommand, ToolVariants,
 };
 use crate::effects::CommandResult;
-use crate::rows::tools::{self as rows, ApprovalRequest, TaskPolicy, ToolRow};
+use crate::rows::tools::{
+    self as rows, ApprovalRequest, PinnedHashes, RoleTerms, TaskPolicy, ToolRow,
+};
 
 /// All rows, and what is made from them.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,6 +45,8 @@ pub(crate) struct ToolTables {
     /// By the newest hour of each.
     sums_by_hour: BTreeSet<(u64, Account)>,
     staff: BTreeMap<String, Staff>,
+    role_terms: BTreeMap<String, RoleTerms>,
+    pinned: BTreeMap<ServerId, PinnedHashes>,
     tasks: BTreeMap<(GrantId, Handle), TaskOrigin>,
     task_policies: BTreeMap<PolicyDigest, TaskPolicy>,
 }
@@ -58,11 +64,15 @@ impl ToolTables {
             .chain(self.staff.keys().cloned().map(ToolRow::Staff))
             .chain(self.tasks.keys().map(|key| ToolRow::Task(key.0, key.1)))
             .chain(self.task_policies.keys().copied().map(ToolRow::TaskPolicy))
+            .chain(self.pinned.keys().copied().map(ToolRow::Pinned))
+            .chain(self.role_terms.keys().cloned().map(ToolRow::RoleTerms))
     }
 
     pub(crate) fn value(&self, row: &ToolRow) -> Option<Vec<u8>> {
         match row {
             ToolRow::Inventory(server) => self.inventories.get(server).map(encode),
+            ToolRow::Pinned(server) => self.pinned.get(server).map(encode),
+            ToolRow::RoleTerms(person) => self.role_terms.get(person).map(encode),
             ToolRow::Request(id) => self.requests.get(id).map(ApprovalRequest::to_row),
             ToolRow::Staff(person) => self.staff.get(person).map(encode),
             ToolRow::Sums(account) => self.sums.get(account).map(|sums| encode(&(account, sums))),
@@ -77,6 +87,8 @@ impl ToolTables {
     pub(crate) fn load(&mut self, key: &[u8], value: &[u8]) -> Result<Option<ToolRow>, CodecError> {
         Ok(Some(match key.first().copied() {
             Some(rows::INVENTORY) => self.insert_inventory(decode(value)?),
+            Some(rows::PINNED) => self.insert_pinned(decode(value)?),
+            Some(rows::ROLE_TERMS) => self.insert_role_terms(decode(value)?),
             Some(rows::REQUEST) => self.insert_request(ApprovalRequest::from_row(value)?),
             Some(rows::STAFF) => self.insert_staff(decode(value)?),
             Some(rows::SUMS) => self.insert_sums(decode(value)?)?,
@@ -126,13 +138,25 @@ impl State {
                 person,
                 request,
                 refusal,
-            } => self.decide(entry, person, &request, refusal.as_deref(), None),
+            } => self.decide(
+                entry,
+                person,
+                &request,
+                ApproverRuling::of(refusal.as_deref()),
+                None,
+            ),
             ToolCommand::Reject {
                 person,
                 request,
                 reason,
                 message,
-            } => self.decide(entry, person, &request, Some(&reason), Some(message)),
+            } => self.decide(
+                entry,
+                person,
+                &request,
+                ApproverRuling::Reject(&reason),
+                Some(message),
+            ),
             ToolCommand::Review {
                 actor,
                 account,

@@ -7,9 +7,13 @@
 //! working: each owns what is stored under its exact spelling, and other spellings belong to
 //! neither. They share quotas and label counters, which can only restrict them.
 
+mod rename;
+
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use tollbook_audit::fold_letter;
 
 use crate::State;
 use crate::audit_log::Entry;
@@ -30,34 +34,22 @@ impl UserKey {
         Self(if name.is_ascii() {
             name.to_ascii_lowercase()
         } else {
-            name.chars().map(fold).collect()
+            name.chars().map(fold_letter).collect()
         })
     }
 
     /// Whether two names have the same key. See also [`State::is_same_user`].
     #[must_use]
     pub fn matches(one: &str, other: &str) -> bool {
-        one.chars().map(fold).eq(other.chars().map(fold))
+        one.chars()
+            .map(fold_letter)
+            .eq(other.chars().map(fold_letter))
     }
 }
 
 impl From<UserKey> for String {
     fn from(key: UserKey) -> Self {
         key.0
-    }
-}
-
-/// Folds only true pairs of letters. The Kelvin sign has `k` as its lower case, but an account
-/// that uses it must not become `kim`.
-fn fold(letter: char) -> char {
-    match letter {
-        _ if letter.is_ascii() => letter.to_ascii_lowercase(),
-        'ς' => 'σ',
-        _ => {
-            let lower = letter.to_lowercase().next();
-            let paired = lower.filter(|lower| lower.to_uppercase().eq([letter]));
-            paired.unwrap_or(letter)
-        }
     }
 }
 
@@ -134,8 +126,13 @@ impl State {
     /// Moves all that is counted for a user to the user's key, adding up what was counted under
     /// several spellings. Runs once, when the cluster reaches [`USER_KEYS`].
     pub(crate) fn migrate_user_accounts(&mut self, entry: &mut Entry) {
-        let moved = |key: &CounterKey| Some((key.clone(), keyed_counter(key)?));
-        for (old, new) in self.counters.keys().filter_map(moved).collect::<Vec<_>>() {
+        self.move_accounts(entry, &keyed);
+    }
+
+    /// Adds quotas, reservations and label counters to those of other accounts.
+    fn move_accounts(&mut self, entry: &mut Entry, moved: AccountMove<'_>) {
+        let pair = |key: &CounterKey| Some((key.clone(), moved_counter(key, moved)?));
+        for (old, new) in self.counters.keys().filter_map(pair).collect::<Vec<_>>() {
             let used = self.counters.remove(&old).unwrap_or_default();
             let total = self.counters.entry(new.clone()).or_default();
             *total = total.saturating_add(used);
@@ -143,18 +140,21 @@ impl State {
             entry.touch(Row::Counter(new));
         }
         for open in self.open.values_mut() {
-            if key_holds(&mut open.held) {
+            if move_holds(&mut open.held, moved) {
                 entry.touch(Row::Open(open.call));
             }
         }
         for round in self.rounds.values_mut() {
-            if key_holds(&mut round.held) {
+            if move_holds(&mut round.held, moved) {
                 entry.touch(Row::Round(round.grant, round.asks));
             }
         }
-        self.migrate_sums(entry);
+        self.migrate_sums(entry, moved);
     }
 }
+
+/// Gives the account that takes another one's place; none for an account that stays.
+pub(crate) type AccountMove<'a> = &'a dyn Fn(&Account) -> Option<Account>;
 
 /// The account under its user's key; none if it already is, or is not a user's.
 pub(crate) fn keyed(account: &Account) -> Option<Account> {
@@ -165,19 +165,18 @@ pub(crate) fn keyed(account: &Account) -> Option<Account> {
     (key != *name).then_some(Account::Owner(key))
 }
 
-/// As [`keyed`], for a counter.
-fn keyed_counter(key: &CounterKey) -> Option<CounterKey> {
-    keyed(&key.account).map(|account| CounterKey {
+fn moved_counter(key: &CounterKey, moved: AccountMove<'_>) -> Option<CounterKey> {
+    moved(&key.account).map(|account| CounterKey {
         account,
         ..key.clone()
     })
 }
 
 /// Returns whether any hold changed.
-fn key_holds(holds: &mut [Hold]) -> bool {
+fn move_holds(holds: &mut [Hold], moved: AccountMove<'_>) -> bool {
     let mut changed = false;
     for hold in holds {
-        if let Some(key) = keyed_counter(&hold.key) {
+        if let Some(key) = moved_counter(&hold.key, moved) {
             (hold.key, changed) = (key, true);
         }
     }

@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{
-    CredentialId, CredentialPut, GrantId, OAUTH_OPTIONS, Resealed, VaultCommand, VaultKeyPut,
+    CHANGE_SETS, CredentialId, CredentialPut, GrantId, OAUTH_OPTIONS, Resealed, VaultCommand,
+    VaultKeyPut,
 };
 use crate::describe::{self, BeforeAndAfter};
 use crate::effects::{Bound, CommandResult, Rejection};
@@ -264,9 +265,23 @@ impl State {
         }
         self.person_remove(entry, owner);
         self.role_remove(entry, actor, owner);
+        if self.version() >= CHANGE_SETS {
+            self.void_changes_of(entry, owner);
+        }
         let fields = (old, self.user_fields(owner));
         self.vault_record(entry, (actor, "owner_remove"), owner, 0, &fields);
         self.recorded_since(entry, first)
+    }
+
+    pub(crate) fn rename_credentials(&mut self, entry: &mut Entry, from: &str, to: &str) {
+        let theirs = self.credentials.iter();
+        let theirs = theirs.filter(|one| self.is_owned_by(one.owner.as_deref(), from));
+        for mut credential in theirs.cloned().collect::<Vec<_>>() {
+            credential.owner = Some(to.into());
+            entry.touch(Row::Credential(credential.id));
+            entry.changed.vault = true;
+            self.credentials.insert(credential);
+        }
     }
 
     /// The next data key. There are two at most: the newest seals, and the one before still opens.

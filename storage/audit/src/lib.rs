@@ -40,6 +40,7 @@ pub mod tile;
 mod time;
 pub mod tree;
 pub mod trust;
+mod user_names;
 pub mod verify;
 
 use alloc::string::String;
@@ -50,6 +51,7 @@ pub use encode::fits;
 pub use frame::{Frame, FrameError, FrameView, next_frame};
 pub use head::{FrameOrigin, Head, SealedCheckpoint};
 pub use record::{Common, Micros, Record};
+pub use user_names::fold_letter;
 
 /// Lower-case hex, as records write every digest.
 #[must_use]

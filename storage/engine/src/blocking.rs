@@ -53,8 +53,9 @@ mod tests {
         let runtime = Builder::new_multi_thread().worker_threads(1).build();
         let runtime = runtime.unwrap();
         let (ran, has_run) = mpsc::channel();
+        let handle = runtime.handle().clone();
         runtime.spawn(async move {
-            tokio::spawn(async move { ran.send(()) });
+            handle.spawn(async move { ran.send(()) });
             blocked();
         });
         has_run.recv_timeout(PATIENCE).unwrap();

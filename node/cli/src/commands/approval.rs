@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use http::Method;
 
-use tollbook_control::admin::api::{AskedCall, AskedCallInFull, RefusalReason};
+use tollbook_control::admin::api::{ApprovalReason, AskedCall, AskedCallInFull, RefusalReason};
 
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::client::AdminClient;
@@ -41,17 +41,23 @@ pub(super) enum ApprovalCommand {
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Show a request with its arguments, its rules and the owner's label counters
+    /// Show a call with its arguments and rules, or a change with its plan
     #[command(after_help = "Example:\n  tollbook approval show \"$ID\"")]
     #[command(alias = "get")]
     Show(OneRequest),
-    /// Approve a pending call or policy change
+    /// Approve a pending call or change
     ///
     /// An approved call is allowed once, when the agent repeats it with the same arguments. An
     /// approved change is applied immediately.
     #[command(after_help = "Example:\n  tollbook approval approve \"$ID\" --token-file ben.token")]
     #[command(alias = "give")]
-    Approve(OneRequest),
+    Approve {
+        #[command(flatten)]
+        request: OneRequest,
+        /// Reason to record in the audit log
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
     /// Reject a request, even if others have approved it
     ///
     /// The call is denied until the request expires.
@@ -91,13 +97,19 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
         ApprovalCommand::Show(OneRequest { id, node }) => {
             show(&node.client()?.get(&["approvals", &id])?, output)?;
         }
-        ApprovalCommand::Approve(OneRequest { id, node }) => {
-            let request: AskedCall =
-                node.client()?
-                    .send(Method::POST, &["approvals", &id, "give"], &())?;
+        ApprovalCommand::Approve {
+            request: OneRequest { id, node },
+            reason,
+        } => {
+            let request: AskedCall = node.client()?.send(
+                Method::POST,
+                &["approvals", &id, "give"],
+                &ApprovalReason { reason },
+            )?;
             out::object(output, &request, &rows(&request))?;
             if request.status == "approved" {
                 note(match request.change {
+                    Some(_) if request.is_action => "its author can now repeat the command, once",
                     Some(_) => "the change is applied",
                     None => "the call is allowed once, when the agent repeats it",
                 });

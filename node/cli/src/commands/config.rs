@@ -32,6 +32,9 @@ pub(super) enum ConfigCommand {
     /// Apply configuration changes to the running node, all or nothing
     #[command(after_help = "Example:\n  tollbook config reload")]
     Reload(NodeArgs),
+    /// Print the JSON Schema of the files that `tollbook apply` reads, for editors
+    #[command(after_help = "Example:\n  tollbook config schema > tollbook.schema.json")]
+    Schema,
 }
 
 #[derive(Args, Debug)]
@@ -58,6 +61,7 @@ pub(super) fn run(command: ConfigCommand, output: Output) -> Result<Exit, Failur
         ConfigCommand::Check(asked) => check(asked, output),
         ConfigCommand::Show(asked) => show(asked, output),
         ConfigCommand::Reload(node) => reload(node, output),
+        ConfigCommand::Schema => super::declarative::schema(),
     }
 }
 

@@ -10,6 +10,7 @@ use zeroize::Zeroizing;
 
 use tollbook_control::admin::api::{
     Credential, CredentialSet, CredentialValue, NotRevoked, Owner, OwnerRemoved, Review, Reviewed,
+    UserChanged, UserRename, UserSummary,
 };
 use tollbook_control::dir::read_secret;
 use tollbook_upstream::text_files;
@@ -41,6 +42,24 @@ pub(super) enum CredentialCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Owners {
+    /// List users who have a grant, a credential, a role or an SSO account
+    #[command(after_help = "Example:\n  tollbook user list")]
+    #[command(alias = "ls")]
+    List(CredentialListArgs),
+    /// Rename a user; their tokens, credentials, role, quotas and label counters stay theirs
+    ///
+    /// For a user who signs in through SSO, the new name must be the one that the identity provider
+    /// sends from now on. Update any SSO rule that names the user.
+    #[command(
+        after_help = "Example:\n  tollbook user rename anna@example.com anna.lee@example.com"
+    )]
+    Rename {
+        #[command(flatten)]
+        user: OwnerNameArgs,
+        /// New user name
+        #[arg(value_name = "NEW")]
+        to: String,
+    },
     /// Show a user's grants, credentials, role and label counters
     #[command(after_help = "Example:\n  tollbook user show anna@example.com")]
     #[command(alias = "get")]
@@ -222,6 +241,17 @@ fn show(one: &Credential, output: Output) -> Result<(), Failure> {
 
 pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
     match command {
+        Owners::List(CredentialListArgs { node }) => {
+            let all: Vec<UserSummary> = node.client()?.get(&["owners"])?;
+            let heads = ["user", "role", "grants", "credentials", "sso"];
+            out::list(output, &all, &heads, user_cells)?;
+        }
+        Owners::Rename { user, to } => {
+            let (path, rename) = (["owners", &user.name, "rename"], UserRename { name: to });
+            let done: UserChanged = user.node.client()?.send(Method::POST, &path, &rename)?;
+            let said = format!("{} to {}", user.name, done.name);
+            out::object(output, &done, &[("renamed", said)])?;
+        }
         Owners::Show(OwnerNameArgs { name, node }) => {
             let owner: Owner = node.client()?.get(&["owners", &name])?;
             show_owner(&owner, output)?;
@@ -262,6 +292,21 @@ pub(super) fn owner(command: Owners, output: Output) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Done)
+}
+
+fn user_cells(user: &UserSummary) -> Vec<String> {
+    let sso = match (user.removed, user.sso) {
+        (true, _) => "removed",
+        (false, true) => "signed in",
+        (false, false) => "-",
+    };
+    vec![
+        user.name.clone(),
+        out::or_dash(user.role.map(|role| role.name())),
+        user.grants.to_string(),
+        user.credentials.to_string(),
+        sso.to_owned(),
+    ]
 }
 
 fn tell_late(nodes: &[String]) {

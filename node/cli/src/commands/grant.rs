@@ -1,4 +1,4 @@
-//! `tollbook grant`: creates, lists, rotates, extends and revokes grants.
+//! `tollbook grant`: creates, lists, changes, rotates, extends and revokes grants.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use http::Method;
 
 use tollbook_audit::evidence::{When, span};
 use tollbook_control::admin::api::{
-    self, GrantMade, GrantNew, GrantRotated, GrantStatus, GrantTime, GrantTurn,
+    self, GrantChange, GrantMade, GrantNew, GrantRotated, GrantStatus, GrantTime, GrantTurn,
 };
 use tollbook_control::config::write_duration;
 use tollbook_control::times::time;
@@ -32,6 +32,15 @@ pub(super) enum GrantCommand {
     #[command(after_help = "Example:\n  tollbook grant show ci-bot")]
     #[command(alias = "get")]
     Show(GrantNameArgs),
+    /// Give a grant another policy, without changing its token
+    #[command(after_help = "Example:\n  tollbook grant set ci-bot --policy read-write")]
+    Set {
+        #[command(flatten)]
+        grant: GrantNameArgs,
+        /// Policy name
+        #[arg(long, value_name = "POLICY")]
+        policy: String,
+    },
     /// Issue a new token for a grant
     ///
     /// The previous token stays valid during the overlap. A grant has at most two tokens, so a
@@ -130,6 +139,13 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
         GrantCommand::Show(GrantNameArgs { name, node }) => {
             let grant: api::Grant = node.client()?.get(&["grants", &name])?;
             show(&grant, output)?;
+        }
+        GrantCommand::Set { grant, policy } => {
+            let (path, change) = (["grants", &grant.name], GrantChange { policy });
+            show(
+                &grant.node.client()?.send(Method::PATCH, &path, &change)?,
+                output,
+            )?;
         }
         GrantCommand::Rotate(rotate) => self::rotate(rotate, output)?,
         GrantCommand::Extend(extend) => self::extend(extend, output)?,

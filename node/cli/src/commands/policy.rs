@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use tollbook_control::admin::api::{self, Finding, PolicyApplied, PolicyRevision};
+use tollbook_control::admin::api::{self, Finding, PolicyApplied, PolicyRevision, PolicyText};
 use tollbook_policy::limits::POLICY_BYTES;
 use tollbook_upstream::text_files::plain;
 
@@ -59,8 +59,27 @@ pub(super) enum PolicyCommand {
     /// Print a policy as it was applied
     #[command(after_help = "Example:\n  tollbook policy show refunds > refunds.json")]
     #[command(alias = "get")]
-    Show(PolicyShowArgs),
-    /// List the revisions of a policy
+    Show {
+        #[command(flatten)]
+        policy: PolicyShowArgs,
+        /// Revision to print, from `policy history` [default: the active one]
+        #[arg(long, value_name = "N")]
+        revision: Option<u64>,
+    },
+    /// Apply an earlier revision of a policy again, as a new revision
+    ///
+    /// The last 20 revisions are retained. Exits with 75 if the change needs two-person approval.
+    #[command(after_help = "Examples:\n  \
+        tollbook policy rollback refunds\n  \
+        tollbook policy rollback refunds --revision 3")]
+    Rollback {
+        #[command(flatten)]
+        policy: PolicyShowArgs,
+        /// Revision to apply, from `policy history` [default: the one before the active one]
+        #[arg(long, value_name = "N")]
+        revision: Option<u64>,
+    },
+    /// List the revisions of a policy, with their authors
     #[command(after_help = "Example:\n  tollbook policy history refunds")]
     History(PolicyShowArgs),
     /// Remove a policy that no active grant uses
@@ -86,13 +105,14 @@ pub(super) enum PolicyCommand {
     #[command(after_help = "Example:\n  \
         tollbook policy test refunds.test.json --junit refunds.xml --require-coverage")]
     Test(test::PolicyTestArgs),
-    /// Compare two policy files by their effect (offline)
+    /// Compare a policy file with another, or with the active revision, by their effect
     ///
     /// Each change is marked `loosens` (can only allow more), `tightens` (can only deny more),
     /// `changes` (may do either) or `neutral`. Exits with 2 if a policy has errors. With --calls,
     /// exits with 3 if NEW allows a call that OLD denies, or else with 4 if a call is unreadable or
     /// there are none.
-    #[command(after_help = "Example:\n  \
+    #[command(after_help = "Examples:\n  \
+        tollbook policy diff refunds draft.json\n  \
         tollbook policy diff refunds.json draft.json --calls calls.jsonl")]
     Diff(diff::Diff),
     /// Format policy files (offline)
@@ -172,19 +192,8 @@ pub(super) fn run(
             )?;
             Ok(Exit::Done)
         }
-        PolicyCommand::Show(PolicyShowArgs { name, node }) => {
-            let output = form.plain()?;
-            let policy: api::Policy = node.client()?.get(&["policies", &name])?;
-            match output {
-                Output::Table => {
-                    let text = policy.text.as_deref().unwrap_or_default();
-                    let text = text.trim_start_matches('\u{feff}').trim_end();
-                    out::text(&format!("{text}\n"))?;
-                }
-                Output::Json | Output::Jsonl => out::json(&policy)?,
-            }
-            Ok(Exit::Done)
-        }
+        PolicyCommand::Show { policy, revision } => show(policy, revision, form.plain()?),
+        PolicyCommand::Rollback { policy, revision } => rollback(policy, revision, form.plain()?),
         PolicyCommand::History(PolicyShowArgs { name, node }) => {
             let output = form.plain()?;
             let policy: api::Policy = node.client()?.get(&["policies", &name])?;
@@ -203,7 +212,7 @@ pub(super) fn run(
         PolicyCommand::Check(check) => check::run(&check, form),
         PolicyCommand::Eval(eval) => eval::run(&eval, asked.map(OutputForm::plain).transpose()?),
         PolicyCommand::Test(test) => test::run(&test, form.plain()?),
-        PolicyCommand::Diff(diff) => diff::run(&diff, form.plain()?),
+        PolicyCommand::Diff(diff) => diff::run(diff, form.plain()?),
         PolicyCommand::Fmt(fmt) => fmt::run(&fmt),
         PolicyCommand::Schema(_) => schema::run(form.plain()?),
     }
@@ -216,6 +225,7 @@ fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
         revision,
         digest,
         applied,
+        author,
         text: _,
         mut past,
     } = policy;
@@ -223,14 +233,21 @@ fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
         revision,
         digest,
         applied,
+        author,
     });
-    out::list(output, &past, &["revision", "digest", "applied"], |one| {
-        vec![
-            one.revision.to_string(),
-            one.digest.clone(),
-            one.applied.clone(),
-        ]
-    })
+    out::list(
+        output,
+        &past,
+        &["revision", "digest", "applied", "author"],
+        |one| {
+            vec![
+                one.revision.to_string(),
+                one.digest.clone(),
+                one.applied.clone(),
+                out::or_dash(one.author.as_deref()),
+            ]
+        },
+    )
 }
 
 fn apply(apply: Apply, proposes: bool, output: Output) -> Result<Exit, Failure> {
@@ -253,20 +270,66 @@ fn apply(apply: Apply, proposes: bool, output: Output) -> Result<Exit, Failure> 
             text.clone().into(),
         )
     } else {
-        client.put_text::<PolicyApplied>(&["policies", &apply.name], text.clone())
+        client.put_text::<PolicyApplied>(&["policies", &apply.name], None, text.clone())
     };
     if let Err(ClientError::Problem(problem)) = &applied {
         problem.findings.iter().for_each(shown);
     }
+    let applied = applied?;
+    applied.warnings.iter().for_each(shown);
+    report(applied, output)
+}
+
+fn show(asked: PolicyShowArgs, revision: Option<u64>, output: Output) -> Result<Exit, Failure> {
+    let (client, name) = (asked.node.client()?, &asked.name);
+    let mut policy: api::Policy = client.get(&["policies", name])?;
+    if let Some(revision) = revision.filter(|revision| *revision != policy.revision) {
+        let old: PolicyText =
+            client.get(&["policies", name, "revisions", &revision.to_string()])?;
+        let past = std::mem::take(&mut policy.past)
+            .into_iter()
+            .find(|one| one.revision == revision);
+        (policy.applied, policy.author) = past
+            .map(|one| (one.applied, one.author))
+            .unwrap_or_default();
+        (policy.revision, policy.digest, policy.text) = (revision, old.digest, Some(old.text));
+    }
+    match output {
+        Output::Table => {
+            let text = policy.text.as_deref().unwrap_or_default();
+            let text = text.trim_start_matches('\u{feff}').trim_end();
+            out::text(&format!("{text}\n"))?;
+        }
+        Output::Json | Output::Jsonl => out::json(&policy)?,
+    }
+    Ok(Exit::Done)
+}
+
+fn rollback(asked: PolicyShowArgs, revision: Option<u64>, output: Output) -> Result<Exit, Failure> {
+    let (client, name) = (asked.node.client()?, &asked.name);
+    let active: api::Policy = client.get(&["policies", name])?;
+    let revision = revision.or_else(|| Some(active.past.last()?.revision));
+    let revision = revision.ok_or_else(|| Failure::Argument {
+        name: "NAME",
+        found: name.clone(),
+        wanted: "a policy that has an earlier revision; see `tollbook policy history`",
+    })?;
+    let old: PolicyText = client.get(&["policies", name, "revisions", &revision.to_string()])?;
+    report(
+        client.put_text(&["policies", name], Some(active.revision), old.text)?,
+        output,
+    )
+}
+
+fn report(applied: PolicyApplied, output: Output) -> Result<Exit, Failure> {
     let PolicyApplied {
         name,
         revision,
         digest,
         changed,
-        warnings,
+        warnings: _,
         request,
-    } = applied?;
-    warnings.iter().for_each(shown);
+    } = applied;
     if let Some(request) = request {
         return two_person::waits(&request, output);
     }

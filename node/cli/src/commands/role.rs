@@ -1,32 +1,55 @@
 //! `tollbook role`: admin roles (RBAC) and their tokens.
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use http::Method;
 
-use tollbook_control::admin::api::{RoleHolder, RoleNew, RoleRotation, StaffRole};
+use tollbook_audit::hex;
+use tollbook_control::admin::api::{RoleChange, RoleHolder, RoleNew, RoleRotation, StaffRole};
+use tollbook_gate::token::{Token, TokenClass};
 
+use super::run::failure;
 use super::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Admins {
     /// Assign a role to a user and print their token, which is shown only once
+    ///
+    /// Under `two-person everything` no token is printed: the user runs `tollbook login`, or gives
+    /// you a hash for --token-hash.
     #[command(after_help = "Example:\n  \
         tollbook role add ben@example.com --role approver > ben.token")]
     Add {
         /// User name, as in the --owner of the user's grants
         #[arg(value_name = "USER")]
         person: String,
-        /// `monitor` reads metrics and status; `reader` also reads the audit log and settings;
-        /// `auditor` is a reader who also reads arguments and results; `approver` is a reader who
-        /// also approves requests; `administrator` can do everything but read arguments and results
-        #[arg(long, value_parser = one_of(StaffRole::ALL, StaffRole::name))]
-        role: StaffRole,
+        #[command(flatten)]
+        role: RoleArgs,
         /// Lifetime, such as `30d`, or expiry date, such as `2027-01-31` [default: 90d]
         #[arg(long, value_name = "TIME")]
         expires: Option<String>,
+        /// Hash from the user's `tollbook role token`, in place of a new token
+        #[arg(long, value_name = "HASH")]
+        token_hash: Option<String>,
         #[command(flatten)]
         node: NodeArgs,
     },
+    /// Change a user's role, without changing their token
+    #[command(after_help = "Example:\n  \
+        tollbook role set ben@example.com --role approver --server payments")]
+    Set {
+        /// User name
+        #[arg(value_name = "USER")]
+        person: String,
+        #[command(flatten)]
+        role: RoleArgs,
+        #[command(flatten)]
+        node: NodeArgs,
+    },
+    /// Generate a token for yourself, and print the hash that an administrator needs (offline)
+    ///
+    /// The token works once `role add` or `role rotate` has been given its hash.
+    #[command(after_help = "Example:\n  tollbook role token > my.token")]
+    Token,
     /// List users who have a role
     #[command(after_help = "Example:\n  tollbook role list")]
     #[command(alias = "ls")]
@@ -35,14 +58,19 @@ pub(super) enum Admins {
         node: NodeArgs,
     },
     /// Issue a new token for a user; the previous token stops working immediately
-    #[command(after_help = "Example:\n  tollbook role rotate ben@example.com > ben.token")]
+    #[command(after_help = "Examples:\n  \
+        tollbook role rotate ben@example.com > ben.token\n  \
+        tollbook role rotate --token-file my.token > my-new.token")]
     Rotate {
-        /// User name
+        /// User name [default: yourself, which any role may do]
         #[arg(value_name = "USER")]
-        person: String,
+        person: Option<String>,
         /// New lifetime or expiry date [default: unchanged, or 90d if the role has expired]
-        #[arg(long, value_name = "TIME")]
+        #[arg(long, value_name = "TIME", requires = "person")]
         expires: Option<String>,
+        /// Hash from the user's `tollbook role token`, in place of a new token
+        #[arg(long, value_name = "HASH", requires = "person")]
+        token_hash: Option<String>,
         #[command(flatten)]
         node: NodeArgs,
     },
@@ -57,7 +85,20 @@ pub(super) enum Admins {
     },
 }
 
-const HEADS: [&str; 3] = ["user", "role", "expires"];
+#[derive(Args, Debug)]
+pub(super) struct RoleArgs {
+    /// `monitor` reads metrics and status; `backup` only takes backups; `reader` reads the audit
+    /// log and settings; `auditor` is a reader who also reads arguments and results; `approver` is
+    /// a reader who also approves requests; `administrator` can do everything but read arguments
+    /// and results
+    #[arg(long, value_parser = one_of(StaffRole::ALL, StaffRole::name))]
+    role: StaffRole,
+    /// Limit an approver to the calls of this server; may be repeated
+    #[arg(long = "server", value_name = "SERVER")]
+    servers: Vec<String>,
+}
+
+const HEADS: [&str; 5] = ["user", "role", "expires", "source", "servers"];
 /// Keys of the `key  value` lines, which scripts may read.
 const KEYS: [&str; 3] = ["user", "role", "expires"];
 
@@ -65,20 +106,37 @@ pub(super) fn run(command: Admins, output: Output) -> Result<Exit, Failure> {
     match command {
         Admins::Add {
             person,
-            role,
+            role: RoleArgs { role, servers },
             expires,
+            token_hash,
             node,
         } => {
             let new = RoleNew {
                 person,
                 role,
                 expires,
+                servers,
+                token_hash,
             };
             issued(
                 &node.client()?.send(Method::POST, &["admins"], &new)?,
                 output,
             )?;
         }
+        Admins::Set {
+            person,
+            role: RoleArgs { role, servers },
+            node,
+        } => {
+            let (path, change) = (["admins", &person], RoleChange { role, servers });
+            let changed: RoleHolder = node.client()?.send(Method::PUT, &path, &change)?;
+            out::object(
+                output,
+                &changed,
+                &Vec::from_iter(HEADS.into_iter().zip(cells(&changed))),
+            )?;
+        }
+        Admins::Token => own_token(output)?,
         Admins::List { node } => {
             let all: Vec<RoleHolder> = node.client()?.get(&["admins"])?;
             out::list(output, &all, &HEADS, cells)?;
@@ -86,9 +144,17 @@ pub(super) fn run(command: Admins, output: Output) -> Result<Exit, Failure> {
         Admins::Rotate {
             person,
             expires,
+            token_hash,
             node,
         } => {
-            let (path, asked) = (["admins", &person, "rotate"], RoleRotation { expires });
+            let path = person.as_deref().map_or_else(
+                || vec!["me", "token"],
+                |user| vec!["admins", user, "rotate"],
+            );
+            let asked = RoleRotation {
+                expires,
+                token_hash,
+            };
             issued(&node.client()?.send(Method::POST, &path, &asked)?, output)?;
         }
         Admins::Remove { person, node } => {
@@ -104,21 +170,44 @@ fn cells(holder: &RoleHolder) -> Vec<String> {
         holder.person.clone(),
         holder.role.name().to_owned(),
         holder.expires.clone(),
+        if holder.from_sso { "sso" } else { "assigned" }.to_owned(),
+        if holder.servers.is_empty() {
+            "-".to_owned()
+        } else {
+            holder.servers.join(",")
+        },
     ]
+}
+
+fn own_token(output: Output) -> Result<(), Failure> {
+    let token = Token::generate(TokenClass::Admin);
+    let token = token.map_err(|error| failure("TB-ADMIN-RANDOM", Exit::Failed, error))?;
+    let hash = hex(&token.hash().0);
+    match output {
+        Output::Table => out::line(token.expose())?,
+        Output::Json | Output::Jsonl => {
+            out::json(&serde_json::json!({ "token": token.expose(), "hash": hash }))?;
+        }
+    }
+    note(&format!("hash     {hash}"));
+    note("keep the token to yourself, and send the hash to an administrator and their approver");
+    Ok(())
 }
 
 fn issued(holder: &RoleHolder, output: Output) -> Result<(), Failure> {
     match output {
         // Alone, so that it can go straight into a file.
-        Output::Table => out::line(holder.token.as_deref().unwrap_or_default())?,
+        Output::Table => holder.token.as_deref().map_or(Ok(()), out::line)?,
         Output::Json | Output::Jsonl => out::json(holder)?,
     }
     for (name, value) in KEYS.into_iter().zip(cells(holder)) {
         note(&format!("{name:8} {value}"));
     }
-    note(
-        "the token is shown only once; the user saves it in a file and passes it with \
-         `--token-file`",
-    );
+    if holder.token.is_some() {
+        note(
+            "the token is shown only once; the user saves it in a file and passes it with \
+             `--token-file`",
+        );
+    }
     Ok(())
 }

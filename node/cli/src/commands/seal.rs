@@ -8,6 +8,7 @@ use serde_json::json;
 use tollbook_control::admin::api::{RecoveryKey, SealStatus};
 
 use super::{Exit, Failure, NodeArgs, Output, note, out};
+use crate::client::ClientError;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SealCommand {
@@ -61,8 +62,20 @@ pub(super) fn run(seal: SealCommand, output: Output) -> Result<Exit, Failure> {
                 Output::Json | Output::Jsonl => out::json(&recovery)?,
             }
             // It was printed: from here on it is shown to nobody.
-            let _status: SealStatus = client.delete(&path)?;
-            note("the recovery key is shown only once; it decrypts all credentials in a backup");
+            match client.delete::<SealStatus>(&path) {
+                Err(ClientError::Pending(change)) => note(&format!(
+                    "once the key is stored safely, have an approver run `tollbook approval \
+                     approve {}`, so that it is never shown again",
+                    change.request
+                )),
+                confirmed => {
+                    confirmed?;
+                    note(
+                        "the recovery key is shown only once; it decrypts all credentials in a \
+                         backup",
+                    );
+                }
+            }
         }
     }
     Ok(Exit::Done)

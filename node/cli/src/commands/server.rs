@@ -241,6 +241,7 @@ fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
         ("id", server.id.clone()),
         ("url", place(server)),
         ("endpoint", server.endpoint.clone()),
+        ("by name", out::or_dash(server.named_endpoint.as_deref())),
         (
             "headers",
             out::or_dash(Some(headers.join(", ").as_str()).filter(|h| !h.is_empty())),

@@ -79,7 +79,8 @@ struct Entitlement<'a> {
 pub(super) fn run(command: SignIns, output: Output) -> Result<Exit, Failure> {
     match command {
         SignIns::Apply { file, node } => {
-            let applied: RulesInForce = node.client()?.put_text(&["sign-in"], read(&file)?)?;
+            let applied: RulesInForce =
+                node.client()?.put_text(&["sign-in"], None, read(&file)?)?;
             let rows = [
                 ("revision", applied.revision.to_string()),
                 ("the provider redirects to", applied.redirect.clone()),

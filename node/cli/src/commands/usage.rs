@@ -7,9 +7,7 @@ use clap::error::{ContextKind, ContextValue};
 
 use super::{Exit, note, out};
 
-const LOGIN_TIP: &str = "the CLI has no login and does not use SSO; pass `--addr URL \
-                         --token-file FILE` with a token from `tollbook role add`, or `--dir DIR` \
-                         on the node's machine";
+const LOGIN_TIP: &str = "use `tollbook login` or `tollbook logout`";
 
 /// Prints help and the version on stdout. Everything else from clap is a usage error.
 pub(super) fn report(mut error: clap::Error) -> ExitCode {
@@ -50,14 +48,12 @@ mod tests {
 
     #[test]
     fn a_misleading_tip_is_replaced() {
-        for (line, tip) in [
-            ("tollbook login", LOGIN_TIP),
-            ("tollbook sso login", LOGIN_TIP),
-        ] {
-            let mut error = Cli::try_parse_from(line.split(' ')).unwrap_err();
-            correct_tip(&mut error);
-            let text = error.render().to_string();
-            assert!(text.contains(tip) && !text.contains("similar"), "{text}");
-        }
+        let mut error = Cli::try_parse_from(["tollbook", "sso", "login"]).unwrap_err();
+        correct_tip(&mut error);
+        let text = error.render().to_string();
+        assert!(
+            text.contains(LOGIN_TIP) && !text.contains("similar"),
+            "{text}"
+        );
     }
 }

@@ -104,7 +104,7 @@ fn help_lists_only_the_new_names() {
 fn a_wrong_guess_gets_no_misleading_tip() {
     for (line, wanted, misleading) in [
         ("confi", "config", "confine"),
-        ("login", "--token-file", "similar"),
+        ("sso login", "tollbook login", "similar"),
         ("role add ann --role audit", "auditor", "--role reader"),
     ] {
         let output = run(line);

@@ -15,6 +15,8 @@ mod canaries;
 #[cfg(test)]
 mod console;
 #[cfg(test)]
+mod declarative;
+#[cfg(test)]
 mod grants;
 #[cfg(test)]
 mod help;

@@ -7,6 +7,7 @@ mod clients;
 mod company;
 mod issuer;
 mod issuers;
+mod login;
 mod people;
 mod providers;
 mod refusals;

@@ -1,17 +1,25 @@
 //! The JSON request and response types of the admin API, shared by the server and its clients.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+mod access;
 mod audit_log;
 mod capture;
 mod cluster;
+mod configuration;
 mod console;
 mod credentials;
 mod oauth;
 mod operate;
 mod server;
 mod tools;
+mod words;
 
+pub use self::access::{
+    ApprovalReason, GrantChange, LoginCode, PENDING_HEADER, PendingChange, Readiness, RoleChange,
+    UserChanged, UserRename, UserSummary,
+};
 pub use self::audit_log::{
     BookFile, BookFiles, CallCounts, CensusRequest, CensusTaken, CountRow, LiveCall, LiveCalls,
     RecordPage,
@@ -20,6 +28,11 @@ pub use self::capture::{CaptureChange, CaptureStatus};
 pub use self::cluster::{
     AuthorityRenewed, ClusterNode, ClusterRole, ClusterStatus, Drained, JoinTokenMade,
     MemberChanged, TransferTo, Transferred,
+};
+pub use self::configuration::{
+    CaptureConfig, Configuration, ConfigurationApplied, ConfigurationPlan, ExportedConfiguration,
+    GrantConfig, IssuedGrant, PlanAction, PlanItem, PlanRequest, PolicyConfig, RoleConfig,
+    ServerConfig, SettingsConfig,
 };
 pub use self::console::{
     ClientLines, ConsoleLink, DraftChecked, GrantUsage, LimitUsage, Me, OwnGrant, PolicyDifference,
@@ -44,18 +57,19 @@ pub use crate::reload::{Reloaded, SettingInUse, SettingsInUse};
 pub use crate::replay::report::{Rehearsal, RehearsedCall, RehearsedCalls};
 pub use tollbook_state::command::{OnChange, SecondPerson, StaffRole};
 
-/// A header, or a variable, by reference; never a secret itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A header or environment variable, given by reference, never as the secret itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "Header")]
 pub struct HeaderReference {
-    /// Its name.
+    /// The name.
     pub name: String,
     /// `file:PATH`, `env:VAR` or `cred:NAME`.
     pub from: String,
 }
 
-/// Asks for what opens one commitment of one call.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request for the key of one commitment of one call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OpeningOf {
     /// Id or name of the call's grant.
@@ -66,10 +80,11 @@ pub struct OpeningOf {
     pub path: String,
 }
 
-/// What opens one commitment.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The key of one commitment (keyed hash).
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Opening")]
 pub struct CommitmentOpening {
-    /// 32 bytes as hex. Whoever has it can try out values.
+    /// 32 bytes as hex. Anyone who has it can test guesses of the value.
     pub opening: String,
 }
 
@@ -79,8 +94,8 @@ impl std::fmt::Debug for CommitmentOpening {
     }
 }
 
-/// Asks for the key of a grant's day to be destroyed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to erase the key for one grant and day.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Erasure {
     /// Id or name of the grant.
@@ -89,58 +104,58 @@ pub struct Erasure {
     pub day: String,
 }
 
-/// What was erased.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of an erasure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Erased {
-    /// As asked for.
+    /// As in the request.
     pub grant: String,
-    /// As asked for.
+    /// As in the request.
     pub day: String,
-    /// Indices of the records that say so: one for each grant that had the name.
+    /// The indices of the audit records of the erasure: one for each grant that had the name.
     pub records: Vec<u64>,
 }
 
-/// Asks for old records to be deleted.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to prune old records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Pruning {
-    /// All that go are older, in microseconds since the Unix epoch.
+    /// Only records older than this are pruned; in microseconds since the Unix epoch.
     pub before_us: u64,
-    /// False: say what would go.
+    /// False for a dry run.
     pub sure: bool,
 }
 
-/// What is deleted, or would be.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The records that were pruned, or would be.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Prunable {
-    /// Index of the first record that stays.
+    /// The index of the first record that is retained.
     pub first_kept: u64,
-    /// Index of the record that says so; none: nothing was changed.
+    /// The index of the audit record of the pruning; null if nothing was changed.
     pub record: Option<u64>,
 }
 
-/// Asks for a new server, or for another definition of one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to add or update a server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ServerNew {
-    /// What to call it.
+    /// The name to give it.
     pub name: String,
-    /// Where it is; either this or `program`.
+    /// The URL; give either this or `program`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// What each node is to run.
+    /// The stdio server that each node runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<Program>,
-    /// Sent with every request to an URL.
+    /// Sent with every request to an HTTP server.
     #[serde(default)]
     pub headers: Vec<HeaderReference>,
-    /// How messages travel to an URL.
+    /// The transport, for an HTTP server.
     #[serde(default, skip_serializing_if = "Transport::is_usual")]
     pub transport: Transport,
     /// Networks that its address must be in, as `10.0.0.0/8`; empty: any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<String>,
-    /// Names of the clients' headers that go along to an URL.
+    /// The names of client headers to forward to an HTTP server.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pass_headers: Vec<String>,
     /// PEM certificates of the only CAs that are trusted for it. Absent: as before. Empty: none.
@@ -148,11 +163,12 @@ pub struct ServerNew {
     pub ca: Option<String>,
     /// What happens when its tools change; absent: `hold` for a new server, else as before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<words::OnChangeWord>")]
     pub on_change: Option<OnChange>,
 }
 
-/// How messages travel to a server behind an URL.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The transport of an HTTP server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Transport {
     /// Streamable HTTP: 2025-03-26 and later
@@ -169,46 +185,46 @@ impl Transport {
     }
 }
 
-/// A server that is a program, spoken with over stdin and stdout.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A stdio server: a process that speaks MCP over stdin and stdout.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Program {
-    /// The program and its arguments; no shell reads them.
+    /// The executable and its arguments; no shell interprets them.
     pub command: Vec<String>,
     /// Variables of its environment, by reference.
     #[serde(default)]
     pub environment: Vec<HeaderReference>,
-    /// Folders that it may write to, beside its own.
+    /// Directories that it may write to, in addition to its own.
     #[serde(default)]
     pub writes: Vec<String>,
 }
 
 /// A grant, without its token.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Grant {
-    /// Public handle.
+    /// The public ID.
     pub id: String,
-    /// What people call it.
+    /// The name.
     pub name: String,
     /// Name of its server.
     pub server: String,
     /// Name of its policy; none denies all.
     pub policy: Option<String>,
-    /// The person it belongs to.
+    /// The user it belongs to.
     pub owner: Option<String>,
-    /// Not valid from this on.
+    /// When it expires.
     pub expires: Option<String>,
-    /// What clients are configured with.
+    /// The URL to configure in clients.
     pub endpoint: String,
     /// UUID of its server.
     pub server_id: String,
     /// Whether it is valid now.
     pub status: GrantStatus,
-    /// When it was made.
+    /// When it was created.
     pub created: String,
     /// When it was revoked.
     pub revoked: Option<String>,
-    /// Until when the token before the last rotation is valid too; none: it is not.
+    /// Until when the token from before the last rotation stays valid; null if it is not valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_until: Option<String>,
     /// 1 for a new one; every change adds 1.
@@ -216,7 +232,7 @@ pub struct Grant {
 }
 
 /// Whether a grant is valid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GrantStatus {
     /// Its time is over.
@@ -229,94 +245,95 @@ pub enum GrantStatus {
     Revoked,
 }
 
-/// Asks for a new grant.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to create a grant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GrantNew {
-    /// What to call it.
+    /// The name to give it.
     pub name: String,
     /// Name or id of its server.
     pub server: String,
     /// Name of its policy; none denies all.
     #[serde(default)]
     pub policy: Option<String>,
-    /// The person it belongs to.
+    /// The user it belongs to.
     #[serde(default)]
     pub owner: Option<String>,
     /// A time from now (`90d`) or an RFC 3339 time; none: 90 days.
     #[serde(default)]
     pub expires: Option<String>,
-    /// Gives a link in place of the token.
+    /// Return a one-time link instead of the token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub collect: bool,
 }
 
-/// A new grant with its token, which is shown this once.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A new grant with its token, which is shown only once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GrantMade {
-    /// Public handle.
+    /// The public ID.
     pub id: String,
-    /// What people call it.
+    /// The name.
     pub name: String,
     /// Name of its server.
     pub server: String,
     /// Name of its policy.
     pub policy: Option<String>,
-    /// The person it belongs to.
+    /// The user it belongs to.
     pub owner: Option<String>,
-    /// Not valid from this on.
+    /// When it expires.
     pub expires: Option<String>,
-    /// The secret, unless it is to be collected.
+    /// The token, unless it is collected through a link.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub token: String,
-    /// Where it is collected: once, within 72 hours.
+    /// The link for collecting the token: once, within 72 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
-    /// What clients are configured with.
+    /// The URL to configure in clients.
     pub endpoint: String,
 }
 
-/// Asks for a new token for a grant.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to rotate a grant's token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GrantTurn {
-    /// How long the former token stays valid, as `1h`; at most 30 days; none: an hour.
+    /// How long the previous token stays valid, such as `1h`; at most 30 days. The default is an
+    /// hour.
     #[serde(default)]
     pub overlap: Option<String>,
 }
 
-/// Says until when a grant is valid.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to set a grant's expiry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GrantTime {
-    /// From now on, as `90d`, or a moment, as RFC 3339 has it; none: 90 days.
+    /// A duration from now, such as `90d`, or an RFC 3339 time. The default is 90 days.
     #[serde(default)]
     pub expires: Option<String>,
 }
 
-/// A grant's new token, which is shown this once.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A grant's new token, which is shown only once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GrantRotated {
-    /// Public handle, as before.
+    /// The public ID, unchanged.
     pub id: String,
-    /// What people call it.
+    /// The name.
     pub name: String,
     /// The secret.
     pub token: String,
-    /// Not valid from this on: the former token. None: it is over.
+    /// When the previous token expires; null if it already has.
     pub former_until: Option<String>,
-    /// Not valid from this on: the grant.
+    /// When the grant expires.
     pub expires: Option<String>,
-    /// What clients are configured with.
+    /// The URL to configure in clients.
     pub endpoint: String,
-    /// Of the grant; every change adds 1.
+    /// The grant's revision; every change adds 1.
     pub revision: u64,
 }
 
-/// A policy in its revision in force.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The active revision of a policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Policy {
-    /// What grants point at.
+    /// The name that grants refer to.
     pub name: String,
     /// 1 for a new one; every change adds 1.
     pub revision: u64,
@@ -324,6 +341,9 @@ pub struct Policy {
     pub digest: String,
     /// When this revision was applied.
     pub applied: String,
+    /// Who wrote this revision; absent for one from before version 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<String>,
     /// The document as it was applied; not in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
@@ -333,7 +353,7 @@ pub struct Policy {
 }
 
 /// A revision of a policy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyRevision {
     /// Its number.
     pub revision: u64,
@@ -341,45 +361,50 @@ pub struct PolicyRevision {
     pub digest: String,
     /// When it was applied.
     pub applied: String,
+    /// Who wrote it; absent for one from before version 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<String>,
 }
 
-/// What applying a policy came to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of applying a policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyApplied {
-    /// What grants point at.
+    /// The name that grants refer to.
     pub name: String,
-    /// The revision in force now.
+    /// The active revision.
     pub revision: u64,
     /// Hex digest of its canonical form.
     pub digest: String,
-    /// False: this digest was in force before.
+    /// False if a policy with this digest was already active.
     pub changed: bool,
-    /// What someone should look at, though it is in force.
+    /// Warnings to review. They do not prevent the policy from being applied.
     #[serde(default)]
     pub warnings: Vec<Finding>,
-    /// Set if it is not in force yet, but waits for a second person under this id.
+    /// The ID of the approval request, if the policy is pending two-person approval and not active
+    /// yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
 }
 
-/// One thing to look at in a policy's text.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// An error or warning in a policy's text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
-    /// Stable.
+    /// A stable code.
     pub code: String,
     /// `error` or `warning`.
     pub severity: Severity,
-    /// From 1.
+    /// The line, counted from 1.
     pub line: u32,
-    /// From 1, in characters.
+    /// The column in characters, counted from 1.
     pub column: u32,
-    /// Line of the character after the last that it is about; 0 from a node that does not say.
+    /// The line of the first character after the affected text; 0 from a node that does not report
+    /// it.
     #[serde(default)]
     pub end_line: u32,
     /// Column of that character.
     #[serde(default)]
     pub end_column: u32,
-    /// RFC 6901, of the value or member that it is about.
+    /// The JSON Pointer (RFC 6901) of the affected value or field.
     pub pointer: String,
     /// What is wrong.
     pub message: String,
@@ -387,8 +412,8 @@ pub struct Finding {
     pub help: Option<String>,
 }
 
-/// Whether a policy is refused for a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Whether a finding causes the policy to be rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// It is.
@@ -397,23 +422,24 @@ pub enum Severity {
     Warning,
 }
 
-/// How the node does.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The node's status.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Status")]
 pub struct HealthReport {
-    /// The log's origin; none before the first entry.
+    /// The log ID (origin); null before the first entry.
     pub origin: Option<String>,
-    /// Version of the program.
+    /// The Tollbook version.
     pub version: String,
     /// The newest entry that was applied: its index and term in the Raft log.
     pub applied: u64,
     /// See `applied`.
     pub term: u64,
-    /// Records in the book.
+    /// Records in the audit log.
     pub records: u64,
     /// How many of them the newest checkpoint covers.
     #[serde(default)]
     pub signed: u64,
-    /// The log's time.
+    /// The audit log's time.
     pub now: String,
     /// Servers, policies, and grants, revoked ones included.
     pub servers: usize,
@@ -423,20 +449,21 @@ pub struct HealthReport {
     pub grants: usize,
     /// Calls that were admitted and have no outcome yet.
     pub open_calls: usize,
-    /// Why the node should get no calls; none: it should.
+    /// The reasons why the node is not ready for calls; none if it is ready.
     pub not_ready: Vec<String>,
 }
 
-/// What a backup is made of beside the state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The parts of a backup other than the state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupParts {
     /// The newest signed checkpoint; none before the first.
     pub checkpoint: Option<String>,
-    /// The auditor's policy file, as the node has it.
+    /// The node's copy of the trust file.
     pub trust: String,
-    /// First records of the segments, ascending.
+    /// The first record index of each segment, ascending.
     pub segments: Vec<u64>,
-    /// Where records before the first segment are gone: what the tree's tiles hold there.
+    /// If records before the first segment were pruned: the Merkle tree's tile contents at that
+    /// boundary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub edge: Option<Vec<Vec<[u8; 32]>>>,
     /// The index of the first record whose payload is retained; absent if none has expired.
@@ -445,7 +472,7 @@ pub struct BackupParts {
 }
 
 /// An error of the admin API, RFC 9457.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
     /// Always `about:blank`: the code says which.
     #[serde(rename = "type")]
@@ -454,11 +481,11 @@ pub struct Problem {
     pub title: String,
     /// The HTTP status.
     pub status: u16,
-    /// Stable.
+    /// A stable code.
     pub code: String,
     /// What happened and what to do.
     pub detail: String,
-    /// Of a policy that is refused.
+    /// The findings, if a policy was rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
 }

@@ -5,35 +5,28 @@ mod canonical;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
-use axum::routing::{get, post};
 use http::StatusCode;
 
 use tollbook_policy::is_label;
-use tollbook_state::command::{APPROVAL_TERMS, Staff, TOOL_CONTROL, ToolCommand};
-use tollbook_state::{ApprovalRequest, CommandResult, NotDecided, State as ClusterState, limits};
+use tollbook_state::command::{
+    APPROVAL_TERMS, AdminCommand, Command, Staff, TOOL_CONTROL, ToolCommand,
+};
+use tollbook_state::{ApprovalRequest, CommandResult, NotDecided, State as ClusterState};
 
 use self::canonical::canonical;
-use super::api::{AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed};
-use super::credentials::{check_version, seen};
+use super::api::{ApprovalReason, AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed};
 use super::guard::Actor;
+use super::operations::checks;
 use super::problem::{self, AdminRefusal};
-use super::respond::JsonBody;
+use super::respond::{JsonBody, OptionalBody};
+use super::submit::{self, check_version};
+use super::users::seen;
 use super::{Plane, changes, evidence, respond};
 use crate::times;
 
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new()
-        .route("/approvals", get(list))
-        .route("/approvals/{id}", get(show))
-        .route("/approvals/{id}/give", post(give))
-        .route("/approvals/{id}/refuse", post(refuse))
-        .route("/owners/{name}/review", post(review))
-}
-
-async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let now = respond::now(&plane);
     let all: Vec<_> = plane.replica.read(|state| {
@@ -48,22 +41,28 @@ async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal>
                 state
                     .change_requests()
                     .filter(|one| now < one.until)
-                    .map(changes::shown),
+                    .map(|one| changes::shown(state, one)),
             )
             .collect()
     });
     respond::object(StatusCode::OK, &all, None)
 }
 
-async fn show(
+pub(super) async fn show(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(id): Path<String>,
 ) -> Result<Response, AdminRefusal> {
     if changes::is_id(&id) {
-        return changes::show(&plane, &id).await;
+        return changes::show(&plane, &admin, &id).await;
     }
     let request = find(&plane, &id).await?;
+    if !plane
+        .replica
+        .read(|state| state.may_decide_for(&admin.0, &request.grant))
+    {
+        return Err(AdminRefusal::NotDecided(NotDecided::Limited));
+    }
     let mut parts = plane
         .vault
         .open_parts(&request)
@@ -84,6 +83,7 @@ async fn show(
         request: shown(state, &request),
         text: None,
         differences: Vec::new(),
+        plan: Vec::new(),
         arguments: parts.next(),
         other_params: parts.next().filter(|others| others != "{}"),
         seen: seen(
@@ -98,59 +98,50 @@ async fn show(
     respond::object(StatusCode::OK, &full, None)
 }
 
-async fn give(
+pub(super) async fn give(
     State(plane): State<Arc<Plane>>,
     Extension(staff): Extension<Option<Staff>>,
     Path(id): Path<String>,
+    OptionalBody(ApprovalReason { reason }): OptionalBody<ApprovalReason>,
 ) -> Result<Response, AdminRefusal> {
-    decide(&plane, staff, &id, None).await
+    let reason = reason.filter(|reason| !reason.is_empty());
+    reason.as_deref().map_or(Ok(()), checks::reason)?;
+    decide(&plane, staff, &id, Ok(reason)).await
 }
 
-async fn refuse(
+pub(super) async fn refuse(
     State(plane): State<Arc<Plane>>,
     Extension(staff): Extension<Option<Staff>>,
     Path(id): Path<String>,
     JsonBody(mut refusal): JsonBody<RefusalReason>,
 ) -> Result<Response, AdminRefusal> {
-    check_reason(&refusal.reason)?;
+    checks::reason(&refusal.reason)?;
     refusal.message.take_if(|message| message.is_empty());
     if let Some(message) = &refusal.message {
-        check_reason(message)?;
+        checks::reason(message)?;
         check_version(&plane, APPROVAL_TERMS)?;
     }
-    decide(&plane, staff, &id, Some(refusal)).await
+    decide(&plane, staff, &id, Err(refusal)).await
 }
 
+/// `decision` is an approval with its reason, if any, or a rejection.
 async fn decide(
     plane: &Plane,
     staff: Option<Staff>,
     id: &str,
-    refusal: Option<RefusalReason>,
+    decision: Result<Option<String>, RefusalReason>,
 ) -> Result<Response, AdminRefusal> {
     let person = staff
         .ok_or(AdminRefusal::NotDecided(NotDecided::NoRole))?
         .person;
     if changes::is_id(id) {
-        return changes::decide(plane, person, id, refusal.map(|of| of.reason)).await;
+        return changes::decide(plane, person, id, decision.map_err(|of| of.reason)).await;
     }
     let mut request = find(plane, id).await?;
-    let decision = match refusal {
-        Some(RefusalReason {
-            reason,
-            message: Some(message),
-        }) => ToolCommand::Reject {
-            person: person.clone(),
-            request: request.id.clone(),
-            reason,
-            message,
-        },
-        Some(_) | None => ToolCommand::Decide {
-            person: person.clone(),
-            request: request.id.clone(),
-            refusal: refusal.map(|of| of.reason),
-        },
-    };
-    let result = plane.replica.commit(&decision.into()).await?;
+    let names = (person.clone(), request.id.clone());
+    let command = decision_on_call(names, decision);
+    check_version(plane, command.version())?;
+    let result = plane.replica.commit(&command).await?;
     if result == CommandResult::NotFound {
         return Err(AdminRefusal::RequestUnknown);
     }
@@ -164,13 +155,13 @@ async fn decide(
     respond::object(StatusCode::OK, &decided, None)
 }
 
-async fn review(
+pub(super) async fn review(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(owner): Path<String>,
     JsonBody(Review { label, reason }): JsonBody<Review>,
 ) -> Result<Response, AdminRefusal> {
-    check_reason(&reason)?;
+    checks::reason(&reason)?;
     if !is_label(&label) {
         return Err(AdminRefusal::Label);
     }
@@ -182,20 +173,53 @@ async fn review(
         .read(|state| state.account_named(&owner))
         .ok_or_else(|| unknown(owner.clone()))?;
     let review = ToolCommand::Review {
-        actor: admin.0,
+        actor: admin.0.clone(),
         account,
         label: label.clone(),
         reason,
     };
-    let result = plane.replica.commit(&review.into()).await?;
+    let result = submit::commit(
+        &plane,
+        &admin,
+        format!("reset the {label} counter of {owner}"),
+        &review.into(),
+    )
+    .await?;
     let (was, _) = problem::put(result, &owner, unknown, None)?;
     respond::object(StatusCode::OK, &Reviewed { owner, label, was }, None)
 }
 
-/// The book must have all of it.
-pub(super) fn check_reason(reason: &str) -> Result<(), AdminRefusal> {
-    let is_good = !reason.trim().is_empty() && tollbook_audit::fits(reason, limits::REASON_BYTES);
-    is_good.then_some(()).ok_or(AdminRefusal::Reason)
+fn decision_on_call(
+    (person, request): (String, String),
+    decision: Result<Option<String>, RefusalReason>,
+) -> Command {
+    match decision {
+        Ok(Some(reason)) => AdminCommand::Approve {
+            person,
+            request,
+            reason,
+        }
+        .into(),
+        Err(RefusalReason {
+            reason,
+            message: Some(message),
+        }) => ToolCommand::Reject {
+            person,
+            request,
+            reason,
+            message,
+        }
+        .into(),
+        Ok(None) | Err(_) => {
+            let refusal = decision.err().map(|of| of.reason);
+            ToolCommand::Decide {
+                person,
+                request,
+                refusal,
+            }
+            .into()
+        }
+    }
 }
 
 async fn find(plane: &Plane, id: &str) -> Result<ApprovalRequest, AdminRefusal> {
@@ -235,6 +259,7 @@ fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCall {
         people: request.people,
         change: None,
         digest: None,
+        is_action: false,
         approvers: request.approvers.clone(),
         asked: times::time(request.asked),
         until: times::time(request.until),

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Extension, Query, RawQuery, State};
+use axum::extract::{Extension, RawQuery, State};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use http::header::{CONTENT_TYPE, HeaderValue};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
@@ -26,6 +26,7 @@ use tollbook_state::{Grant, Server, UserKey};
 pub(super) use self::pages::page;
 use super::guard::Actor;
 use super::problem::AdminRefusal;
+use super::respond::Queried;
 use super::{Plane, evidence};
 use crate::audit_log::Book;
 
@@ -39,7 +40,7 @@ const NOTED_WITHIN: Duration = Duration::from_secs(2);
 const NEW_RECORDS_CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// What is asked for.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct RecordsWanted {
     /// Name or id of a grant.
@@ -117,11 +118,8 @@ pub(super) async fn records(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     RawQuery(query): RawQuery,
-    asked: Result<Query<RecordsWanted>, QueryRejection>,
+    Queried(asked): Queried<RecordsWanted>,
 ) -> Result<Response, AdminRefusal> {
-    let Query(asked) = asked.map_err(|error| AdminRefusal::Query {
-        reason: error.body_text(),
-    })?;
     if asked.before.is_some() || asked.limit.is_some() {
         return Err(AdminRefusal::Query {
             reason: "`before` and `limit` are for `/audit/pages`".to_owned(),
@@ -394,7 +392,7 @@ mod tests {
         ];
         for (asked, wanted) in cases {
             let uri = format!("/?{asked}").parse().unwrap();
-            let Query(filtered) = Query::try_from_uri(&uri).unwrap();
+            let axum::extract::Query(filtered) = axum::extract::Query::try_from_uri(&uri).unwrap();
             let filter = filter(filtered);
             let found = [INTENT, OUTCOME, ADMIN].map(|record| filter.wants(record));
             assert_eq!(found, wanted, "{asked}");

@@ -9,14 +9,13 @@ use std::path::Path as FilePath;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Extension, Path, RawQuery, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use futures_util::stream;
 use http::header::{CONTENT_DISPOSITION, CONTENT_RANGE, CONTENT_TYPE, RANGE};
 use http::{HeaderMap, StatusCode};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -43,21 +42,13 @@ const NOTED_FOR: Duration = Duration::from_mins(10);
 /// A record that was not committed is tried again after so long.
 const NOTED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new()
-        .route("/audit/log", get(list))
-        .route("/audit/log/{*path}", get(part))
-        .route("/audit/proofs/{index}", get(proof))
-        .route("/audit/report", get(report))
-}
-
 fn place(plane: &Plane) -> Result<OwnedSemaphorePermit, AdminRefusal> {
     Arc::clone(&plane.readers)
         .try_acquire_owned()
         .map_err(|_| AdminRefusal::ReadersBusy)
 }
 
-async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     if !plane.book.cluster.reach().borrow().whole {
         return Err(AdminRefusal::BookPartial);
     }
@@ -126,7 +117,7 @@ fn walk(log: &FilePath, folder: &str, files: &mut Vec<BookFile>) -> io::Result<(
     Ok(())
 }
 
-async fn part(
+pub(super) async fn part(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(path): Path<String>,
@@ -190,7 +181,7 @@ async fn part(
     .await?
 }
 
-async fn proof(
+pub(super) async fn proof(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(index): Path<String>,
@@ -205,9 +196,9 @@ async fn proof(
     Ok(proof.await?.map_err(AdminRefusal::NoProof)?.to_string())
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct ReportWanted {
+pub(super) struct ReportWanted {
     grant: Option<String>,
     from: Option<String>,
     to: Option<String>,
@@ -215,7 +206,7 @@ struct ReportWanted {
 }
 
 /// It verifies the whole book first, and is sent while it is written.
-async fn report(
+pub(super) async fn report(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     RawQuery(query): RawQuery,

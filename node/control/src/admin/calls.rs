@@ -4,11 +4,9 @@
 use std::io;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Extension, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
 use futures_util::stream;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use serde::Serialize;
@@ -36,13 +34,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Chunks that wait for a slow client.
 const CHUNKS_WAITING: usize = 2;
 
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new()
-        .route("/audit/calls", post(search))
-        .route("/audit/payloads", post(payloads))
-}
-
-async fn search(
+pub(super) async fn search(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Extension(staff): Extension<Option<Staff>>,
@@ -70,7 +62,7 @@ async fn search(
     }))
 }
 
-async fn payloads(
+pub(super) async fn payloads(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     JsonBody(filter): JsonBody<CallFilter>,

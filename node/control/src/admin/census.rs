@@ -13,14 +13,14 @@ use tollbook_state::command::{Command, GrantId, PAYLOADS};
 use super::api::{CensusRequest, CensusTaken};
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
-use super::{Plane, credentials, respond};
+use super::{Plane, respond, submit};
 
 pub(super) async fn take(
     State(plane): State<Arc<Plane>>,
     JsonBody(CensusRequest { grants }): JsonBody<CensusRequest>,
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
-    credentials::check_version(&plane, PAYLOADS)?;
+    submit::check_version(&plane, PAYLOADS)?;
     // A text that is no ID has no records, like the ID of a grant that was removed.
     let ids = grants
         .iter()

@@ -2,37 +2,33 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Extension, State};
 use axum::response::Response;
-use axum::routing::get;
 use http::StatusCode;
 
 use tollbook_audit::hex;
-use tollbook_state::command::{CONSOLE, ChangeKind, ConsoleCommand, ProposedChange, Staff};
-use tollbook_state::{ApprovalStatus, ChangeRequest, CommandResult};
+use tollbook_state::command::{
+    AdminCommand, ChangeKind, Command, ConsoleCommand, ProposedChange, Staff,
+};
+use tollbook_state::{
+    ApprovalStatus, ChangeRequest, CommandResult, NotDecided, State as ClusterState,
+};
 
-use super::api::{AskedCall, AskedCallInFull, SecondPersonNew, SecondPersonSetting};
-use super::approvals::check_reason;
-use super::credentials::check_version;
+use super::api::{AskedCall, AskedCallInFull, PlanItem, SecondPersonNew, SecondPersonSetting};
+use super::declarative::{self, describe};
 use super::guard::Actor;
+use super::operations::checks;
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
-use super::{Plane, drafts, respond};
+use super::submit::{self, ID_BYTES, check_version, propose};
+use super::{Plane, policies, respond};
 use crate::times;
 
-/// The id of a change has 10 characters, and that of a call 6.
-const ID_BYTES: usize = 5;
-
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new().route("/second-person", get(setting).put(set))
-}
-
-async fn setting(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn setting(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     answer(&plane, None)
 }
 
-async fn set(
+pub(super) async fn set(
     State(plane): State<Arc<Plane>>,
     Extension(Actor(actor)): Extension<Actor>,
     Extension(staff): Extension<Option<Staff>>,
@@ -41,12 +37,12 @@ async fn set(
         break_glass,
     }): JsonBody<SecondPersonNew>,
 ) -> Result<Response, AdminRefusal> {
-    check_version(&plane, CONSOLE)?;
+    check_version(&plane, setting.version())?;
     respond::catch_up(&plane).await?;
     let (result, request) = match break_glass {
         Some(_) if staff.is_some() => return Err(AdminRefusal::BreakGlass),
         Some(reason) => {
-            check_reason(&reason)?;
+            checks::reason(&reason)?;
             tracing::error!(
                 actor,
                 reason,
@@ -96,29 +92,6 @@ fn answer(plane: &Plane, request: Option<String>) -> Result<Response, AdminRefus
     respond::object(status, &shown, None)
 }
 
-/// The result, and the request's id if the change waits. The same change again is the same request.
-pub(super) async fn propose(
-    plane: &Plane,
-    change: ProposedChange,
-    kind: ChangeKind,
-) -> Result<(CommandResult, Option<String>), AdminRefusal> {
-    check_version(plane, CONSOLE)?;
-    let mut random = [0; ID_BYTES];
-    getrandom::fill(&mut random).map_err(|_| AdminRefusal::Random)?;
-    let id = plane.replica.read(|state| {
-        state
-            .change_requests()
-            .find(|one| one.status == ApprovalStatus::Waiting && one.change == change)
-            .map_or_else(|| hex(&random), |same| same.id.clone())
-    });
-    let result = plane
-        .replica
-        .commit(&ConsoleCommand::Propose(id.clone(), change, kind).into())
-        .await?;
-    let waits = matches!(result, CommandResult::Recorded { .. });
-    Ok((result, waits.then_some(id)))
-}
-
 pub(super) fn is_id(id: &str) -> bool {
     id.len() == 2 * ID_BYTES
 }
@@ -135,57 +108,98 @@ fn find(plane: &Plane, id: &str) -> Result<ChangeRequest, AdminRefusal> {
         .ok_or(AdminRefusal::RequestUnknown)
 }
 
-pub(super) async fn show(plane: &Plane, id: &str) -> Result<Response, AdminRefusal> {
+pub(super) async fn show(plane: &Plane, user: &Actor, id: &str) -> Result<Response, AdminRefusal> {
     respond::catch_up(plane).await?;
+    if !plane
+        .replica
+        .read(|state| state.role_servers(&user.0).is_empty())
+    {
+        return Err(AdminRefusal::NotDecided(NotDecided::Limited));
+    }
     let request = find(plane, id)?;
     let mut full = AskedCallInFull {
-        request: shown(&request),
+        request: plane.replica.read(|state| shown(state, &request)),
         ..AskedCallInFull::default()
     };
     if let Some(put) = request.change.policy() {
-        (full.text, full.differences) =
-            (Some(put.text.clone()), drafts::compare(plane, put).await?.0);
+        full.text = Some(put.text.clone());
+        full.differences = policies::compare(plane, put).await?.0;
+    }
+    let commands = commands_of(&request);
+    if !commands.is_empty() {
+        full.plan =
+            declarative::on_copy(plane, move |state| describe::plan(state, &commands)).await?;
+        let lines = full.plan.iter().flat_map(PlanItem::lines);
+        full.text = Some(lines.map(|line| line + "\n").collect());
     }
     respond::object(StatusCode::OK, &full, None)
 }
 
+/// Those of a change set that is still pending.
+fn commands_of(request: &ChangeRequest) -> Vec<Command> {
+    if let ProposedChange::Set(set) = &request.change {
+        set.commands().unwrap_or_default()
+    } else {
+        Vec::new()
+    }
+}
+
+/// `decision` is an approval with its reason, if any, or the reason for a rejection.
 pub(super) async fn decide(
     plane: &Plane,
     person: String,
     id: &str,
-    refusal: Option<String>,
+    decision: Result<Option<String>, String>,
 ) -> Result<Response, AdminRefusal> {
-    let request = find(plane, id)?.id;
-    let result = plane
-        .replica
-        .commit(
-            &ConsoleCommand::Decide {
+    let pending = find(plane, id)?;
+    let request = pending.id.clone();
+    let command: Command = match decision {
+        Ok(Some(reason)) => AdminCommand::Approve {
+            person,
+            request,
+            reason,
+        }
+        .into(),
+        Ok(None) | Err(_) => {
+            let refusal = decision.err();
+            ConsoleCommand::Decide {
                 person,
                 request,
                 refusal,
             }
-            .into(),
-        )
-        .await?;
+            .into()
+        }
+    };
+    check_version(plane, command.version())?;
+    let result = plane.replica.commit(&command).await?;
     if result == CommandResult::NotFound {
         return Err(AdminRefusal::RequestUnknown);
     }
     problem::recorded(result)?;
-    respond::object(StatusCode::OK, &shown(&find(plane, id)?), None)
+    let decided = find(plane, id)?;
+    if decided.status == ApprovalStatus::Approved {
+        submit::follow_up(plane, &commands_of(&pending)).await;
+    }
+    let decided = plane.replica.read(|state| shown(state, &decided));
+    respond::object(StatusCode::OK, &decided, None)
 }
 
-pub(super) fn shown(request: &ChangeRequest) -> AskedCall {
+pub(super) fn shown(state: &ClusterState, request: &ChangeRequest) -> AskedCall {
+    let approvers: Vec<String> = request.approvers().map(str::to_owned).collect();
     AskedCall {
         id: request.id.clone(),
         status: request.status.name().to_owned(),
         owner: Some(request.change.actor().to_owned()),
-        change: Some(match &request.change {
-            ProposedChange::Policy(put) => format!("policy {}", put.name),
-            ProposedChange::Setting(_, setting) => format!("second-person {}", setting.name()),
-        }),
+        change: Some(request.change.title()),
         digest: request.change.policy().map(|put| hex(&put.digest.0)),
-        people: 1,
-        approvers: request.approver.iter().cloned().collect(),
+        people: match request.status {
+            ApprovalStatus::Approved => approvers.len().try_into().unwrap_or(u8::MAX),
+            ApprovalStatus::Waiting | ApprovalStatus::Refused | ApprovalStatus::Void => {
+                state.approvals_needed(request.change.actor())
+            }
+        },
+        approvers,
+        is_action: matches!(request.change, ProposedChange::Action(..)),
         asked: times::time(request.asked),
         until: times::time(request.until),
         ..AskedCall::default()

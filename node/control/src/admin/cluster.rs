@@ -17,7 +17,7 @@ use super::api::{self, ClusterNode, ClusterRole, ClusterStatus, JoinTokenMade, T
 use super::guard::Actor;
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
-use super::{Plane, respond};
+use super::{Plane, respond, submit};
 use crate::cluster::ca_rotation;
 use crate::cluster::join_token::Invitation;
 use crate::cluster::membership;
@@ -43,12 +43,14 @@ pub(super) async fn token(
     let now = respond::now(&plane);
     let expires = Micros(now.0.saturating_add(TOKEN_US));
     let put = JoinTokenPut {
-        actor: admin.0,
+        actor: admin.0.clone(),
         id: JoinTokenId(made.token.id()),
         hash: made.token.hash(),
         expires,
     };
-    let result = plane.replica.commit(&Command::JoinTokenPut(put)).await?;
+    let title = "create a join token".to_owned();
+    let result = submit::commit(&plane, &admin, title, &Command::JoinTokenPut(put)).await;
+    let result = result.map_err(|refusal| refusal.with_secrets(Some(&made.expose()), None))?;
     problem::put(
         result,
         made.token.id_text(),
@@ -104,6 +106,12 @@ async fn change(
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(plane).await?;
     let (node, member) = find(plane.members.status(), name)?;
+    submit::action(
+        plane,
+        admin,
+        format!("{what} node {node} ({})", member.peer.name),
+    )
+    .await?;
     tracing::info!(
         actor = admin.0,
         node,
@@ -146,7 +154,7 @@ pub(super) async fn renew_authority(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminRefusal> {
-    respond::catch_up(&plane).await?;
+    submit::action(&plane, &admin, "rotate the cluster CA".to_owned()).await?;
     tracing::info!(actor = admin.0, "a cluster CA rotation was requested");
     let fingerprint = ca_rotation::renew(&plane.identity, &plane.members).await?;
     let renewed = api::AuthorityRenewed {

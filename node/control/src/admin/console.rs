@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::{Extension, State};
 use axum::response::{Redirect, Response};
-use axum::routing::{get, post};
+use axum::routing::get;
 use base64ct::{Base64UrlUnpadded, Encoding as _};
 use http::{HeaderMap, Method, StatusCode};
 use sha2::{Digest as _, Sha256};
@@ -18,30 +18,23 @@ use tollbook_state::command::{
 
 use super::api::{ConsoleLink, Me, SessionNew, SignInWays};
 use super::guard::{self, Actor};
+use super::operations::roles;
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
 use super::sessions::{self, Bearer, SESSION_FOR};
-use super::{Plane, respond, static_files};
+use super::{Plane, respond, sso_roles, static_files};
 use crate::tickets::TicketPurpose;
 
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new()
-        .route("/me", get(me))
-        .route("/session/links", post(link))
-        .route("/openapi.json", get(static_files::openapi))
-}
-
-/// What needs neither token nor session.
-pub(super) fn open_routes() -> Router<Arc<Plane>> {
+/// The console's pages, which need neither token nor session.
+pub(super) fn pages() -> Router<Arc<Plane>> {
     let to_console = get(async || Redirect::to("/console/"));
     static_files::routes()
         .route("/", to_console.clone())
         .route("/console", to_console)
         .route("/console/", get(static_files::console))
-        .route("/api/v1/session", get(ways).post(begin).delete(end))
 }
 
-async fn me(
+pub(super) async fn me(
     Extension(admin): Extension<Actor>,
     Extension(staff): Extension<Option<Staff>>,
 ) -> Result<Response, AdminRefusal> {
@@ -54,7 +47,7 @@ async fn me(
 }
 
 /// It needs the token itself: a session must not make one that outlasts it.
-async fn link(
+pub(super) async fn link(
     State(plane): State<Arc<Plane>>,
     Extension(bearer): Extension<Bearer>,
     headers: HeaderMap,
@@ -79,7 +72,7 @@ pub(super) async fn ways(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
     respond::object(StatusCode::OK, &ways, None)
 }
 
-async fn begin(
+pub(super) async fn begin(
     State(plane): State<Arc<Plane>>,
     headers: HeaderMap,
     JsonBody(asked): JsonBody<SessionNew>,
@@ -113,7 +106,7 @@ async fn begin(
     ))
 }
 
-async fn end(
+pub(super) async fn end(
     State(plane): State<Arc<Plane>>,
     headers: HeaderMap,
 ) -> Result<Response, AdminRefusal> {
@@ -136,10 +129,12 @@ async fn confirmed(plane: &Plane, code: TokenHash) -> Result<Bearer, AdminRefusa
         return Err(AdminRefusal::LinkUnknown);
     };
     use_ticket(plane, code, None).await?;
-    let token = plane
-        .replica
-        .read(|state| Some(state.staff_member(&person)?.token));
-    token.map(Bearer::Person).ok_or(AdminRefusal::RoleOver)
+    let assigned = plane.replica.read(|state| roles::assigned(state, &person));
+    let staff = match assigned {
+        Ok(staff) => staff,
+        Err(_) => sso_roles::begin(plane, &person).await?.0,
+    };
+    Ok(Bearer::Person(staff.person, staff.token))
 }
 
 /// RFC 7636, `S256`.

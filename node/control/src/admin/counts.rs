@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use futures_util::stream;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use tollbook_audit::Head;
@@ -29,15 +28,9 @@ const NAMES: [&str; 5] = ["grant", "server", "tool", "rule", "outcome"];
 const ROWS_MAX: usize = 2000;
 const LINE_EVERY: Duration = Duration::from_secs(1);
 
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new()
-        .route("/counts", get(counts))
-        .route("/audit/live", get(live))
-}
-
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-struct CountsWanted {
+pub(super) struct CountsWanted {
     by: String,
     since: Option<String>,
     step: Option<String>,
@@ -48,7 +41,7 @@ struct CountsWanted {
     outcome: Option<String>,
 }
 
-async fn counts(
+pub(super) async fn counts(
     State(plane): State<Arc<Plane>>,
     Queried(asked): Queried<CountsWanted>,
 ) -> Result<Response, AdminRefusal> {
@@ -144,13 +137,13 @@ fn grouped(
     (rows.collect(), total)
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct LiveWanted {
+pub(super) struct LiveWanted {
     after: Option<u64>,
 }
 
-async fn live(
+pub(super) async fn live(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Queried(asked): Queried<LiveWanted>,

@@ -1,26 +1,26 @@
-//! `/api/v1/credentials` and `/api/v1/owners`: stored upstream credentials and the users who own
-//! them.
+//! `/api/v1/credentials`: stored upstream credentials.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::{Extension, Path, Query, State};
+use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use http::StatusCode;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-use tollbook_state::command::{Account, Command, Micros, Person, VAULT, VaultCommand};
-use tollbook_state::{CommandResult, Credential, SHARED, State as ClusterState, server_tokens};
+use tollbook_state::command::{Command, VAULT, VaultCommand};
+use tollbook_state::{CommandResult, Credential, SHARED, State as ClusterState};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{Reference, SecretError, SecretValue};
 
-use super::api::{self, CredentialSet, CredentialValue, Owner, OwnerRemoved};
+use super::api::{self, CredentialSet, CredentialValue};
 use super::guard::Actor;
+use super::operations::{KeysNeeded, checks};
 use super::problem::{self, AdminRefusal};
-use super::respond::JsonBody;
-use super::{Plane, grants, respond};
+use super::respond::{JsonBody, Queried};
+use super::submit::{self, check_version};
+use super::{Plane, respond};
 use crate::times;
-use crate::vault::rotate;
 
 /// Others that set the same credential at once.
 const TRIES: usize = 8;
@@ -28,7 +28,7 @@ const TRIES: usize = 8;
 const SEVERAL_LINES: u16 = 13;
 
 /// Whose credential is meant; none: everybody's.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct OwnerFilter {
     pub(super) owner: Option<String>,
@@ -43,7 +43,7 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
 pub(super) async fn show(
     State(plane): State<Arc<Plane>>,
     Path(name): Path<String>,
-    Query(of): Query<OwnerFilter>,
+    Queried(of): Queried<OwnerFilter>,
 ) -> Result<Response, AdminRefusal> {
     let credential = find(&plane, &name, &of)?;
     respond::object(StatusCode::OK, &credential, Some(credential.version))
@@ -54,11 +54,13 @@ pub(super) async fn set(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Query(of): Query<OwnerFilter>,
+    Queried(of): Queried<OwnerFilter>,
     JsonBody(new): JsonBody<CredentialValue>,
 ) -> Result<Response, AdminRefusal> {
-    respond::check_name("credential", &name)?;
-    respond::check_user(&plane, of.owner.as_deref())?;
+    checks::name("credential", &name)?;
+    plane
+        .replica
+        .read(|state| checks::user(state, of.owner.as_deref()))?;
     if of.owner.as_deref() == Some(SHARED) {
         return Err(AdminRefusal::Owner);
     }
@@ -78,7 +80,7 @@ pub(super) async fn set(
             }));
         }
     }
-    begin_vault(&plane, &admin).await?;
+    submit::create_keys(&plane, &admin, KeysNeeded::VAULT).await?;
     for _ in 0..TRIES {
         let (vault, owner) = (&plane.vault, of.owner.as_deref());
         let put = vault.seal(
@@ -91,7 +93,7 @@ pub(super) async fn set(
         let put = put.map_err(AdminRefusal::Sealed)?;
         let version = put.expected.saturating_add(1);
         let put = Command::Vault(VaultCommand::CredentialPut(put));
-        let result = plane.replica.commit(&put).await?;
+        let result = submit::commit(&plane, &admin, format!("set credential {name}"), &put).await?;
         // Another value or another key came first: this one is sealed again, for its place.
         if matches!(
             result,
@@ -131,21 +133,6 @@ fn needs_one_line(plane: &Plane, reference: &Reference) -> bool {
     is_sent || plane.broker.is_client_secret(reference)
 }
 
-/// Makes the keys that seal credentials, unless there are some.
-pub(super) async fn begin_vault(plane: &Plane, admin: &Actor) -> Result<(), AdminRefusal> {
-    let is_missing = || plane.replica.read(|state| state.vault().is_none());
-    if is_missing() {
-        let begun = rotate(&plane.vault, &plane.members, admin.0.clone(), false).await;
-        // Or somebody else has made them meanwhile.
-        if let Err(error) = begun
-            && is_missing()
-        {
-            return Err(AdminRefusal::Vault(error));
-        }
-    }
-    Ok(())
-}
-
 /// Those that somebody has set: tokens of issuers have commands of their own.
 pub(super) fn all(state: &ClusterState) -> impl Iterator<Item = &Credential> {
     state.credentials().filter(|one| !one.is_internal())
@@ -165,7 +152,7 @@ pub(super) async fn remove(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
-    Query(of): Query<OwnerFilter>,
+    Queried(of): Queried<OwnerFilter>,
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let credential = find(&plane, &name, &of)?;
@@ -183,112 +170,11 @@ pub(super) async fn remove(
     respond::object(StatusCode::OK, &credential, None)
 }
 
-/// A person's grants and credentials.
-pub(super) async fn owner(
-    State(plane): State<Arc<Plane>>,
-    Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    let now = respond::now(&plane);
-    let owner = plane.replica.read(|state| {
-        let theirs = |owner: Option<&str>| state.is_owned_by(owner, &name);
-        let grants = state
-            .grants()
-            .filter(|grant| theirs(grant.owner.as_deref()));
-        let grants = grants.map(|grant| grants::shown(&plane, state, grant));
-        let credentials = all(state);
-        let credentials = credentials.filter(|one| theirs(one.owner.as_deref()));
-        Owner {
-            name: name.clone(),
-            grants: grants.collect(),
-            seen: seen(state, state.account_named(&name).as_ref(), now),
-            role: state.staff_member(&name).map(|staff| staff.role),
-            credentials: credentials.map(shown).collect(),
-            account: state.person(&name).map(|person| account(state, person)),
-        }
-    });
-    if owner.grants.is_empty()
-        && owner.credentials.is_empty()
-        && owner.account.is_none()
-        && owner.seen.is_empty()
-        && owner.role.is_none()
-    {
-        return Err(AdminRefusal::OwnerUnknown { name });
-    }
-    respond::object(StatusCode::OK, &owner, None)
-}
-
-/// Cuts a person off: from the record that it answers with on, no call of theirs is admitted.
-pub(super) async fn owner_remove(
-    State(plane): State<Arc<Plane>>,
-    Extension(admin): Extension<Actor>,
-    Path(name): Path<String>,
-) -> Result<Response, AdminRefusal> {
-    check_version(&plane, VAULT)?;
-    respond::catch_up(&plane).await?;
-    let count = |state: &ClusterState| {
-        let theirs = |owner: Option<&str>| state.is_owned_by(owner, &name);
-        let live = state.grants().filter(|grant| grant.revoked_at.is_none());
-        let grants = live.filter(|grant| theirs(grant.owner.as_deref())).count();
-        let credentials = all(state);
-        (
-            grants,
-            credentials
-                .filter(|one| theirs(one.owner.as_deref()))
-                .count(),
-        )
-    };
-    let (grants, credentials) = plane.replica.read(count);
-    let has_account = plane.replica.read(|state| {
-        state.person(&name).is_some_and(|known| !known.removed)
-            || state.staff_member(&name).is_some()
-    });
-    if grants + credentials == 0 && !has_account {
-        return Err(AdminRefusal::OwnerUnknown { name });
-    }
-    let tokens = plane.broker.tokens_of_owner(&name);
-    let remove = Command::Vault(VaultCommand::OwnerRemove {
-        actor: admin.0,
-        owner: name.clone(),
-    });
-    // One entry ends all but the grants of somebody who has thousands.
-    let mut record = problem::recorded(plane.replica.commit(&remove).await?)?;
-    while plane.replica.read(count).0 > 0 {
-        record = problem::recorded(plane.replica.commit(&remove).await?)?;
-    }
-    let not_yet = plane.probe.wait_until_applied().await;
-    let removed = OwnerRemoved {
-        name,
-        grants,
-        credentials,
-        record,
-        not_yet,
-        not_revoked: plane.broker.revoke(tokens).await,
-    };
-    respond::object(StatusCode::OK, &removed, None)
-}
-
-/// All members must know such commands.
-pub(super) fn check_version(plane: &Plane, version: u16) -> Result<(), AdminRefusal> {
-    let old = plane.replica.read(|state| {
-        let speaks = |node| state.started(node).map_or(0, |started| started.speaks);
-        let members = state.members().nodes.iter();
-        let old: Vec<_> = members
-            .filter(|member| speaks(member.node) < version)
-            .map(|member| &*member.name)
-            .collect();
-        (state.version() < version).then(|| (!old.is_empty()).then(|| old.join("`, `")))
-    });
-    match old {
-        None => Ok(()),
-        Some(node) => Err(AdminRefusal::TooOld { node }),
-    }
-}
-
 fn unknown(name: String) -> AdminRefusal {
     AdminRefusal::CredentialUnknown { name }
 }
 
-fn shown(credential: &Credential) -> api::Credential {
+pub(super) fn shown(credential: &Credential) -> api::Credential {
     api::Credential {
         name: credential.name.clone(),
         owner: credential.owner.clone(),
@@ -296,34 +182,4 @@ fn shown(credential: &Credential) -> api::Credential {
         set: times::time(credential.set),
         actor: credential.actor.clone(),
     }
-}
-
-fn account(state: &ClusterState, person: &Person) -> api::OwnerAccount {
-    let servers = state.connectors().map(|connector| connector.server);
-    let theirs = servers.filter(|server| {
-        state
-            .credential(Some(&person.owner), &server_tokens(server))
-            .is_some()
-    });
-    api::OwnerAccount {
-        subject: person.subject.as_ref().map(|subject| subject.id.clone()),
-        groups: person.groups.clone(),
-        removed: person.removed,
-        connected: theirs
-            .filter_map(|id| Some(state.server(&id)?.name.clone()))
-            .collect(),
-    }
-}
-
-/// What an owner has received, by label.
-pub(super) fn seen(
-    state: &ClusterState,
-    account: Option<&Account>,
-    now: Micros,
-) -> BTreeMap<String, u64> {
-    let sums = account
-        .into_iter()
-        .flat_map(|account| state.seen_by(account, now));
-    sums.map(|(label, bytes)| (label.to_owned(), bytes))
-        .collect()
 }

@@ -3,20 +3,17 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Extension, Path, Request, State};
 use axum::response::Response;
-use axum::routing::{get, post};
 use http::StatusCode;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use tollbook_audit::hex;
-use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{Direction, diff};
-use tollbook_state::command::{ChangeKind, PolicyPut};
 
-use super::api::{DraftChecked, PolicyDifference, PolicyText};
+use super::api::{DraftChecked, PolicyText};
 use super::guard::Actor;
+use super::operations::policies::findings;
 use super::problem::AdminRefusal;
 use super::respond::Queried;
 use super::{Plane, evidence, policies, respond};
@@ -24,18 +21,7 @@ use crate::background;
 use crate::payload::Decryptor;
 use crate::replay::RehearsalJob;
 
-/// What a grant without a policy is held to.
-const NOTHING_ALLOWED: &str = r#"{"version":"1"}"#;
-
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new()
-        .route("/policies/{name}/check", post(check))
-        .route("/policies/{name}/rehearsal", post(rehearse))
-        .route("/policies/{name}/proposals", post(policies::propose))
-        .route("/policies/{name}/revisions/{revision}", get(revision))
-}
-
-async fn revision(
+pub(super) async fn revision(
     State(plane): State<Arc<Plane>>,
     Path((name, revision)): Path<(String, String)>,
 ) -> Result<Response, AdminRefusal> {
@@ -65,21 +51,21 @@ async fn revision(
     )
 }
 
-async fn check(
+pub(super) async fn check(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
     request: Request,
 ) -> Result<Response, AdminRefusal> {
     let (put, policy) = policies::read(&plane, &admin, &name, request).await?;
-    let (differences, kind) = compare(&plane, &put).await?;
+    let (differences, kind) = policies::compare(&plane, &put).await?;
     let waits = plane
         .replica
         .read(|state| state.needs_second_person(&name, kind));
     respond::object(
         StatusCode::OK,
         &DraftChecked {
-            warnings: policies::findings(policy.warnings()),
+            warnings: findings(policy.warnings()),
             differences,
             waits,
         },
@@ -87,64 +73,13 @@ async fn check(
     )
 }
 
-/// How a draft differs from the policy in force. It is stricter if it tightens something, and all
-/// else is neutral and leaves what the book keeps.
-pub(super) async fn compare(
-    plane: &Plane,
-    put: &PolicyPut,
-) -> Result<(Vec<PolicyDifference>, ChangeKind), AdminRefusal> {
-    let (digest, old) = plane
-        .replica
-        .read(|state| {
-            state
-                .policy(&put.name)
-                .map(|old| (old.digest, old.text.clone()))
-        })
-        .unzip();
-    let texts = [
-        old.unwrap_or_else(|| NOTHING_ALLOWED.to_owned()),
-        put.text.clone(),
-    ];
-    let changes = respond::blocking(|| {
-        let [old, new] = texts.map(|text| {
-            parse(
-                text.trim_start_matches('\u{feff}').to_owned(),
-                &ProfileLimits::CALL,
-            )
-            .ok()
-        });
-        Some(diff(old?.root(), new?.root()))
-    })
-    .await?
-    .unwrap_or_default();
-    let is_stricter = changes
-        .iter()
-        .any(|one| one.direction == Direction::Tightens)
-        && changes.iter().all(|one| {
-            matches!(one.direction, Direction::Tightens | Direction::Neutral)
-                && one.new.as_deref().or(one.old.as_deref()) != Some("/audit")
-        });
-    let shown = changes.into_iter().map(|one| PolicyDifference {
-        direction: one.direction.name().to_owned(),
-        tool: one.tool,
-        pointer: one.new,
-        text: one.text,
-    });
-    Ok((
-        shown.collect(),
-        digest
-            .filter(|_| is_stricter)
-            .map_or(ChangeKind::Change, ChangeKind::Tightening),
-    ))
-}
-
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct RehearsalWanted {
+pub(super) struct RehearsalWanted {
     since: Option<String>,
 }
 
-async fn rehearse(
+pub(super) async fn rehearse(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,

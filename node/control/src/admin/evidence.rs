@@ -18,9 +18,10 @@ use tollbook_state::{CommandResult, Grant, Pruned, State as ClusterState};
 
 use super::api::{CommitmentOpening, Erased, Erasure, OpeningOf, Prunable, Pruning};
 use super::guard::Actor;
+use super::operations::grants;
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
-use super::{Plane, grants, respond};
+use super::{Plane, respond, submit};
 
 /// For tiles to be written up to the newest segment.
 const TILED_WITHIN: Duration = Duration::from_secs(5);
@@ -92,13 +93,18 @@ pub(super) async fn erase(
         meant.extend(forgotten(state, &grant, days));
         meant
     });
-    let mut records = Vec::with_capacity(ids.len());
-    for id in ids {
-        let erase = Command::Erase {
-            actor: admin.0.clone(),
-            grant: id,
-            day: days,
-        };
+    let erasures = ids.into_iter().map(|grant| Command::Erase {
+        actor: admin.0.clone(),
+        grant,
+        day: days,
+    });
+    let (erasures, title) = (
+        Vec::from_iter(erasures),
+        format!("erase {date} of grant {grant}"),
+    );
+    submit::unless_approval_is_needed(&plane, &admin, title, &erasures).await?;
+    let mut records = Vec::with_capacity(erasures.len());
+    for erase in erasures {
         let erased = plane.replica.commit(&erase).await?;
         // Another administrator was faster.
         if !matches!(erased, CommandResult::NotFound) {
@@ -141,7 +147,7 @@ pub(super) async fn prune(
         } else {
             Command::Prune { actor, pruned }
         };
-        let done = plane.replica.commit(&prune).await?;
+        let done = submit::commit(&plane, &admin, "prune the audit log".to_owned(), &prune).await?;
         // Another administrator was faster.
         if matches!(done, CommandResult::NotFound) {
             return Err(AdminRefusal::NothingToPrune);

@@ -6,27 +6,24 @@ use std::time::Duration;
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use http::StatusCode;
-use jiff::Timestamp;
 use uuid::Uuid;
 
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_state::command::{CONSOLE, Command, GrantId, GrantPut, GrantRotate, Micros};
+use tollbook_state::command::{CONSOLE, Command, GrantId, GrantRotate, Micros, ServerId};
 use tollbook_state::{CommandResult, Grant, State as ClusterState};
 
-use super::api::{self, GrantMade, GrantNew, GrantRotated, GrantStatus, GrantTime, GrantTurn};
-use super::credentials::check_version;
+use super::api::{
+    self, GrantChange, GrantMade, GrantNew, GrantRotated, GrantStatus, GrantTime, GrantTurn,
+};
 use super::guard::Actor;
 use super::named_change::NamedChange;
+use super::operations::grants::{self, GrantTerms, find, unknown, unrevoked};
+use super::operations::{checks, policies, servers};
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
-use super::servers;
-use super::{Plane, my_access, respond};
+use super::{Plane, respond, submit};
 use crate::config::read_duration;
 use crate::times;
-
-const GRANT_LIFE_DEFAULT: Duration = Duration::from_secs(90 * 24 * 3600);
-/// Longer than anyone remembers what a grant was for.
-const GRANT_LIFE_MAX: Duration = Duration::from_secs(3653 * 24 * 3600);
 
 /// How long a former token stays valid where nobody says so.
 const TOKEN_OVERLAP_DEFAULT: Duration = Duration::from_secs(3600);
@@ -58,50 +55,48 @@ pub(super) async fn create(
     Extension(admin): Extension<Actor>,
     JsonBody(new): JsonBody<GrantNew>,
 ) -> Result<Response, AdminRefusal> {
-    respond::check_name("grant", &new.name)?;
-    respond::check_user(&plane, new.owner.as_deref())?;
+    checks::name("grant", &new.name)?;
     if new.collect {
-        plane
-            .broker
-            .people
-            .url
-            .as_ref()
-            .ok_or(AdminRefusal::PeopleOff)?;
-        check_version(&plane, CONSOLE)?;
+        let url = plane.broker.people.url.as_ref();
+        url.ok_or(AdminRefusal::PeopleOff)?;
+        submit::check_version(&plane, CONSOLE)?;
     }
     respond::catch_up(&plane).await?;
-    let (server, server_name) = plane.replica.read(|state| {
-        let server = servers::find(state, &new.server)?;
-        check_free(state, &new)?;
-        Ok::<_, AdminRefusal>((server.id, server.name.clone()))
-    })?;
-    let expires = expires(new.expires.as_deref(), respond::now(&plane))?;
-    let token = Token::generate(TokenClass::Grant).map_err(|_| AdminRefusal::Random)?;
-    let put = GrantPut {
-        actor: admin.0,
-        grant: GrantId(token.id()),
-        label: new.name.clone(),
-        owner: new.owner.clone(),
+    let now = respond::now(&plane);
+    let (server, server_name) = plane.replica.read(|state| check_new(state, &new))?;
+    let expires = checks::expires(new.expires.as_deref(), now)?;
+    let terms = GrantTerms {
+        name: &new.name,
         server,
-        policy: new.policy.clone(),
-        token: token.hash(),
-        not_before: None,
-        expires: Some(expires),
-        expected: 0,
+        policy: new.policy.as_deref(),
+        owner: new.owner.as_deref(),
+        expires,
     };
+    let (put, token) = plane
+        .replica
+        .read(|state| grants::create(state, &admin.0, &terms))?;
+    let link = new.collect.then(|| grants::link(GrantId(token.id()), now));
+    let (ticket, link) = link
+        .map(|(ticket, path)| (ticket, plane.broker.url(&path)))
+        .unzip();
+    let commands = Vec::from_iter([put.clone()].into_iter().chain(ticket.clone()));
+    let (title, secret) = (
+        format!("create grant {}", new.name),
+        (!new.collect).then(|| token.expose()),
+    );
+    let waits = submit::unless_approval_is_needed(&plane, &admin, title, &commands).await;
+    waits.map_err(|refusal| refusal.with_secrets(secret, link.as_deref()))?;
     // A client that hangs up here leaves a grant whose token nobody has.
-    let result = plane.replica.commit(&Command::GrantPut(put)).await?;
+    let result = plane.replica.commit(&put).await?;
     // Another node gave the name away between the look and the commit.
     if let CommandResult::LabelTaken { .. } = result {
         return Err(AdminRefusal::GrantNameTaken { name: new.name });
     }
     // Unknown: server or policy went away between the look and the commit.
     let (revision, _) = problem::put(result, &new.server, servers::unknown, None)?;
-    let link = if new.collect {
-        Some(my_access::link(&plane, GrantId(token.id())).await?)
-    } else {
-        None
-    };
+    if let Some(ticket) = ticket {
+        problem::done(plane.replica.commit(&ticket).await?)?;
+    }
     plane.probe.wait_until_applied().await;
     let made = GrantMade {
         id: token.id_text().to_owned(),
@@ -110,7 +105,7 @@ pub(super) async fn create(
         policy: new.policy,
         owner: new.owner,
         expires: Some(times::time(expires)),
-        token: if new.collect { "" } else { token.expose() }.to_owned(),
+        token: secret.unwrap_or_default().to_owned(),
         link,
         endpoint: respond::endpoint(&plane, server),
     };
@@ -127,7 +122,9 @@ pub(super) async fn revoke(change: NamedChange) -> Result<Response, AdminRefusal
         grant,
         expected: held_to,
     };
-    let revision = change.commit(&revoke, unknown, held_to).await?;
+    let revision = change
+        .commit("revoke grant", &revoke, unknown, held_to)
+        .await?;
     changed(change, &grant, revision)
 }
 
@@ -137,25 +134,31 @@ pub(super) async fn extend(
     JsonBody(time): JsonBody<GrantTime>,
 ) -> Result<Response, AdminRefusal> {
     let (grant, held_to) = change.target(unrevoked).await?;
-    let plane = &change.plane;
-    let id = grant.id;
-    let put = GrantPut {
-        actor: change.actor.0.clone(),
-        grant: id,
-        label: grant.label,
-        owner: grant.owner,
-        server: grant.server,
-        policy: grant.policy,
-        token: grant.token,
-        not_before: grant.not_before,
-        expires: Some(expires(time.expires.as_deref(), respond::now(plane))?),
-        expected: grant.revision,
-    };
+    let expires = checks::expires(time.expires.as_deref(), respond::now(&change.plane))?;
+    let put = grants::update(&change.actor.0, &grant, |put| put.expires = Some(expires));
     let revision = change
-        .commit(&Command::GrantPut(put), unknown, held_to)
+        .commit("extend grant", &put, unknown, held_to)
         .await?;
-    plane.probe.wait_until_applied().await;
-    changed(change, &id, revision)
+    change.plane.probe.wait_until_applied().await;
+    changed(change, &grant.id, revision)
+}
+
+/// Gives a grant another policy. Its tokens stay.
+pub(super) async fn set(
+    change: NamedChange,
+    JsonBody(GrantChange { policy }): JsonBody<GrantChange>,
+) -> Result<Response, AdminRefusal> {
+    let target = change.target(|state, name| {
+        let grant = unrevoked(state, name)?;
+        policies::check_exists(state, &policy).and(Ok(grant))
+    });
+    let (grant, held_to) = target.await?;
+    let put = grants::update(&change.actor.0, &grant, |put| put.policy = Some(policy));
+    let revision = change
+        .commit("change grant", &put, unknown, held_to)
+        .await?;
+    change.plane.probe.wait_until_applied().await;
+    changed(change, &grant.id, revision)
 }
 
 /// Gives a grant a new token; the former one stays valid for the time that was asked for.
@@ -182,7 +185,10 @@ pub(super) async fn rotate(
         expected: Some(grant.revision),
     });
     // A client that hangs up here has a grant whose new token nobody has, and rotates again.
-    let revision = change.commit(&rotate, unknown, held_to).await?;
+    let revision = change
+        .commit("rotate grant", &rotate, unknown, held_to)
+        .await;
+    let revision = revision.map_err(|refusal| refusal.with_secrets(Some(token.expose()), None))?;
     plane.probe.wait_until_applied().await;
     let rotated = GrantRotated {
         id: token.id_text().to_owned(),
@@ -194,20 +200,6 @@ pub(super) async fn rotate(
         revision,
     };
     respond::object(StatusCode::OK, &rotated, Some(revision))
-}
-
-/// The grant that is to change, and its revision.
-fn unrevoked(state: &ClusterState, name: &str) -> Result<(Grant, u64), AdminRefusal> {
-    let grant = find(state, name)?;
-    if grant.revoked_at.is_some() {
-        let name = name.to_owned();
-        return Err(AdminRefusal::GrantRevoked { name });
-    }
-    // A token of its own would outlast the account.
-    if grant.is_of_sign_ins() {
-        return Err(AdminRefusal::GrantOfSignIns);
-    }
-    Ok((grant.clone(), grant.revision))
 }
 
 /// A grant as it stands after a change.
@@ -234,63 +226,18 @@ fn overlap(text: Option<&str>) -> Result<u64, AdminRefusal> {
     })
 }
 
-/// By id; else the live one of that name; else the newest that had it.
-pub(super) fn find<'b>(state: &'b ClusterState, text: &str) -> Result<&'b Grant, AdminRefusal> {
-    let id = text.as_bytes().try_into().ok().map(GrantId);
-    let by_id = id.and_then(|id| state.grant(&id));
-    let by_name = || {
-        let named = state.grants().filter(|grant| grant.label == text);
-        named.max_by_key(|grant| (grant.revoked_at.is_none(), grant.created))
-    };
-    by_id
-        .or_else(by_name)
-        .ok_or_else(|| unknown(text.to_owned()))
-}
-
-fn unknown(name: String) -> AdminRefusal {
-    AdminRefusal::GrantUnknown { name }
-}
-
-fn check_free(state: &ClusterState, new: &GrantNew) -> Result<(), AdminRefusal> {
-    let named = |grant: &Grant| grant.label == new.name && grant.revoked_at.is_none();
-    if state.grants().any(named) {
-        return Err(AdminRefusal::GrantNameTaken {
-            name: new.name.clone(),
-        });
+/// The ID and the name of a new grant's server.
+fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String), AdminRefusal> {
+    checks::user(state, new.owner.as_deref())?;
+    let server = servers::find(state, &new.server)?;
+    if state.grant_by_label(&new.name).is_some() {
+        let name = new.name.clone();
+        return Err(AdminRefusal::GrantNameTaken { name });
     }
-    match &new.policy {
-        Some(name) if state.policy(name).is_none() => {
-            Err(AdminRefusal::PolicyUnknown { name: name.clone() })
-        }
-        Some(_) | None => Ok(()),
+    if let Some(policy) = &new.policy {
+        policies::check_exists(state, policy)?;
     }
-}
-
-/// A time from now, or a moment. Always to come, never out of sight.
-pub(super) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, AdminRefusal> {
-    let wrong = || AdminRefusal::Expires {
-        found: text.unwrap_or_default().chars().take(64).collect(),
-    };
-    let after = |time: Duration| {
-        u64::try_from(time.as_micros())
-            .ok()
-            .and_then(|micros| now.0.checked_add(micros))
-    };
-    let moment = match text {
-        None => after(GRANT_LIFE_DEFAULT),
-        Some(text) => match read_duration(text) {
-            Some(time) => after(time),
-            None => {
-                let stamp = text.parse::<Timestamp>().map_err(|_| wrong())?;
-                u64::try_from(stamp.as_microsecond()).ok()
-            }
-        },
-    };
-    let latest = after(GRANT_LIFE_MAX).ok_or_else(wrong)?;
-    moment
-        .filter(|at| *at > now.0 && *at <= latest)
-        .map(Micros)
-        .ok_or_else(wrong)
+    Ok((server.id, server.name.clone()))
 }
 
 pub(super) fn shown(plane: &Plane, state: &ClusterState, grant: &Grant) -> api::Grant {
@@ -346,28 +293,6 @@ mod tests {
         ];
         for (text, wanted) in cases {
             assert_eq!(overlap(text).ok(), wanted, "{text:?}");
-        }
-    }
-
-    #[test]
-    fn expiry_is_a_time_from_now_or_a_moment_to_come() {
-        let now = Micros(1_700_000_000_000_000);
-        let cases = [
-            (None, Some(1_707_776_000_000_000)),
-            (Some("1s"), Some(1_700_000_001_000_000)),
-            (Some("2024-01-01T00:00:00Z"), Some(1_704_067_200_000_000)),
-            (Some("2023-01-01T00:00:00Z"), None),
-            (Some("0s"), None),
-            (Some("90"), None),
-            (Some("never"), None),
-            (Some("4000d"), None),
-            (Some("9999-01-01T00:00:00Z"), None),
-            (Some("99999999999999d"), None),
-            (Some("-1d"), None),
-        ];
-        for (text, wanted) in cases {
-            let found = expires(text, now).ok().map(|at| at.0);
-            assert_eq!(found, wanted, "{text:?}");
         }
     }
 }

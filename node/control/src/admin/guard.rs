@@ -11,15 +11,18 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::{TryStreamExt as _, stream};
 use http::header::X_CONTENT_TYPE_OPTIONS;
-use http::header::{AUTHORIZATION, CACHE_CONTROL, HOST, HeaderName, HeaderValue, ORIGIN};
+use http::header::{
+    AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderName, HeaderValue, ORIGIN,
+};
 use http::{HeaderMap, Method};
 
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_state::command::{Permission, Staff, StaffRole, TokenHash};
+use tollbook_state::command::{Permission, Staff, StaffRole, Ticket, TicketHolder, TokenHash};
+use tollbook_state::{NotDecided, State as ClusterState};
 
 use super::problem::AdminRefusal;
 use super::sessions::{self, Bearer};
-use super::{Plane, respond, roles};
+use super::{Plane, respond, sso_roles};
 
 /// A page sends this header with what it asks by itself, which does not keep a session open.
 const IN_BACKGROUND: &str = "tollbook-background";
@@ -32,14 +35,13 @@ const STREAM_CHECK_EVERY: Duration = Duration::from_millis(250);
 #[derive(Clone, Debug)]
 pub(super) struct Actor(pub(super) String);
 
-/// Lets requests pass that carry an admin token, and notes whose.
+/// Lets requests pass that carry an admin token with this permission, and notes whose.
 pub(super) async fn admins_only(
-    State(plane): State<Arc<Plane>>,
+    State((plane, needed)): State<(Arc<Plane>, Permission)>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let identified = identify(&plane, request.method(), request.headers());
-    let needed = roles::needed(request.method(), request.uri().path());
     let admitted = async {
         let (bearer, session) = identified?;
         Ok::<_, AdminRefusal>((authorize(&plane, &bearer, needed).await?, bearer, session))
@@ -49,9 +51,8 @@ pub(super) async fn admins_only(
             request.extensions_mut().insert(admin);
             request.extensions_mut().insert(staff);
             request.extensions_mut().insert(bearer.clone());
-            next.run(request)
-                .await
-                .map(|body| while_allowed(plane, &bearer, session, body))
+            let response = as_problem(next.run(request).await);
+            response.map(|body| while_allowed(plane, bearer, session, body))
         }
         Err(refused) => {
             let source = request
@@ -66,6 +67,17 @@ pub(super) async fn admins_only(
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
+}
+
+/// Axum rejects a path that is not UTF-8 in plain text, and clients expect problem details.
+fn as_problem(response: Response) -> Response {
+    let kind = response.headers().get(CONTENT_TYPE);
+    let is_plain = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/plain"));
+    if is_plain && response.status().is_client_error() {
+        AdminRefusal::PathUnknown.into_response()
+    } else {
+        response
+    }
 }
 
 /// Cookies know no ports, so each console at one host needs a name of its own.
@@ -107,12 +119,17 @@ pub(super) fn bearer_of(plane: &Plane, token: &Token) -> Result<Bearer, AdminRef
         return Ok(Bearer::Directory(token.id_text().to_owned()));
     }
     // Strangers do not get as far as a question to the leader.
-    let is_known = plane
-        .replica
-        .read(|state| state.staff().any(|staff| staff.token == token.hash()));
-    is_known
-        .then(|| Bearer::Person(token.hash()))
-        .ok_or(AdminRefusal::TokenUnknown)
+    let hash = token.hash();
+    let known = |state: &ClusterState| match state.ticket(&hash) {
+        Some(ticket) => {
+            matches!(ticket.holder, TicketHolder::Role(..)).then_some(Bearer::Login(hash))
+        }
+        None => state
+            .staff()
+            .find(|staff| staff.token == hash)
+            .map(|staff| Bearer::Person(staff.person.clone(), hash)),
+    };
+    plane.replica.read(known).ok_or(AdminRefusal::TokenUnknown)
 }
 
 fn has_own_origin(headers: &HeaderMap) -> bool {
@@ -180,20 +197,24 @@ pub(super) async fn authorize(
     bearer: &Bearer,
     needed: Permission,
 ) -> Result<(Actor, Option<Staff>), AdminRefusal> {
-    let token = match bearer {
-        Bearer::Directory(id) => {
-            return require(plane, None, needed).map(|()| (Actor(id.clone()), None));
-        }
-        Bearer::Person(token) => *token,
-    };
+    if let Bearer::Directory(id) = bearer {
+        let actor = Actor(plane.replica.read(|state| state.token_actor(id)));
+        return require(plane, None, needed).map(|()| (actor, None));
+    }
     // The role may have ended at another node a moment ago. Metrics are needed most without a
     // quorum, so they do not depend on one.
-    if needed == Permission::Monitor {
+    if matches!(needed, Permission::Monitor | Permission::Identify) {
         drop(tokio::time::timeout(MONITOR_WAIT, respond::catch_up(plane)).await);
     } else {
         respond::catch_up(plane).await?;
     }
-    let staff = holder(plane, token)?;
+    let mut staff = holder(plane, bearer)?;
+    if matches!(bearer, Bearer::Login(_))
+        || plane.replica.read(|state| state.is_sso_role(&staff.person))
+    {
+        Box::pin(sso_roles::confirm(plane, &staff)).await?;
+        staff = holder(plane, bearer)?;
+    }
     require(plane, Some(&staff), needed)?;
     Ok((Actor(staff.person.clone()), Some(staff)))
 }
@@ -206,7 +227,14 @@ pub(super) fn require(
 ) -> Result<(), AdminRefusal> {
     let role = staff.map_or(StaffRole::Administrator, |staff| staff.role);
     let has = role.name();
-    if role.may(needed) || (plane.is_dev && role == StaffRole::Administrator) {
+    let is_limited = |staff: &Staff| {
+        plane
+            .replica
+            .read(|state| !state.role_servers(&staff.person).is_empty())
+    };
+    if needed == Permission::Approve && staff.is_some_and(is_limited) {
+        Err(AdminRefusal::NotDecided(NotDecided::Limited))
+    } else if role.may(needed) || (plane.is_dev && role == StaffRole::Administrator) {
         Ok(())
     } else if needed == Permission::ReadPayloads {
         Err(AdminRefusal::NoAuditor { has })
@@ -217,12 +245,27 @@ pub(super) fn require(
 }
 
 /// The time that comparing hashes takes says nothing of a token.
-fn holder(plane: &Plane, token: TokenHash) -> Result<Staff, AdminRefusal> {
+fn holder(plane: &Plane, bearer: &Bearer) -> Result<Staff, AdminRefusal> {
+    let now = respond::now(plane);
+    let (user, token) = match bearer {
+        Bearer::Directory(_) => return Err(AdminRefusal::RoleOver),
+        Bearer::Person(user, token) => (user.clone(), *token),
+        Bearer::Login(hash) => match plane.replica.read(|state| state.ticket(hash).cloned()) {
+            Some(Ticket {
+                holder: TicketHolder::Role(user, token),
+                until,
+                is_used: false,
+                ..
+            }) if now < until => (user, token),
+            Some(_) | None => return Err(AdminRefusal::LoginOver),
+        },
+    };
+    let is_theirs = |staff: &&Staff| (staff.token, &staff.person) == (token, &user);
     let staff = plane
         .replica
-        .read(|state| state.staff().find(|staff| staff.token == token).cloned());
+        .read(|state| state.staff().find(is_theirs).cloned());
     let staff = staff.ok_or(AdminRefusal::RoleOver)?;
-    (respond::now(plane) < staff.expires)
+    (now < staff.expires)
         .then_some(staff)
         .ok_or(AdminRefusal::TokenExpired)
 }
@@ -230,24 +273,21 @@ fn holder(plane: &Plane, token: TokenHash) -> Result<Staff, AdminRefusal> {
 /// Breaks a stream off when its reader's role or session ends.
 fn while_allowed(
     plane: Arc<Plane>,
-    bearer: &Bearer,
+    bearer: Bearer,
     session: Option<TokenHash>,
     body: Body,
 ) -> Body {
-    let token = match bearer {
-        Bearer::Directory(_) => None,
-        Bearer::Person(token) => Some(*token),
-    };
-    if body.size_hint().exact().is_some() || token.or(session).is_none() {
+    let role = Some(bearer).filter(|bearer| !matches!(bearer, Bearer::Directory(_)));
+    if body.size_hint().exact().is_some() || (role.is_none() && session.is_none()) {
         return body;
     }
     Body::from_stream(stream::try_unfold(
-        (plane, body.into_data_stream()),
-        move |(plane, mut pieces)| async move {
+        ((plane, role), body.into_data_stream()),
+        move |((plane, role), mut pieces)| async move {
             loop {
                 let next = tokio::time::timeout(STREAM_CHECK_EVERY, pieces.try_next()).await;
-                if let Some(token) = token {
-                    holder(&plane, token).map_err(axum::Error::new)?;
+                if let Some(bearer) = &role {
+                    holder(&plane, bearer).map_err(axum::Error::new)?;
                 }
                 if let Some(session) = session {
                     plane
@@ -257,7 +297,7 @@ fn while_allowed(
                         .map_err(axum::Error::new)?;
                 }
                 if let Ok(piece) = next {
-                    return piece.map(|piece| piece.zip(Some((plane, pieces))));
+                    return piece.map(|piece| piece.zip(Some(((plane, role), pieces))));
                 }
             }
         },

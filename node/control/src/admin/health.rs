@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
-use serde_json::json;
 
 use super::problem::AdminRefusal;
 use super::{Plane, api, respond};
@@ -28,7 +27,7 @@ pub(super) async fn ready(State(plane): State<Arc<Plane>>) -> Result<Response, A
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    respond::object(status, &json!({ "ready": ready, "reasons": reasons }), None)
+    respond::object(status, &api::Readiness { ready, reasons }, None)
 }
 
 pub(crate) async fn metrics(State(plane): State<Arc<Plane>>) -> Response {

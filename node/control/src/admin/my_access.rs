@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{Extension, FromRequestParts, Path, Query, State};
+use axum::extract::{Extension, FromRequestParts, Path, State};
 use axum::response::{Redirect, Response};
 use axum::routing::{delete, get, post, put};
 use http::request::Parts;
@@ -13,8 +13,8 @@ use http::{HeaderMap, Method, StatusCode};
 use serde_json::Value;
 
 use tollbook_clients::{Client, GateLink, System, snippet, variable};
-use tollbook_state::command::{ConsoleCommand, GrantId, Micros, TicketHolder, TokenHash};
-use tollbook_state::{Grant, State as ClusterState};
+use tollbook_state::command::{Micros, TicketHolder, TokenHash};
+use tollbook_state::{Grant, State as ClusterState, link_actor};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::Reference;
 
@@ -22,13 +22,12 @@ use super::api::{ClientLines, CredentialValue, GrantTurn, OwnGrant, SessionNew};
 use super::console::{self, ticket_holder, use_ticket};
 use super::guard::{self, Actor};
 use super::named_change::NamedChange;
-use super::problem::{self, AdminRefusal};
-use super::respond::JsonBody;
+use super::problem::AdminRefusal;
+use super::respond::{JsonBody, Queried};
 use super::{Plane, credentials, grants, respond, sessions, static_files, usage};
 use crate::tickets::TicketPurpose;
 
 const COOKIE: &str = "__Host-my-access";
-const LINK_FOR: Duration = Duration::from_hours(72);
 const SESSION_FOR: Duration = Duration::from_mins(30);
 
 pub(super) fn routes() -> Router<Arc<Plane>> {
@@ -40,22 +39,6 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
         .route("/me/grants/{id}", delete(give_back))
         .route("/me/grants/{id}/token", post(token))
         .route("/me/grants/{id}/keys/{name}", put(store_key))
-}
-
-/// The link by which a grant's token is collected.
-pub(super) async fn link(plane: &Plane, grant: GrantId) -> Result<String, AdminRefusal> {
-    let (code, ticket) =
-        TicketPurpose::Access("").draw(TicketHolder::Grant(grant), respond::now(plane), LINK_FOR);
-    problem::put(
-        plane
-            .replica
-            .commit(&ConsoleCommand::TicketPut(ticket).into())
-            .await?,
-        "",
-        |_| AdminRefusal::Internal,
-        None,
-    )?;
-    Ok(plane.broker.url("/me/#code=") + &code)
 }
 
 /// Who asks, by their cookie.
@@ -99,6 +82,7 @@ impl Visitor {
     fn grants<'s>(&self, state: &'s ClusterState) -> Vec<&'s Grant> {
         let mut own: Vec<_> = match &self.holder {
             TicketHolder::Grant(id) => state.grant(id).into_iter().collect(),
+            TicketHolder::Role(..) => Vec::new(),
             TicketHolder::Person(name)
                 if state.person(name).is_none_or(|person| person.removed) =>
             {
@@ -123,8 +107,9 @@ impl Visitor {
                 .cloned()
         });
         let actor = match &self.holder {
-            TicketHolder::Grant(_) => format!("link for {id}"),
+            TicketHolder::Grant(grant) => link_actor(grant),
             TicketHolder::Person(name) => name.clone(),
+            TicketHolder::Role(..) => return Err(AdminRefusal::SessionOver),
         };
         Ok((
             found.ok_or_else(|| AdminRefusal::GrantUnknown {
@@ -310,7 +295,7 @@ async fn store_key(
         plane,
         actor,
         Path(name),
-        Query(credentials::OwnerFilter { owner: grant.owner }),
+        Queried(credentials::OwnerFilter { owner: grant.owner }),
         value,
     )
     .await

@@ -10,10 +10,10 @@ use http::request::Parts;
 use tollbook_state::State;
 use tollbook_state::command::Command;
 
-use super::Plane;
 use super::guard::Actor;
 use super::problem::{self, AdminRefusal};
 use super::respond::{self, IfMatch};
+use super::{Plane, submit};
 
 /// A request to change the object that its path names.
 pub(super) struct NamedChange {
@@ -60,14 +60,17 @@ impl NamedChange {
         Ok((object, self.if_match.check(revision)?))
     }
 
-    /// Commits the change, and gives the object's new revision.
+    /// Commits the change, and gives the object's new revision. `verb` begins the title of an
+    /// approval request, as `rotate grant`.
     pub(super) async fn commit(
         &self,
+        verb: &str,
         command: &Command,
         unknown: fn(String) -> AdminRefusal,
         held_to: Option<u64>,
     ) -> Result<u64, AdminRefusal> {
-        let result = self.plane.replica.commit(command).await?;
+        let title = format!("{verb} {}", self.name);
+        let result = submit::commit(&self.plane, &self.actor, title, command).await?;
         let (revision, _) = problem::put(result, &self.name, unknown, held_to)?;
         Ok(revision)
     }

@@ -7,10 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
-use axum::routing::post;
 use http::StatusCode;
 use parking_lot::Mutex;
 
@@ -21,10 +19,12 @@ use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{Reference, given};
 
 use super::api::{BrowserAnswer, ConnectBegun, Disconnected};
-use super::credentials::{begin_vault, check_version};
 use super::guard::Actor;
+use super::operations::KeysNeeded;
+use super::operations::servers::{find, oauth_target};
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
+use super::submit::{self, check_version};
 use super::{Plane, respond, servers};
 use crate::oauth::client::{Attempt, IssuerClient, Tokens};
 use crate::oauth::connector::{ConnectOptions, KnownClients, discover};
@@ -51,22 +51,13 @@ pub(super) struct Unconnected {
     until: Moment,
 }
 
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new().route(
-        "/servers/{name}/oauth",
-        post(begin).put(finish).delete(disconnect),
-    )
-}
-
 async fn server(plane: &Plane, name: &str) -> Result<Server, AdminRefusal> {
     check_version(plane, OAUTH)?;
     respond::catch_up(plane).await?;
-    plane
-        .replica
-        .read(|state| servers::find(state, name).cloned())
+    plane.replica.read(|state| find(state, name).cloned())
 }
 
-async fn begin(
+pub(super) async fn begin(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
@@ -77,8 +68,7 @@ async fn begin(
         &plane.broker,
         options.each_owner,
     );
-    let target =
-        servers::oauth_target(Route::new(&server.upstream).map_err(AdminRefusal::ServerInvalid)?)?;
+    let target = oauth_target(Route::new(&server.upstream).map_err(AdminRefusal::ServerInvalid)?)?;
     if each_owner {
         broker.people.url.as_ref().ok_or(AdminRefusal::PeopleOff)?;
         broker.provider()?;
@@ -105,7 +95,7 @@ async fn begin(
         .await
         .map_err(|_| OAuthError::Late)??;
     // Before anybody is sent to a browser, so that no consent is given in vain.
-    begin_vault(&plane, &admin).await?;
+    submit::create_keys(&plane, &admin, KeysNeeded::VAULT).await?;
     let begun = if each_owner {
         store(&plane, &admin, &server, &client, None).await?;
         ConnectBegun {
@@ -165,7 +155,7 @@ fn known(plane: &Plane, server: ServerId) -> KnownClients {
     }
 }
 
-async fn finish(
+pub(super) async fn finish(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
@@ -200,11 +190,11 @@ async fn store(
     server: &Server,
     client: &IssuerClient,
     tokens: Option<&Tokens>,
-) -> Result<(), OAuthError> {
+) -> Result<(), AdminRefusal> {
     let (store, settings) = (&plane.broker.store, &client.settings);
     let mut connector = Connector {
         server: server.id,
-        id: new_id()?.0,
+        id: new_id().map_err(OAuthError::from)?.0,
         each_owner: tokens.is_none(),
         url: server.upstream.url().unwrap_or_default().to_owned(),
         settings: serde_json::to_string(settings).unwrap_or_default(),
@@ -217,7 +207,7 @@ async fn store(
     {
         connector.id = old.id;
     }
-    let put = || {
+    let put = || -> Result<_, OAuthError> {
         let mut credentials = Vec::new();
         if let Some(secret) = &client.secret {
             let (name, secret) = (client_secret(&server.id), secret.secret().as_bytes());
@@ -232,12 +222,14 @@ async fn store(
             credentials,
         })
     };
+    let title = format!("connect upstream OAuth for {}", server.name);
+    submit::unless_approval_is_needed(plane, admin, title, &[put()?.into()]).await?;
     store.apply(put).await?;
     plane.probe.wait_until_applied().await;
     Ok(())
 }
 
-async fn disconnect(
+pub(super) async fn disconnect(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,

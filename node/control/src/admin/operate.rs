@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Extension, State};
 use axum::response::Response;
-use axum::routing::{get, post};
 use http::StatusCode;
 
 use tollbook_audit::Head;
@@ -18,16 +16,6 @@ use super::{Plane, cluster, respond};
 use crate::times::time;
 use crate::{doctor, process_log};
 
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new()
-        .route("/config", get(settings))
-        .route("/config/reload", post(reload))
-        .route("/health", get(health))
-        .route("/doctor", get(diagnose))
-        .route("/process-log", get(recent_log))
-        .route("/backup/completed", post(backup_completed))
-}
-
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, AdminRefusal> {
@@ -35,12 +23,12 @@ async fn blocking<T: Send + 'static>(
     done.map_err(|_panicked| AdminRefusal::Internal)
 }
 
-async fn settings(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn settings(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let settings = blocking(move || plane.reloader.settings()).await?;
     respond::object(StatusCode::OK, &settings, None)
 }
 
-async fn reload(
+pub(super) async fn reload(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminRefusal> {
@@ -48,7 +36,7 @@ async fn reload(
     respond::object(StatusCode::OK, &reloaded, None)
 }
 
-async fn health(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn health(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let reports = plane.probe.ask_all().await;
     let findings = doctor::quick(&plane.probe, &reports);
     let nodes = cluster::shown(&plane, &reports).nodes.into_iter();
@@ -91,7 +79,7 @@ async fn health(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusa
     respond::object(StatusCode::OK, &health, None)
 }
 
-async fn diagnose(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn diagnose(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     // It syncs the disk and dials every server, so only a few may run at once.
     let permit = Arc::clone(&plane.readers).try_acquire_owned();
     let _permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
@@ -99,7 +87,7 @@ async fn diagnose(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefu
     respond::object(StatusCode::OK, &Diagnoses { findings }, None)
 }
 
-async fn recent_log() -> Response {
+pub(super) async fn recent_log() -> Response {
     respond::text(
         StatusCode::OK,
         "text/plain; charset=utf-8",
@@ -108,7 +96,9 @@ async fn recent_log() -> Response {
 }
 
 /// Only the command that makes a backup knows that it is whole and verified.
-async fn backup_completed(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn backup_completed(
+    State(plane): State<Arc<Plane>>,
+) -> Result<Response, AdminRefusal> {
     let identity = Arc::clone(&plane.identity);
     let now = identity.clock.wall();
     let recorded = blocking(move || identity.dir.record_backup(now)).await?;

@@ -1,6 +1,5 @@
 //! `/api/v1/policies`: applies, lists and removes policies.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Path, Request, State};
@@ -8,29 +7,22 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_audit::hex;
-use tollbook_gate::decide::policies::policy_put;
-use tollbook_policy::check_among;
-use tollbook_state::command::{
-    ChangeKind, Command, PAYLOADS, PolicyPut, ProposedChange, TOOL_CONTROL,
-};
-use tollbook_state::{CommandResult, PastRevision, Policy};
+use tollbook_state::command::{ChangeKind, Command, PolicyPut, ProposedChange};
+use tollbook_state::{CommandResult, Policy, State as ClusterState};
 
-use super::api::{self, PolicyApplied};
-use super::credentials::{begin_vault, check_version};
+use super::api::{self, PolicyApplied, PolicyDifference};
 use super::guard::Actor;
 use super::named_change::NamedChange;
+use super::operations::checks;
+use super::operations::policies::{self, findings, unknown};
 use super::problem::{self, AdminRefusal};
-use super::{Plane, changes, drafts, respond};
+use super::{Plane, respond, submit};
 use crate::times;
-
-/// The cluster version from which every node can load a policy that names `secrets_v2` or
-/// `approvers`.
-const NEWER_POLICY_WORDS: u16 = 13;
 
 pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let policies = plane
         .replica
-        .read(|state| state.policies().map(shown).collect::<Vec<_>>());
+        .read(|state| Vec::from_iter(state.policies().map(|one| shown(state, one))));
     respond::object(StatusCode::OK, &policies, None)
 }
 
@@ -42,8 +34,8 @@ pub(super) async fn show(
         let policy = state.policy(&name)?;
         Some(api::Policy {
             text: Some(policy.text.clone()),
-            past: policy.past.iter().map(past).collect(),
-            ..shown(policy)
+            past: past(state, policy),
+            ..shown(state, policy)
         })
     });
     let policy = found.ok_or_else(|| unknown(name))?;
@@ -69,12 +61,26 @@ pub(super) async fn read(
     name: &str,
     request: Request,
 ) -> Result<(PolicyPut, tollbook_policy::Policy), AdminRefusal> {
-    respond::check_name("policy", name)?;
+    checks::name("policy", name)?;
     let (limits, deadlines) = (&plane.gate.limits, &plane.gate.deadlines());
     let bytes = respond::body(request, limits.policy_bytes, deadlines.body).await?;
     let text = String::from_utf8(bytes.into()).map_err(|_| AdminRefusal::Utf8)?;
     let labels = plane.gate.labels_beside(name).await;
-    compiled(admin.clone(), name.to_owned(), text, labels).await
+    let (actor, name) = (admin.0.clone(), name.to_owned());
+    let compile = move || policies::compile(&actor, &name, &text, &|one| labels.contains(one));
+    respond::blocking(compile).await?
+}
+
+/// How a draft differs from the active revision.
+pub(super) async fn compare(
+    plane: &Plane,
+    put: &PolicyPut,
+) -> Result<(Vec<PolicyDifference>, ChangeKind), AdminRefusal> {
+    let active = plane
+        .replica
+        .read(|state| policies::active(state, &put.name));
+    let draft = put.text.clone();
+    respond::blocking(move || policies::compare(active, &draft)).await
 }
 
 async fn put(
@@ -92,32 +98,19 @@ async fn put(
     let (revision, held_to) = target.await?;
     let (plane, name) = (change.plane, change.name);
     put.expected = held_to;
-    if policy.controls_tools() {
-        check_version(&plane, TOOL_CONTROL)?;
-    }
-    if policy.names_secrets_v2() || policy.names_approvers() {
-        check_version(&plane, NEWER_POLICY_WORDS)?;
-    }
-    if policy.names_capture() {
-        check_version(&plane, PAYLOADS)?;
-    }
-    // An older cluster accepts the level `sealed`, and captures from its upgrade on.
-    if policy.captures() && check_version(&plane, PAYLOADS).is_ok() {
-        let begun = plane.vault.begin_payloads(&plane.members, &change.actor.0);
-        begun.await.map_err(AdminRefusal::Vault)?;
-    }
-    if policy.asks() {
-        begin_vault(&plane, &change.actor).await?;
-    }
+    let keys = plane
+        .replica
+        .read(|state| policies::admit(state, &policy))?;
+    submit::create_keys(&plane, &change.actor, keys).await?;
     if kind.is_none()
         && plane
             .replica
             .read(|state| state.needs_second_person(&name, ChangeKind::Change))
     {
-        kind = Some(drafts::compare(&plane, &put).await?.1);
+        kind = Some(compare(&plane, &put).await?.1);
     }
     let (result, request) = match kind {
-        Some(kind) => changes::propose(&plane, ProposedChange::Policy(put), kind).await?,
+        Some(kind) => submit::propose(&plane, ProposedChange::Policy(put), kind).await?,
         None => (plane.replica.commit(&Command::PolicyPut(put)).await?, None),
     };
     // The revision went along: what changed since is a conflict, wherever it was changed.
@@ -145,7 +138,7 @@ async fn put(
 pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal> {
     let target = change.target(|state, name| {
         let policy = state.policy(name).ok_or_else(|| unknown(name.to_owned()))?;
-        Ok((shown(policy), policy.revision))
+        Ok((shown(state, policy), policy.revision))
     });
     let (policy, held_to) = target.await?;
     let remove = Command::PolicyRemove {
@@ -162,46 +155,28 @@ pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal
     respond::object(StatusCode::OK, &policy, None)
 }
 
-fn unknown(name: String) -> AdminRefusal {
-    AdminRefusal::PolicyUnknown { name }
-}
-
-/// Checks a policy off the runtime's threads: automata take milliseconds to build.
-async fn compiled(
-    admin: Actor,
-    name: String,
-    text: String,
-    labels: BTreeSet<String>,
-) -> Result<(PolicyPut, tollbook_policy::Policy), AdminRefusal> {
-    let check = move || {
-        let policy = check_among(&text, &|label| labels.contains(label))
-            .map_err(|found| AdminRefusal::Findings(findings(&found)))?;
-        Ok((policy_put(&admin.0, &name, &text, &policy), policy))
-    };
-    tokio::task::spawn_blocking(check)
-        .await
-        .map_err(|_panicked| AdminRefusal::Internal)?
-}
-
-pub(super) fn findings(found: &[tollbook_policy::Finding]) -> Vec<api::Finding> {
-    found.iter().map(api::Finding::from).collect()
-}
-
-fn shown(policy: &Policy) -> api::Policy {
+fn shown(state: &ClusterState, policy: &Policy) -> api::Policy {
     api::Policy {
         name: policy.name.clone(),
         revision: policy.revision,
         digest: hex(&policy.digest.0),
         applied: times::time(policy.applied),
+        author: state
+            .policy_author(&policy.name, policy.revision)
+            .map(str::to_owned),
         text: None,
         past: Vec::new(),
     }
 }
 
-fn past(revision: &PastRevision) -> api::PolicyRevision {
-    api::PolicyRevision {
-        revision: revision.revision,
-        digest: hex(&revision.digest.0),
-        applied: times::time(revision.applied),
-    }
+fn past(state: &ClusterState, policy: &Policy) -> Vec<api::PolicyRevision> {
+    let all = policy.past.iter().map(|one| api::PolicyRevision {
+        revision: one.revision,
+        digest: hex(&one.digest.0),
+        applied: times::time(one.applied),
+        author: state
+            .policy_author(&policy.name, one.revision)
+            .map(str::to_owned),
+    });
+    all.collect()
 }

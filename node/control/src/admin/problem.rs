@@ -1,19 +1,18 @@
-//! Admin API errors, and their rendering as RFC 9457 problem details with a stable code.
+//! Admin API errors, and the results of commands that lead to them.
 
-use axum::response::{IntoResponse, Response};
-use http::StatusCode;
-use http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+mod response;
+
 use thiserror::Error;
 
 use tollbook_gate::token::TokenError;
 use tollbook_raft::{ChangeError, CommitError, NodeId};
+use tollbook_state::limits::SET_COMMANDS;
 use tollbook_state::{Bound, CommandResult, NotDecided, Rejection};
 use tollbook_upstream::routes::RouteError;
 use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::vault::VaultError;
-use tollbook_upstream::with_causes;
 
-use super::api::{Finding, Problem};
+use super::api::{Finding, PendingChange};
 use crate::cluster::ca_rotation::AuthorityError;
 use crate::dir::DirError;
 use crate::oauth::error::OAuthError;
@@ -281,6 +280,92 @@ pub(super) enum AdminRefusal {
     ToolsChanged,
     #[error("the server lists no tool `{name}`; see `tollbook server tools`")]
     ToolUnknown { name: String },
+    /// Not a failure: it is sent with status 202.
+    #[error("{}", .0.detail)]
+    Pending(Box<PendingChange>),
+    #[error("{}", configuration_errors(*.0, .1))]
+    Configuration(usize, Vec<Finding>),
+    #[error(
+        "the files have no servers, policies, grants or roles, so `--prune` would remove all of \
+         them; check the path, or add `--allow-empty`"
+    )]
+    PruneAll,
+    #[error(
+        "the cluster or the files have changed since the plan, so nothing was applied; run \
+         `tollbook plan` again"
+    )]
+    PlanOutdated,
+    #[error(
+        "the plan has {0} changes, and one apply can have {SET_COMMANDS}; apply some of the files \
+         first, without `--prune`"
+    )]
+    PlanTooLarge(usize),
+    #[error(
+        "the apply was not confirmed, so either all of it was applied or none; run `tollbook plan` \
+         to see which, and `tollbook grant rotate` for any new grant, whose token is lost"
+    )]
+    ApplyUnknown,
+    #[error("the source, such as a git commit, must have 1 to 200 bytes")]
+    Source,
+    #[error("a server needs either `url`, or `command` with optional `env` and `writes`")]
+    ServerConfigShape,
+    #[error("only the role `approver` can be limited to servers; remove the servers")]
+    RoleServers,
+    #[error(
+        "the role of `{name}` comes from the identity provider; change their groups or the SSO \
+         rules"
+    )]
+    RoleFromSso { name: String },
+    #[error(
+        "under two-person control of everything, another user's token is never shown; `{name}` \
+         can run `tollbook role rotate`, or send you the hash from `tollbook role token` for \
+         `--token-hash`"
+    )]
+    TokenOfOther { name: String },
+    #[error(
+        "the token hash must be the 64 hex digits that `tollbook role token` prints, and not in use"
+    )]
+    TokenHash,
+    #[error(
+        "only a role's own token can replace itself; pass it with `--token-file`, or ask another \
+         administrator"
+    )]
+    NoRoleToken,
+    #[error("this token does not come from `tollbook login`, so there is no sign-in to end")]
+    NoLoginToken,
+    #[error("your sign-in has expired or was ended; run `tollbook login`")]
+    LoginOver,
+    #[error("the identity provider no longer confirms your account; sign in again")]
+    AccountClosed,
+    #[error("no SSO rule gives your groups a role; ask an administrator")]
+    NoSsoRole,
+    #[error(
+        "an approver could not see this whole definition, because `{0}` has a secret or a name \
+         twice; store a secret with `tollbook credential set`, and write `{{stored:NAME}}` in \
+         its place"
+    )]
+    NotReviewable(String),
+    #[error("another user is named `{name}`; choose another name")]
+    UserNameTaken { name: String },
+}
+
+impl AdminRefusal {
+    /// Adds the secrets of a pending change, which cannot be shown again after its approval.
+    pub(super) fn with_secrets(mut self, token: Option<&str>, link: Option<&str>) -> Self {
+        if let Self::Pending(pending) = &mut self {
+            (pending.token, pending.link) = (token.map(str::to_owned), link.map(str::to_owned));
+        }
+        self
+    }
+
+    /// The error as `tollbook apply` reports it.
+    pub(super) fn of_apply(self) -> Self {
+        if matches!(self, Self::Commit(CommitError::Unknown)) {
+            Self::ApplyUnknown
+        } else {
+            self
+        }
+    }
 }
 
 pub(super) async fn path_unknown() -> AdminRefusal {
@@ -340,6 +425,14 @@ pub(super) fn put(
     }
 }
 
+/// Whether a command was applied; else why it was refused.
+pub(super) fn done(result: CommandResult) -> Result<(), AdminRefusal> {
+    if matches!(result, CommandResult::Recorded { .. }) {
+        return Ok(());
+    }
+    put(result, "", |_| AdminRefusal::Internal, None).map(drop)
+}
+
 /// Index of the first record that a command made; else why it was refused.
 pub(super) fn recorded(result: CommandResult) -> Result<u64, AdminRefusal> {
     if let CommandResult::Recorded { first, .. } = result {
@@ -348,167 +441,15 @@ pub(super) fn recorded(result: CommandResult) -> Result<u64, AdminRefusal> {
     put(result, "", |_| AdminRefusal::Internal, None).and(Err(AdminRefusal::Internal))
 }
 
-impl AdminRefusal {
-    #[expect(clippy::too_many_lines, reason = "the one table of codes")]
-    fn code_and_status(&self) -> (&'static str, StatusCode) {
-        use StatusCode as S;
-        match self {
-            Self::Authority(_) => ("TB-CLUSTER-AUTHORITY", S::SERVICE_UNAVAILABLE),
-            Self::CredentialUnknown { .. } => ("TB-ADMIN-CREDENTIAL-UNKNOWN", S::NOT_FOUND),
-            Self::CredentialValue(_) => ("TB-ADMIN-CREDENTIAL", S::BAD_REQUEST),
-            Self::OwnerNotBarred { .. } | Self::OwnerUnknown { .. } => {
-                ("TB-ADMIN-OWNER-UNKNOWN", S::NOT_FOUND)
-            }
-            Self::NoVault => ("TB-ADMIN-NO-VAULT", S::NOT_FOUND),
-            Self::RecoveryShown => ("TB-ADMIN-RECOVERY-SHOWN", S::CONFLICT),
-            Self::Sealed(_) => ("TB-ADMIN-SEALED", S::SERVICE_UNAVAILABLE),
-            Self::TooOld { .. } => ("TB-ADMIN-TOO-OLD", S::CONFLICT),
-            Self::Vault(_) => ("TB-ADMIN-VAULT", S::SERVICE_UNAVAILABLE),
-            Self::Reload(error) => (error.code(), S::BAD_REQUEST),
-            Self::BackupNotSigned => ("TB-ADMIN-NOT-SIGNED", S::SERVICE_UNAVAILABLE),
-            Self::BodyLate => ("TB-ADMIN-BODY-LATE", S::REQUEST_TIMEOUT),
-            Self::BookPartial => ("TB-ADMIN-BOOK-PARTIAL", S::SERVICE_UNAVAILABLE),
-            Self::BodyTooLarge { .. } => ("TB-ADMIN-BODY-TOO-LARGE", S::PAYLOAD_TOO_LARGE),
-            Self::CallUnknown => ("TB-ADMIN-CALL-UNKNOWN", S::NOT_FOUND),
-            Self::Change(error) => change(error),
-            Self::Commit(error) => commit(error),
-            Self::Conflict { .. } => ("TB-ADMIN-CONFLICT", S::CONFLICT),
-            Self::Capture(_) => ("TB-ADMIN-CAPTURE", S::BAD_REQUEST),
-            Self::Day => ("TB-ADMIN-DAY", S::BAD_REQUEST),
-            Self::Expires { .. } => ("TB-ADMIN-EXPIRES", S::BAD_REQUEST),
-            Self::Findings(_) => ("TB-ADMIN-POLICY", S::UNPROCESSABLE_ENTITY),
-            Self::Full(_) => ("TB-ADMIN-FULL", S::INSUFFICIENT_STORAGE),
-            Self::GrantNameTaken { .. } => ("TB-ADMIN-GRANT-TAKEN", S::CONFLICT),
-            Self::GrantRevoked { .. } => ("TB-ADMIN-GRANT-REVOKED", S::CONFLICT),
-            Self::GrantUnknown { .. } => ("TB-ADMIN-GRANT-UNKNOWN", S::NOT_FOUND),
-            Self::HostUnknown => ("TB-ADMIN-HOST", S::FORBIDDEN),
-            Self::BackupTime(_) | Self::Internal => ("TB-ADMIN-INTERNAL", S::INTERNAL_SERVER_ERROR),
-            Self::Json(_) => ("TB-ADMIN-JSON", S::BAD_REQUEST),
-            Self::Log => ("TB-ADMIN-LOG", S::INTERNAL_SERVER_ERROR),
-            Self::MethodUnknown => ("TB-ADMIN-METHOD", S::METHOD_NOT_ALLOWED),
-            Self::Name { .. } => ("TB-ADMIN-NAME", S::BAD_REQUEST),
-            Self::OriginForbidden => ("TB-ADMIN-ORIGIN", S::FORBIDDEN),
-            Self::NoAuthority(_) => ("TB-CLUSTER-NO-AUTHORITY", S::INTERNAL_SERVER_ERROR),
-            Self::NodeUnknown { .. } => ("TB-CLUSTER-NODE-UNKNOWN", S::NOT_FOUND),
-            Self::NoOtherVoter => ("TB-CLUSTER-NO-VOTER", S::CONFLICT),
-            Self::NothingToErase { .. } => ("TB-ADMIN-NOTHING-TO-ERASE", S::NOT_FOUND),
-            Self::NothingToPrune => ("TB-ADMIN-NOTHING-TO-PRUNE", S::NOT_FOUND),
-            Self::NotHandedOver { .. } => ("TB-CLUSTER-NOT-HANDED-OVER", S::SERVICE_UNAVAILABLE),
-            Self::Overlap { .. } => ("TB-ADMIN-OVERLAP", S::BAD_REQUEST),
-            Self::Owner => ("TB-ADMIN-OWNER", S::BAD_REQUEST),
-            Self::GrantOfSignIns => ("TB-SIGN-IN-GRANT", S::CONFLICT),
-            Self::OAuth(OAuthError::NoRules) | Self::SignInUnknown => {
-                ("TB-SIGN-IN-UNKNOWN", S::NOT_FOUND)
-            }
-            Self::OAuth(error) if error.is_temporary() => {
-                ("TB-OAUTH-LATER", S::SERVICE_UNAVAILABLE)
-            }
-            Self::OAuth(_) => ("TB-OAUTH", S::BAD_REQUEST),
-            Self::OAuthServer | Self::OAuthUnknown => ("TB-OAUTH-SERVER", S::CONFLICT),
-            Self::PeopleOff => ("TB-SIGN-IN-OFF", S::CONFLICT),
-            Self::SignInRules(_) => ("TB-SIGN-IN-RULES", S::UNPROCESSABLE_ENTITY),
-            Self::PathUnknown => ("TB-ADMIN-PATH", S::NOT_FOUND),
-            Self::PolicyUnknown { .. } => ("TB-ADMIN-POLICY-UNKNOWN", S::NOT_FOUND),
-            Self::PreconditionInvalid => ("TB-ADMIN-IF-MATCH", S::BAD_REQUEST),
-            Self::PreconditionFailed { .. } => ("TB-ADMIN-REVISION", S::PRECONDITION_FAILED),
-            Self::ProgramsOff => ("TB-ADMIN-PROGRAMS-OFF", S::CONFLICT),
-            Self::Query { .. } => ("TB-ADMIN-QUERY", S::BAD_REQUEST),
-            Self::ReadersBusy => ("TB-ADMIN-READERS", S::SERVICE_UNAVAILABLE),
-            Self::Rejected(_) => ("TB-ADMIN-REJECTED", S::BAD_REQUEST),
-            Self::PolicyInUse { .. } => ("TB-ADMIN-POLICY-IN-USE", S::CONFLICT),
-            Self::ServerInUse { .. } => ("TB-ADMIN-SERVER-IN-USE", S::CONFLICT),
-            Self::ServerInvalid(_) | Self::ServerShape => ("TB-ADMIN-SERVER", S::BAD_REQUEST),
-            Self::ServerNameTaken { .. } => ("TB-ADMIN-SERVER-TAKEN", S::CONFLICT),
-            Self::ServerUnknown { .. } => ("TB-ADMIN-SERVER-UNKNOWN", S::NOT_FOUND),
-            Self::Random => ("TB-ADMIN-RANDOM", S::SERVICE_UNAVAILABLE),
-            Self::TokenMissing | Self::TokenUnknown | Self::TokenWrong(_) => {
-                ("TB-ADMIN-TOKEN", S::UNAUTHORIZED)
-            }
-            Self::TypeUnsupported => ("TB-ADMIN-TYPE", S::UNSUPPORTED_MEDIA_TYPE),
-            Self::Label => ("TB-ADMIN-LABEL", S::BAD_REQUEST),
-            Self::Person => ("TB-ADMIN-PERSON", S::BAD_REQUEST),
-            Self::Reason => ("TB-ADMIN-REASON", S::BAD_REQUEST),
-            Self::RequestUnknown => ("TB-ADMIN-REQUEST-UNKNOWN", S::NOT_FOUND),
-            Self::NoAuditor { .. } | Self::Role { .. } => ("TB-ADMIN-ROLE", S::FORBIDDEN),
-            Self::RoleTaken { .. } => ("TB-ADMIN-ROLE-TAKEN", S::CONFLICT),
-            Self::RoleUnknown { .. } => ("TB-ADMIN-ROLE-UNKNOWN", S::NOT_FOUND),
-            Self::LinkUsed | Self::LinkLate | Self::LinkUnknown => {
-                ("TB-ADMIN-LINK", S::UNAUTHORIZED)
-            }
-            Self::SessionOver | Self::RoleOver => ("TB-ADMIN-SESSION", S::UNAUTHORIZED),
-            Self::BreakGlass => ("TB-ADMIN-ROLE", S::FORBIDDEN),
-            Self::RevisionUnknown => ("TB-ADMIN-REVISION-UNKNOWN", S::NOT_FOUND),
-            Self::RehearsalBusy => ("TB-ADMIN-READERS", S::SERVICE_UNAVAILABLE),
-            Self::NoProof(_) => ("TB-ADMIN-PROOF", S::NOT_FOUND),
-            Self::Range => ("TB-ADMIN-RANGE", S::RANGE_NOT_SATISFIABLE),
-            Self::NotDecided(NotDecided::Alone | NotDecided::TooFew) => {
-                ("TB-ADMIN-SECOND-PERSON", S::CONFLICT)
-            }
-            Self::TokenExpired => ("TB-ADMIN-TOKEN", S::UNAUTHORIZED),
-            Self::ToolsChanged => ("TB-ADMIN-TOOLS-CHANGED", S::CONFLICT),
-            Self::ToolUnknown { .. } => ("TB-ADMIN-TOOL-UNKNOWN", S::NOT_FOUND),
-            Self::NotDecided(
-                NotDecided::NoRole | NotDecided::Owner | NotDecided::Twice | NotDecided::Author,
-            ) => ("TB-ADMIN-NOT-YOURS", S::FORBIDDEN),
-            Self::NotDecided(NotDecided::Refused | NotDecided::Void | NotDecided::Outdated) => {
-                ("TB-ADMIN-REQUEST-VOID", S::CONFLICT)
-            }
-            Self::Utf8 => ("TB-ADMIN-UTF8", S::BAD_REQUEST),
-        }
-    }
-}
-
-impl IntoResponse for AdminRefusal {
-    fn into_response(self) -> Response {
-        let (code, status) = self.code_and_status();
-        let detail = with_causes(&self);
-        let problem = Problem {
-            kind: "about:blank".to_owned(),
-            title: status.canonical_reason().unwrap_or_default().to_owned(),
-            status: status.as_u16(),
-            code: code.to_owned(),
-            detail,
-            findings: if let Self::Findings(findings) = self {
-                findings
-            } else {
-                Vec::new()
-            },
-        };
-        let body = serde_json::to_vec(&problem).unwrap_or_default();
-        let mut response = (status, body).into_response();
-        let headers = response.headers_mut();
-        headers.insert(
-            CONTENT_TYPE,
-            HeaderValue::from_static("application/problem+json"),
-        );
-        if status == StatusCode::UNAUTHORIZED {
-            headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-        }
-        if status == StatusCode::SERVICE_UNAVAILABLE {
-            headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
-        }
-        response
-    }
-}
-
-fn commit(error: &CommitError) -> (&'static str, StatusCode) {
-    match error {
-        CommitError::NoLeader => ("TB-ADMIN-NOT-LEADER", StatusCode::SERVICE_UNAVAILABLE),
-        CommitError::QueueFull => ("TB-ADMIN-QUEUE", StatusCode::SERVICE_UNAVAILABLE),
-        CommitError::Stopping => ("TB-ADMIN-STOPPING", StatusCode::SERVICE_UNAVAILABLE),
-        CommitError::TooLarge { .. } => ("TB-ADMIN-TOO-LARGE", StatusCode::PAYLOAD_TOO_LARGE),
-        CommitError::Unknown => ("TB-ADMIN-UNKNOWN", StatusCode::SERVICE_UNAVAILABLE),
-    }
-}
-
-fn change(error: &ChangeError) -> (&'static str, StatusCode) {
-    match error {
-        ChangeError::Impossible { .. } => ("TB-CLUSTER-IMPOSSIBLE", StatusCode::CONFLICT),
-        ChangeError::Busy => ("TB-CLUSTER-BUSY", StatusCode::SERVICE_UNAVAILABLE),
-        ChangeError::NoLeader | ChangeError::NotLeader { .. } => {
-            ("TB-CLUSTER-NO-LEADER", StatusCode::SERVICE_UNAVAILABLE)
-        }
-    }
+fn configuration_errors(count: usize, findings: &[Finding]) -> String {
+    let first = findings
+        .first()
+        .map(|first| (&*first.pointer, &*first.message));
+    let (pointer, message) = first.unwrap_or_default();
+    format!(
+        "nothing was changed, because the configuration has errors ({count}); the first is at \
+         `{pointer}`: {message}"
+    )
 }
 
 fn summary(findings: &[Finding]) -> String {

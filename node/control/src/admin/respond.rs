@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, HttpBody as _};
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use axum::response::{IntoResponse, Response};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH, LOCATION};
@@ -19,9 +19,9 @@ use tollbook_state::State;
 use tollbook_state::command::{Micros, ServerId};
 
 use super::Plane;
+use super::operations::checks::shortened;
 use super::problem::AdminRefusal;
-use crate::config::{is_name, read_duration};
-use crate::names::is_user_name;
+use crate::config::read_duration;
 
 /// Bytes of a body that asks for a server or a grant.
 const OBJECT_BYTES_MAX: usize = 64 << 10;
@@ -56,16 +56,31 @@ pub(super) fn made(
 }
 
 /// A body that must be an object.
-pub(super) struct JsonBody<T>(pub(super) T);
+pub(super) struct JsonBody<T, const LIMIT: usize = OBJECT_BYTES_MAX>(pub(super) T);
 
-impl<T: DeserializeOwned> FromRequest<Arc<Plane>> for JsonBody<T> {
+impl<T: DeserializeOwned, const LIMIT: usize> FromRequest<Arc<Plane>> for JsonBody<T, LIMIT> {
     type Rejection = AdminRefusal;
 
     async fn from_request(request: Request, plane: &Arc<Plane>) -> Result<Self, AdminRefusal> {
-        let bytes = body(request, OBJECT_BYTES_MAX, plane.gate.deadlines().body).await?;
+        let bytes = body(request, LIMIT, plane.gate.deadlines().body).await?;
         serde_json::from_slice(&bytes)
             .map(Self)
             .map_err(AdminRefusal::Json)
+    }
+}
+
+/// A body that may be missing or `null`.
+pub(super) struct OptionalBody<T>(pub(super) T);
+
+impl<T: DeserializeOwned + Default> FromRequest<Arc<Plane>> for OptionalBody<T> {
+    type Rejection = AdminRefusal;
+
+    async fn from_request(request: Request, plane: &Arc<Plane>) -> Result<Self, AdminRefusal> {
+        if request.body().is_end_stream() {
+            return Ok(Self(T::default()));
+        }
+        let JsonBody(given) = JsonBody::<Option<T>>::from_request(request, plane).await?;
+        Ok(Self(given.unwrap_or_default()))
     }
 }
 
@@ -225,31 +240,15 @@ fn tags(mut text: &str, revisions: &mut Vec<u64>) -> Option<()> {
     }
 }
 
-/// Refuses a name that could be taken for an id, or that a path or a terminal would mangle.
-pub(super) fn check_name(what: &'static str, name: &str) -> Result<(), AdminRefusal> {
-    let good = is_name(name) && Uuid::try_parse(name).is_err();
-    if good {
-        Ok(())
-    } else {
-        Err(AdminRefusal::Name {
-            what,
-            name: shortened(name),
-        })
-    }
-}
-
-/// Refuses a new user name that could be mistaken for another.
-pub(super) fn check_user(plane: &Plane, name: Option<&str>) -> Result<(), AdminRefusal> {
-    let is_good = |name| plane.replica.read(|state| is_user_name(state, name));
-    name.is_none_or(is_good)
-        .then_some(())
-        .ok_or(AdminRefusal::Owner)
-}
-
 /// What clients of a server are configured with.
 pub(super) fn endpoint(plane: &Plane, server: ServerId) -> String {
+    endpoint_at(plane, &Uuid::from_bytes(server.0).to_string())
+}
+
+/// The endpoint with a server's ID or name.
+pub(super) fn endpoint_at(plane: &Plane, server: &str) -> String {
     let base = plane.gate.door.base_url.trim_end_matches('/');
-    format!("{base}/mcp/{}/", Uuid::from_bytes(server.0))
+    format!("{base}/mcp/{server}/")
 }
 
 /// An empty body with a status.
@@ -259,11 +258,6 @@ pub(super) fn text(status: StatusCode, kind: &'static str, text: String) -> Resp
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
-}
-
-/// What somebody sent, safe to repeat.
-fn shortened(name: &str) -> String {
-    name.chars().filter(|c| !c.is_control()).take(64).collect()
 }
 
 #[cfg(test)]

@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Extension, Query, State};
+use axum::extract::{Extension, State};
 use axum::response::Response;
 use http::StatusCode;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use tollbook_state::command::{Command, VAULT, VaultCommand};
 
 use super::api::{RecoveryKey, SealStatus};
-use super::credentials::{all, check_version};
+use super::credentials::all;
 use super::guard::Actor;
 use super::problem::{self, AdminRefusal};
+use super::respond::Queried;
+use super::submit::{self, check_version};
 use super::{Plane, evidence, respond};
 use crate::vault::{SealStanding, rotate};
 
@@ -32,7 +35,7 @@ pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, 
     respond::object(StatusCode::OK, &status, None)
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RotationReason {
     /// Whether somebody else may have the keys of today.
@@ -44,10 +47,15 @@ pub(super) struct RotationReason {
 pub(super) async fn change(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
-    Query(why): Query<RotationReason>,
+    Queried(why): Queried<RotationReason>,
 ) -> Result<Response, AdminRefusal> {
     check_version(&plane, VAULT)?;
-    respond::catch_up(&plane).await?;
+    let what = if why.leaked {
+        "replace the data key, the key-encryption key and the recovery key"
+    } else {
+        "rotate the data key"
+    };
+    submit::action(&plane, &admin, what.to_owned()).await?;
     let changed = rotate(&plane.vault, &plane.members, admin.0.clone(), why.leaked).await;
     changed.map_err(AdminRefusal::Vault)?;
     if why.leaked {
@@ -74,6 +82,8 @@ pub(super) async fn recovery_key(
         Some(false) => {}
     }
     let key = plane.vault.recovery_key().map_err(AdminRefusal::Sealed)?;
+    let what = "see the recovery key, which decrypts all credentials in a backup";
+    submit::action(&plane, &admin, what.to_owned()).await?;
     evidence::told(&plane, &admin, "disclose", "recovery_key".to_owned()).await?;
     respond::object(StatusCode::OK, &RecoveryKey { key }, None)
 }
@@ -85,8 +95,11 @@ pub(super) async fn recovery_kept(
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminRefusal> {
     check_version(&plane, VAULT)?;
-    let kept = Command::Vault(VaultCommand::RecoveryShown { actor: admin.0 });
-    let result = plane.replica.commit(&kept).await?;
+    let kept = Command::Vault(VaultCommand::RecoveryShown {
+        actor: admin.0.clone(),
+    });
+    let title = "stop showing the recovery key".to_owned();
+    let result = submit::commit(&plane, &admin, title, &kept).await?;
     problem::put(result, "", |_| AdminRefusal::NoVault, None)?;
     status(State(plane)).await
 }

@@ -6,27 +6,19 @@ use std::time::Duration;
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use http::StatusCode;
-use http::header::AUTHORIZATION;
-use url::{Host, Url};
 use uuid::Uuid;
 
 use tollbook_gate::tool_poll::survey;
-use tollbook_state::command::{
-    Command, Connector, OAUTH, OnChange, ServerId, ServerOption, ServerPut, TOOL_CONTROL,
-    ToolCommand, Transport, Upstream, VAULT,
-};
-use tollbook_state::{Server, State as ClusterState, limits, server_tokens};
-use tollbook_upstream::Target;
-use tollbook_upstream::routes::{Route, RouteError};
-use tollbook_upstream::tls::PrivateCa;
+use tollbook_state::command::{Command, Connector, ServerId, Transport, Upstream};
+use tollbook_state::{CommandResult, Server, State as ClusterState, limits, server_tokens};
 
-use super::credentials::check_version;
+use super::declarative::describe;
 use super::guard::Actor;
 use super::named_change::NamedChange;
+use super::operations::servers::{self, PlannedServer, find, unknown};
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
-use super::{Plane, api, respond};
-use crate::config::ProgramMode;
+use super::{Plane, api, respond, submit};
 use crate::doctor;
 use crate::oauth::broker;
 use crate::times;
@@ -60,8 +52,8 @@ pub(super) async fn create(
     Extension(admin): Extension<Actor>,
     JsonBody(new): JsonBody<api::ServerNew>,
 ) -> Result<Response, AdminRefusal> {
-    let id = ServerId(Uuid::new_v4().into_bytes());
-    let server = put(&plane, admin, id, new, 0, None).await?;
+    respond::catch_up(&plane).await?;
+    let server = put(&plane, &admin, servers::new_id(), new, None).await?;
     respond::made(&format!("servers/{}", server.id), &server, server.revision)
 }
 
@@ -74,7 +66,14 @@ pub(super) async fn replace(
     });
     let ((id, revision), held_to) = target.await?;
     // The revision goes along: what changed since is a conflict, wherever it was changed.
-    let server = put(&change.plane, change.actor, id, new, revision, held_to).await?;
+    let server = put(
+        &change.plane,
+        &change.actor,
+        id,
+        new,
+        Some((revision, held_to)),
+    )
+    .await?;
     respond::object(StatusCode::OK, &server, Some(server.revision))
 }
 
@@ -92,159 +91,37 @@ pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal
         server: id,
         expected: held_to,
     };
-    change.commit(&remove, unknown, held_to).await?;
+    change
+        .commit("remove server", &remove, unknown, held_to)
+        .await?;
     respond::object(StatusCode::OK, &server, None)
 }
 
-/// By id, else by name.
-pub(super) fn find<'b>(state: &'b ClusterState, text: &str) -> Result<&'b Server, AdminRefusal> {
-    let by_id = Uuid::try_parse(text)
-        .ok()
-        .and_then(|id| state.server(&ServerId(id.into_bytes())));
-    by_id
-        .or_else(|| state.server_by_name(text))
-        .ok_or_else(|| unknown(text.to_owned()))
-}
-
-/// Where a server is, if it is of a kind at which the gate can sign in.
-pub(super) fn oauth_target(route: Route) -> Result<Target, AdminRefusal> {
-    let Route::Http { target, fixed } = route else {
-        return Err(AdminRefusal::OAuthServer);
-    };
-    let has_key = !target.references().is_empty()
-        || fixed.iter().any(|header| header.name() == AUTHORIZATION);
-    if has_key {
-        Err(AdminRefusal::OAuthServer)
-    } else {
-        Ok(target)
-    }
-}
-
-pub(super) fn unknown(name: String) -> AdminRefusal {
-    AdminRefusal::ServerUnknown { name }
-}
-
+/// Makes the change, and asks the server for its tools. `replaces` has the revision that was looked
+/// at, and the one that `If-Match` holds the change to.
 async fn put(
     plane: &Plane,
-    admin: Actor,
+    admin: &Actor,
     id: ServerId,
-    mut new: api::ServerNew,
-    expected: u64,
-    held_to: Option<u64>,
+    new: api::ServerNew,
+    replaces: Option<(u64, Option<u64>)>,
 ) -> Result<api::Server, AdminRefusal> {
-    respond::check_name("server", &new.name)?;
-    let (name, on_change) = (new.name.clone(), new.on_change);
-    // A client from before private CAs sends none, and must not remove one by that.
-    let stored_ca = |state: &ClusterState| Some(state.server(&id)?.upstream.ca()?.to_owned());
-    let ca = new
-        .ca
-        .or_else(|| new.url.as_ref().and_then(|_| plane.replica.read(stored_ca)));
-    new.ca = ca.filter(|pem| !pem.is_empty());
-    let upstream = upstream(plane, new)?;
-    // What the data plane could not use is never committed.
-    let route = Route::new(&upstream).map_err(AdminRefusal::ServerInvalid)?;
-    if upstream.ca().is_some() {
-        check_version(plane, upstream.version())?;
+    let (name, stdio) = (new.name.clone(), plane.gate.servers.mode());
+    let planned = |state: &ClusterState| servers::put(state, &admin.0, id, new, stdio);
+    let PlannedServer { command, upstream } = plane.replica.read(planned)?;
+    if plane.replica.read(|state| state.needs_approval(&command))
+        && let Some(field) = describe::hidden_field(&upstream)
+    {
+        return Err(AdminRefusal::NotReviewable(field));
     }
-    if !route.is_old() {
-        check_version(plane, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
-    }
-    let is_connected = plane.replica.read(|state| state.connector(&id).is_some());
-    if is_connected {
-        oauth_target(route)?;
-    }
-    let warnings = warnings(&upstream);
-    let put = ServerPut {
-        actor: admin.0,
-        server: id,
-        name,
-        upstream,
-        expected,
+    let (looked_at, held_to) = replaces.unwrap_or_default();
+    let revision = servers::put_by(&command).map_or(0, |(put, _)| put.expected);
+    let result = if revision == looked_at {
+        let verb = if replaces.is_some() { "change" } else { "add" };
+        submit::commit(plane, admin, format!("{verb} server {name}"), &command).await?
+    } else {
+        CommandResult::Conflict { revision }
     };
-    let server = commit(plane, put, on_change, held_to).await?;
-    Ok(api::Server {
-        warnings: [warnings, server.warnings].concat(),
-        ..server
-    })
-}
-
-/// The oldest form of a definition that can hold all of `new`.
-fn upstream(plane: &Plane, new: api::ServerNew) -> Result<Upstream, AdminRefusal> {
-    let pairs =
-        |list: Vec<api::HeaderReference>| list.into_iter().map(|of| (of.name, of.from)).collect();
-    let is_plain = new.transport == api::Transport::Http
-        && new.networks.is_empty()
-        && new.pass_headers.is_empty()
-        && new.ca.is_none();
-    let transport = match new.transport {
-        api::Transport::Http => Transport::Streamable,
-        api::Transport::Sse => Transport::Events,
-    };
-    // Parsed first, so that only certificates are stored: the text may also hold a private key.
-    let ca = new
-        .ca
-        .map(|pem| PrivateCa::parse(pem.as_bytes()))
-        .transpose();
-    let ca = ca.map_err(|fault| AdminRefusal::ServerInvalid(RouteError::Ca(fault)))?;
-    let options: Vec<_> = ca
-        .iter()
-        .map(|ca| ServerOption::Ca(ca.pem().into()))
-        .collect();
-    Ok(match (new.url, new.program) {
-        (Some(url), None) if !options.is_empty() => Upstream::Extended {
-            url,
-            headers: pairs(new.headers),
-            transport,
-            networks: new.networks,
-            passed: new.pass_headers,
-            options,
-        },
-        // Members of older versions know this one.
-        (Some(url), None) if is_plain => Upstream::Http {
-            url,
-            headers: pairs(new.headers),
-        },
-        (Some(url), None) if new.pass_headers.is_empty() => Upstream::Endpoint {
-            url,
-            headers: pairs(new.headers),
-            transport,
-            networks: new.networks,
-        },
-        (Some(url), None) => Upstream::Passing {
-            url,
-            headers: pairs(new.headers),
-            transport,
-            networks: new.networks,
-            passed: new.pass_headers,
-        },
-        (None, Some(_)) if plane.gate.servers.mode() == ProgramMode::Off => {
-            return Err(AdminRefusal::ProgramsOff);
-        }
-        (None, Some(program)) if new.headers.is_empty() && is_plain => Upstream::Program {
-            command: program.command,
-            environment: pairs(program.environment),
-            writes: program.writes,
-        },
-        (Some(_), Some(_)) | (None, _) => return Err(AdminRefusal::ServerShape),
-    })
-}
-
-/// Makes the change, and asks the server for its tools.
-async fn commit(
-    plane: &Plane,
-    put: ServerPut,
-    on_change: Option<OnChange>,
-    held_to: Option<u64>,
-) -> Result<api::Server, AdminRefusal> {
-    let (id, name, upstream) = (put.server, put.name.clone(), put.upstream.clone());
-    let command = match (on_change, check_version(plane, TOOL_CONTROL)) {
-        (Some(on_change), known) => {
-            known.map(|()| ToolCommand::ServerPut(put, on_change).into())?
-        }
-        (None, Ok(())) if put.expected == 0 => ToolCommand::ServerPut(put, OnChange::Hold).into(),
-        (None, _) => Command::ServerPut(put),
-    };
-    let result = plane.replica.commit(&command).await?;
     problem::put(result, &name, unknown, held_to)?;
     let gate = Arc::clone(&plane.gate);
     let asking = plane
@@ -268,9 +145,9 @@ async fn commit(
     };
     let shown = |state: &ClusterState| {
         state.server(&id).map(|server| api::Server {
-            warnings: problem
-                .or_else(|| plane.gate.health.list_failure(server))
+            warnings: servers::warnings(&upstream)
                 .into_iter()
+                .chain(problem.or_else(|| plane.gate.health.list_failure(server)))
                 .chain(tool_warnings(state, server))
                 .collect(),
             ..shown(plane, state, server)
@@ -338,6 +215,7 @@ fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
         url: upstream.url().map(str::to_owned),
         program,
         endpoint: respond::endpoint(plane, server.id),
+        named_endpoint: Some(respond::endpoint_at(plane, &server.name)),
         sign_in: plane
             .broker
             .people
@@ -382,27 +260,5 @@ fn connection(
         issuer,
         client_id,
         scopes,
-    }
-}
-
-fn warnings(upstream: &Upstream) -> Vec<String> {
-    let Some(url) = upstream.url() else {
-        return Vec::new();
-    };
-    let Ok(parsed) = Url::parse(url) else {
-        return Vec::new();
-    };
-    let local = match parsed.host() {
-        Some(Host::Domain(name)) => name == "localhost",
-        Some(Host::Ipv4(ip)) => ip.is_loopback(),
-        Some(Host::Ipv6(ip)) => ip.is_loopback(),
-        None => false,
-    };
-    if parsed.scheme() == "http" && !local {
-        vec![format!(
-            "calls to {url} leave this machine unencrypted; use https, or a network that you trust"
-        )]
-    } else {
-        Vec::new()
     }
 }

@@ -28,8 +28,10 @@ const LINK: TicketPurpose<'_> = TicketPurpose::Console("");
 pub(crate) enum Bearer {
     /// The directory's, by its public id.
     Directory(String),
-    /// A person's, whose role is looked up at each request.
-    Person(TokenHash),
+    /// A user's, whose role is looked up at each request. A hash alone may pass to another user.
+    Person(String, TokenHash),
+    /// One from `tollbook login`, which is looked up with its role at each request.
+    Login(TokenHash),
 }
 
 #[derive(Debug)]

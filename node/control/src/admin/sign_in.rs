@@ -2,34 +2,26 @@
 
 use std::sync::Arc;
 
-use axum::Router;
-use axum::extract::{Extension, Path, Query, Request, State};
+use axum::extract::{Extension, Path, Request, State};
 use axum::response::Response;
-use axum::routing::{delete, get, post};
 use http::StatusCode;
-use serde_json::{Value, json};
 
 use tollbook_state::command::{OAUTH, OAuthCommand, SignInEnd, SignInId};
 use tollbook_state::{CommandResult, SignIn, State as ClusterState, limits};
 
-use super::credentials::{OwnerFilter, begin_vault, check_version};
+use super::credentials::OwnerFilter;
 use super::guard::Actor;
+use super::operations::{KeysNeeded, policies, servers, sso};
 use super::problem::{self, AdminRefusal};
-use super::{Plane, api, respond, servers};
+use super::respond::Queried;
+use super::submit::{self, check_version};
+use super::{Plane, api, respond};
 use crate::oauth::error::OAuthError;
 use crate::oauth::provider::Provider;
 use crate::oauth::rules::Rules;
 use crate::times::time;
 
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new()
-        .route("/sign-in", get(show).put(apply))
-        .route("/sign-ins", get(list))
-        .route("/sign-ins/{id}", delete(end))
-        .route("/owners/{name}/allow", post(allow))
-}
-
-async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+pub(super) async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let row = plane
         .replica
         .read(|state| state.sign_in_rules().cloned())
@@ -42,7 +34,7 @@ async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal>
     respond::object(StatusCode::OK, &shown, Some(row.revision))
 }
 
-async fn apply(
+pub(super) async fn apply(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     request: Request,
@@ -56,54 +48,43 @@ async fn apply(
     let broker = &plane.broker;
     broker.people.url.as_ref().ok_or(AdminRefusal::PeopleOff)?;
     let text = str::from_utf8(&body).map_err(|_| AdminRefusal::Utf8)?;
-    let rules = Rules::parse(text)?;
-    rules.check_new()?;
-    check_version(&plane, rules.cluster_version())?;
     respond::catch_up(&plane).await?;
-    plane.replica.read(|state| {
-        rules.grants.iter().try_for_each(|rule| {
-            state
-                .server_by_name(&rule.server)
-                .ok_or_else(|| servers::unknown(rule.server.clone()))?;
-            state
-                .policy(&rule.policy)
-                .map(drop)
-                .ok_or_else(|| AdminRefusal::PolicyUnknown {
-                    name: rule.policy.clone(),
-                })
-        })
+    let (put, rules) = plane.replica.read(|state| {
+        let (put, rules) = sso::put(state, &admin.0, text)?;
+        let limits = rules
+            .roles
+            .iter()
+            .flat_map(|rule| rule.servers.iter().flatten());
+        for name in rules.grants.iter().map(|rule| &rule.server).chain(limits) {
+            let server = state.server_by_name(name);
+            server.ok_or_else(|| servers::unknown(name.clone()))?;
+        }
+        for rule in &rules.grants {
+            policies::check_exists(state, &rule.policy)?;
+        }
+        Ok::<_, AdminRefusal>((put, rules))
     })?;
-    // Only a new provider is asked: rules must be changeable while the old one is down.
-    if !broker
-        .provider()
-        .is_ok_and(|old| old.rules.provider == rules.provider)
-    {
-        broker
-            .provider_client(&Provider::new(rules, 0, &broker.provider_fetcher))
-            .await?;
-    }
-    begin_vault(&plane, &admin).await?;
-    // Laid out in one way, so that other blanks alone end nobody's tokens.
-    let text = serde_json::from_str::<Value>(text)
-        .map_err(AdminRefusal::Json)?
-        .to_string();
-    let put = OAuthCommand::RulesPut {
-        actor: admin.0,
-        text,
-    };
-    problem::put(
-        plane.replica.commit(&put.into()).await?,
-        "",
-        |_| AdminRefusal::Internal,
-        None,
-    )?;
+    check_provider(&plane, rules).await?;
+    submit::create_keys(&plane, &admin, KeysNeeded::VAULT).await?;
+    let title = "change the SSO rules".to_owned();
+    problem::done(submit::commit(&plane, &admin, title, &put).await?)?;
     plane.probe.wait_until_applied().await;
     show(State(plane)).await
 }
 
-async fn list(
+/// Only a new provider is asked: rules must be changeable while the old one is down.
+pub(super) async fn check_provider(plane: &Plane, rules: Rules) -> Result<(), AdminRefusal> {
+    let (broker, active) = (&plane.broker, plane.broker.provider());
+    if !active.is_ok_and(|old| old.rules.provider == rules.provider) {
+        let provider = Provider::new(rules, 0, &broker.provider_fetcher);
+        broker.provider_client(&provider).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn list(
     State(plane): State<Arc<Plane>>,
-    Query(of): Query<OwnerFilter>,
+    Queried(of): Queried<OwnerFilter>,
 ) -> Result<Response, AdminRefusal> {
     let now = respond::now(&plane);
     let mut all: Vec<api::SignIn> = plane.replica.read(|state| {
@@ -120,7 +101,7 @@ async fn list(
     respond::object(StatusCode::OK, &all, None)
 }
 
-async fn end(
+pub(super) async fn end(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(id): Path<String>,
@@ -145,22 +126,23 @@ async fn end(
     respond::object(StatusCode::OK, &ended, None)
 }
 
-async fn allow(
+pub(super) async fn allow(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
 ) -> Result<Response, AdminRefusal> {
     check_version(&plane, OAUTH)?;
     let allow = OAuthCommand::OwnerAllow {
-        actor: admin.0,
+        actor: admin.0.clone(),
         owner: name.clone(),
     };
-    let result = plane.replica.commit(&allow.into()).await?;
+    let title = format!("allow user {name} to sign in");
+    let result = submit::commit(&plane, &admin, title, &allow.into()).await?;
     if result == CommandResult::NotFound {
         return Err(AdminRefusal::OwnerNotBarred { name });
     }
-    let allowed = json!({ "name": name, "record": problem::recorded(result)? });
-    respond::object(StatusCode::OK, &allowed, None)
+    let record = problem::recorded(result)?;
+    respond::object(StatusCode::OK, &api::UserChanged { name, record }, None)
 }
 
 fn shown(state: &ClusterState, sign_in: &SignIn) -> Option<api::SignIn> {

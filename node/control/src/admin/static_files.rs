@@ -40,10 +40,6 @@ pub(super) async fn own_access(asked: HeaderMap) -> Response {
     serve(&asked, "html", embedded!("me.html"))
 }
 
-pub(super) async fn openapi(asked: HeaderMap) -> Response {
-    serve(&asked, "json", embedded!("../openapi.json"))
-}
-
 async fn file(Path(name): Path<String>, asked: HeaderMap) -> Result<Response, AdminRefusal> {
     let text = match &*name {
         "actions.js" => embedded!("actions.js"),

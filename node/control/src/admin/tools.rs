@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
-use axum::routing::{get, post};
 use http::StatusCode;
 
 use tollbook_audit::hex;
@@ -16,29 +14,24 @@ use tollbook_state::command::{
 use tollbook_state::{CommandResult, State as ClusterState};
 
 use super::api::{Acceptance, ServerTool, ServerToolVariant, ServerTools};
-use super::credentials::check_version;
 use super::guard::Actor;
+use super::operations::servers::find;
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
+use super::submit::{self, check_version};
 use super::{Plane, respond, servers};
 use crate::times;
 
 /// Digits that name a definition: as many as `tollbook server tools` prints.
 const HASH_DIGITS_MIN: usize = 12;
 
-pub(super) fn routes() -> Router<Arc<Plane>> {
-    Router::new()
-        .route("/servers/{name}/tools", get(list))
-        .route("/servers/{name}/accept", post(accept))
-}
-
-async fn list(
+pub(super) async fn list(
     State(plane): State<Arc<Plane>>,
     Path(name): Path<String>,
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     let listed = plane.replica.read(|state| {
-        servers::find(state, &name).map(|server| ServerTools {
+        find(state, &name).map(|server| ServerTools {
             server: server.name.clone(),
             on_change: state.inventory(server.id).on_change,
             hash: hex(&state.inventory_hash(server.id)),
@@ -58,7 +51,7 @@ async fn list(
     respond::object(StatusCode::OK, &listed, None)
 }
 
-async fn accept(
+pub(super) async fn accept(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
@@ -75,7 +68,7 @@ async fn accept(
     )?;
     respond::catch_up(&plane).await?;
     let command = plane.replica.read(|state| {
-        let server = servers::find(state, &name)?.id;
+        let server = find(state, &name)?.id;
         let hash = state.inventory_hash(server);
         if !hex(&hash).eq_ignore_ascii_case(&asked.hash) {
             return Err(AdminRefusal::ToolsChanged);
@@ -89,20 +82,26 @@ async fn accept(
         }
         if !is_by_tool {
             return Ok(ToolCommand::AcceptDefinitions {
-                actor: admin.0,
+                actor: admin.0.clone(),
                 server,
                 hash,
                 definitions: named_definitions(state, server, &asked)?,
             });
         }
         Ok(ToolCommand::Accept {
-            actor: admin.0,
+            actor: admin.0.clone(),
             server,
             hash,
             tools: asked.tools,
         })
     })?;
-    let result = plane.replica.commit(&command.into()).await?;
+    let result = submit::commit(
+        &plane,
+        &admin,
+        format!("accept tools of {name}"),
+        &command.into(),
+    )
+    .await?;
     if matches!(result, CommandResult::Stale | CommandResult::NotFound) {
         return Err(AdminRefusal::ToolsChanged);
     }

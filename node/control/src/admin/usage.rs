@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use tollbook_state::command::{Micros, Window};
@@ -21,7 +22,7 @@ const PAGE: usize = 100;
 /// Grants that are looked at before the state may change again.
 const TURN: usize = 64;
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct UsageWanted {
     /// A part of the name, the owner or the policy, in any letter case.

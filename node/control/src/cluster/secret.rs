@@ -231,6 +231,11 @@ impl SecretAdmission<'_> {
         match self.replica.commit(&Command::JoinTokenPut(put)).await {
             // A conflict: another member has just made the same token.
             Ok(CommandResult::Put { .. } | CommandResult::Conflict { .. }) => Ok((id, hash)),
+            Ok(CommandResult::NotDecided(_)) => Err(
+                "two-person control of everything is on, so the cluster secret admits no node; use \
+                 an approved token from `tollbook cluster token`"
+                    .to_owned(),
+            ),
             Ok(_) => Err(NO_ROOM.to_owned()),
             Err(error) => Err(error.to_string()),
         }

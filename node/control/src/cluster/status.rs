@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use tollbook_gate::gate::Gate;
@@ -49,23 +50,23 @@ struct AppliedTo {
     applied: u64,
 }
 
-/// How long syncs of a log took since the node's start: powers of two that bound them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The log's sync latency since the node started, as upper bounds that are powers of two.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SyncTimes {
-    /// Half of them took less.
+    /// The upper bound of the median.
     pub p50_us: u64,
-    /// 99 of 100 took less.
+    /// The upper bound of the 99th percentile.
     pub p99_us: u64,
 }
 
-/// How far down a node's book reaches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// How much of the audit log a node has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BookReach {
-    /// All of it is there, and checked.
+    /// Whether the node has all of it, verified.
     pub whole: bool,
-    /// Index of the first record from which on nothing is missing.
+    /// The index from which no record is missing.
     pub from: u64,
-    /// What must still come; none: nobody has said so yet.
+    /// The bytes still to be copied; null if not known yet.
     pub bytes_missing: Option<u64>,
 }
 

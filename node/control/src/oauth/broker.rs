@@ -20,7 +20,7 @@ use tollbook_state::command::{Connector, ServerId};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{Reference, SecretError, Secrets};
 
-pub(crate) use self::account::Admission;
+pub(crate) use self::account::{Admission, ConfirmedAccount};
 use super::client::{ClientSettings, IssuerClient};
 use super::error::OAuthError;
 use super::fetch::Fetcher;

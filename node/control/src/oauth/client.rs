@@ -210,7 +210,8 @@ fn sensitive(text: String) -> HeaderValue {
 }
 
 /// 192 random bits, as text that fits an address and the name of a cookie.
-pub(crate) fn random_text() -> String {
+#[must_use]
+pub fn random_text() -> String {
     CsrfToken::new_random_len(24).into_secret()
 }
 

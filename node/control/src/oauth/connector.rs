@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use oauth2::ClientSecret;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use url::Url;
@@ -19,32 +20,32 @@ use super::fetch::{Fetcher, post};
 const IN_BODY: &str = "client_secret_post";
 const IN_HEADER: &str = "client_secret_basic";
 
-/// How a server is to be connected. What is left out is found by discovery.
-#[derive(Default, Serialize, Deserialize)]
+/// Upstream OAuth options for a server. Omitted values are found by discovery.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConnectOptions {
-    /// Each person connects an account of their own.
+    /// Each user connects their own account.
     pub each_owner: bool,
     /// The gateway gets tokens as the app itself, without a user or a browser.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub client_credentials: bool,
-    /// Where the issuer sends the browser back to; with `each_owner` the gate sets it.
+    /// The redirect URI; with `each_owner` the gateway sets it.
     pub redirect: String,
-    /// Of an app that was made at the issuer.
+    /// The client ID of an app registered at the issuer.
     pub client_id: Option<String>,
     /// That app's secret.
     pub client_secret: Option<String>,
-    /// Address of a client metadata document.
+    /// The URL of a client metadata document.
     pub client_document: Option<String>,
     /// The name that the issuer must have.
     pub issuer: Option<String>,
-    /// In place of those that the server names.
+    /// The scopes to request instead of those that the server names.
     pub scopes: Vec<String>,
-    /// What the tokens are for; `none`: the issuer is not told.
+    /// The resource that the tokens are for; `none` sends no resource to the issuer.
     pub resource: Option<String>,
-    /// More for the address of the browser.
+    /// Additional parameters for the authorization URL.
     pub parameters: BTreeMap<String, String>,
-    /// The issuer has PKCE although its metadata are silent on it.
+    /// The issuer supports PKCE although its metadata does not say so.
     pub assume_pkce: bool,
     /// Private networks in which the issuer may be.
     pub networks: Vec<String>,

@@ -1,15 +1,16 @@
 //! The SSO rules that `tollbook sso apply` takes: the identity provider, and which users get which
-//! policy on which server.
+//! policy on which server, and which admin role.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use thiserror::Error;
 use url::Url;
 
-use tollbook_state::command::{OAUTH, OAUTH_OPTIONS};
+use tollbook_state::command::{CHANGE_SETS, OAUTH, OAUTH_OPTIONS, StaffRole};
 use tollbook_upstream::secret::Reference;
 
 use super::client::check_parameters;
@@ -26,6 +27,12 @@ pub struct Rules {
     pub(crate) provider: ProviderSettings,
     /// For each server the first one that matches decides.
     pub grants: Vec<GrantRule>,
+    /// The first one that matches a user gives them their admin role.
+    #[serde(default)]
+    pub(crate) roles: Vec<RoleRule>,
+    /// Older nodes cannot read the field, even if its list is empty.
+    #[serde(skip)]
+    has_roles_field: bool,
     #[serde(default = "hours::<1>", deserialize_with = "duration")]
     pub(crate) access: Duration,
     #[serde(default = "hours::<720>", deserialize_with = "duration")]
@@ -96,6 +103,20 @@ pub struct GrantRule {
     owners: Option<Vec<String>>,
 }
 
+/// Who gets an admin role.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RoleRule {
+    pub(crate) role: StaffRole,
+    #[serde(default)]
+    groups: Vec<String>,
+    #[serde(default)]
+    owners: Vec<String>,
+    /// Limits an approver to the calls of these servers.
+    #[serde(default, deserialize_with = "list")]
+    pub(crate) servers: Option<Vec<String>>,
+}
+
 /// Why a document is refused.
 #[derive(Debug, Error)]
 pub enum RulesError {
@@ -138,7 +159,8 @@ fn explain(text: &str, source: serde_json::Error) -> RulesError {
 impl Rules {
     /// Reads and checks a document. Whether its servers and policies exist, it does not know.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
-        let rules: Self = serde_json::from_str(text).map_err(|error| explain(text, error))?;
+        let mut rules: Self = serde_json::from_str(text).map_err(|error| explain(text, error))?;
+        rules.has_roles_field = serde_json::from_str::<Value>(text)?.get("roles").is_some();
         let check = |holds: bool, member, wanted| {
             holds
                 .then_some(())
@@ -182,11 +204,13 @@ impl Rules {
             "grants",
             "have no name that is empty or has a space at either end",
         )?;
-        let uses_groups = rules.grants.iter().any(|rule| rule.groups.is_some());
+        rules.roles.iter().try_for_each(RoleRule::check)?;
+        let uses_groups = rules.grants.iter().any(|rule| rule.groups.is_some())
+            || rules.roles.iter().any(|rule| !rule.groups.is_empty());
         check(
             provider.groups.is_some() || !uses_groups,
             "provider.groups",
-            "name a claim, since `grants` name groups",
+            "name a claim, since the rules name groups",
         )?;
         check(
             rules.redirects.iter().all(|text| is_redirect(text)),
@@ -206,7 +230,9 @@ impl Rules {
 
     /// The cluster version from which on every node can read this document.
     pub(crate) fn cluster_version(&self) -> u16 {
-        if self.provider.missing_groups.is_some() || self.provider.trust_email.is_some() {
+        if self.has_roles_field {
+            CHANGE_SETS
+        } else if self.provider.missing_groups.is_some() || self.provider.trust_email.is_some() {
             OAUTH_OPTIONS
         } else {
             OAUTH
@@ -228,7 +254,20 @@ impl Rules {
     /// The groups that any rule names.
     pub(super) fn groups(&self) -> impl Iterator<Item = &str> {
         let lists = self.grants.iter().filter_map(|rule| rule.groups.as_ref());
+        let lists = lists.chain(self.roles.iter().map(|rule| &rule.groups));
         lists.flatten().map(String::as_str)
+    }
+
+    /// The rule that gives a user their admin role, if any does.
+    pub(crate) fn role_of(
+        &self,
+        is_user: impl Fn(&str) -> bool,
+        groups: &[String],
+    ) -> Option<&RoleRule> {
+        self.roles.iter().find(|rule| {
+            rule.owners.iter().any(|named| is_user(named))
+                || rule.groups.iter().any(|named| groups.contains(named))
+        })
     }
 
     /// The rule that decides for a person at a server, and its place from 0. None: no access.
@@ -242,6 +281,29 @@ impl Rules {
             .iter()
             .enumerate()
             .find(|(_, rule)| rule.server == server && rule.matches(&is_user, groups))
+    }
+}
+
+impl RoleRule {
+    fn check(&self) -> Result<(), RulesError> {
+        let mut names = self.groups.iter().chain(&self.owners).peekable();
+        let wanted = if names.peek().is_none() {
+            "each name `groups` or `owners`, because no role is for everybody"
+        } else if names.any(|name| name.is_empty() || name.trim() != name) {
+            "have no name that is empty or has a space at either end"
+        } else if self
+            .servers
+            .as_ref()
+            .is_some_and(|servers| servers.is_empty() || self.role != StaffRole::Approver)
+        {
+            "have `servers` only for the role `approver`, and not empty"
+        } else {
+            return Ok(());
+        };
+        Err(RulesError::Value {
+            member: "roles",
+            wanted,
+        })
     }
 }
 
@@ -294,7 +356,7 @@ fn list<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Er
 
 /// A list, or one text with blanks between its words.
 fn words<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
-    let value = serde_json::Value::deserialize(from)?;
+    let value = Value::deserialize(from)?;
     match value.as_str() {
         Some(text) => Ok(Some(text.split_whitespace().map(str::to_owned).collect())),
         None => Vec::deserialize(value).map(Some).map_err(D::Error::custom),

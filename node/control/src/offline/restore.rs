@@ -10,8 +10,8 @@ use std::path::Path;
 use thiserror::Error;
 
 use tollbook_state::command::{
-    Command, ConsoleCommand, Genesis, GrantId, GrantPut, GrantRotate, Micros, OAuthCommand,
-    PolicyPut, SPEAKS, ServerPut, ToolCommand,
+    AdminCommand, Command, ConsoleCommand, Genesis, GrantId, GrantPut, GrantRotate, Micros,
+    OAuthCommand, PolicyPut, SPEAKS, ScopedRole, ServerPut, ToolCommand,
 };
 use tollbook_state::{Account, CommandResult, Counter, Grant, RowKind, State, UserKey, limits};
 use tollbook_upstream::clock::Clock;
@@ -369,7 +369,16 @@ fn inventories(state: &State) -> Vec<Command> {
     let tools = state.servers().flat_map(|server| state.tools_of(server.id));
     let variants = tools.filter_map(|tool| state.variants(tool.server, &tool.name));
     let variants = variants.cloned().map(ToolCommand::VariantsRestore);
-    inventories.chain(variants).map(Command::from).collect()
+    let pins = state
+        .servers()
+        .filter(|server| state.pinned_hashes(server.id).is_some());
+    let pins = pins.map(|server| AdminCommand::ToolsPin {
+        actor: ACTOR.to_owned(),
+        server: server.id,
+        hashes: state.accepted_hashes(server.id),
+    });
+    let commands = inventories.chain(variants).map(Command::from);
+    commands.chain(pins.map(Command::from)).collect()
 }
 
 fn sums(state: &State) -> Vec<Command> {
@@ -379,10 +388,17 @@ fn sums(state: &State) -> Vec<Command> {
     sums.map(Command::from).collect()
 }
 
+/// A role from SSO comes back when its user signs in.
 fn roles(state: &State) -> Vec<Command> {
-    let roles = state.staff().map(|staff| ToolCommand::RolePut {
+    let assigned = state
+        .staff()
+        .filter(|staff| !state.is_sso_role(&staff.person));
+    let roles = assigned.map(|staff| AdminCommand::RoleAssign {
         actor: ACTOR.to_owned(),
-        staff: staff.clone(),
+        role: ScopedRole {
+            staff: staff.clone(),
+            servers: state.role_servers(&staff.person).to_vec(),
+        },
         replaces: None,
     });
     roles.map(Command::from).collect()

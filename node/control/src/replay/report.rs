@@ -2,37 +2,38 @@
 
 use std::collections::VecDeque;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use tollbook_gate::replay::{DraftVerdict, RecordedCall};
 
 const NEWEST_MAX: usize = 300;
 
-/// What a draft would have done with recorded calls.
-#[derive(Debug, Default, Serialize, Deserialize)]
+/// The result of replaying recorded calls against a draft policy.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Rehearsal {
-    /// From when on calls were judged, in microseconds since the Unix epoch.
+    /// The start of the replayed period, in microseconds since the Unix epoch.
     pub since: u64,
-    /// The time of the last one.
+    /// The time of the last replayed call.
     pub until: u64,
-    /// False: it ended at its limit of calls or time, and newer calls were not judged.
+    /// False if the replay reached its limit of calls or time, and newer calls were not evaluated.
     pub is_complete: bool,
-    /// Whether capture is on, or the node that was asked has `replay.retention` set.
+    /// Whether the responding node has `replay.retention` set.
     pub keeps_arguments: bool,
-    /// Nodes that did not give the arguments of their calls.
+    /// Nodes that did not provide the arguments of their calls.
     pub silent_nodes: Vec<u32>,
-    /// Calls that would have passed, or been denied, as they were.
+    /// Calls whose decision would not change.
     pub unchanged: u64,
-    /// Calls that passed and would be denied.
+    /// Calls that were allowed and would be denied.
     pub denied: RehearsedCalls,
-    /// Calls that were denied and would pass.
+    /// Calls that were denied and would be allowed.
     pub passed: RehearsedCalls,
-    /// Calls of which it cannot be said.
+    /// Calls whose result is inconclusive.
     pub unknown: RehearsedCalls,
 }
 
 /// Calls with one result.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RehearsedCalls {
     /// How many there are.
     pub count: u64,
@@ -40,18 +41,18 @@ pub struct RehearsedCalls {
     pub newest: VecDeque<RehearsedCall>,
 }
 
-/// A call that would, or may, have ended differently.
-#[derive(Debug, Serialize, Deserialize)]
+/// A call whose decision would, or may, change.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RehearsedCall {
-    /// Of its intent.
+    /// The index of its intent record.
     pub index: u64,
-    /// When it came, in microseconds since the Unix epoch.
+    /// When it arrived, in microseconds since the Unix epoch.
     pub t: u64,
     /// The name of its grant.
     pub grant: String,
     /// Its tool.
     pub tool: String,
-    /// The rule that would deny it, the rule that did, or why it cannot be said.
+    /// The rule that would deny it, the rule that did, or why the result is inconclusive.
     pub why: String,
 }
 

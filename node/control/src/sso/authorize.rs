@@ -30,6 +30,7 @@ impl AuthorizationServer {
         let id = asked.get("client_id").unwrap_or_default();
         let known = match id {
             "console" => return self.authorize_own(OwnPage::Console, asked, headers),
+            "login" => return self.authorize_own(OwnPage::Login, asked, headers),
             "my-access" => return self.authorize_own(OwnPage::Access, asked, headers),
             _ => self.client(id, &provider).await?,
         };

@@ -1,18 +1,18 @@
-//! The built-in clients of the authorization server: the console and "My access". Their sign-ins
-//! create no grant. The page that began the sign-in exchanges the code for a cookie.
+//! The built-in clients of the authorization server: the console, "My access" and `tollbook login`.
+//! Their sign-ins create no grant. Whoever began one exchanges the code for a cookie or a token.
 
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Request, Response, StatusCode};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use url::Url;
 
 use tollbook_state::CommandResult;
-use tollbook_state::command::{CONSOLE, ConsoleCommand, ServerId, TicketHolder};
+use tollbook_state::command::{CHANGE_SETS, CONSOLE, ConsoleCommand, ServerId, TicketHolder};
 
 use super::clients::{is_loopback, not_allowed};
 use super::flow::{Flow, FlowStep, OwnPage, WaitingClient, lost};
@@ -20,9 +20,35 @@ use super::rejected::Rejected;
 use super::{AuthorizationServer, Routed, page};
 use crate::oauth::client::Attempt;
 use crate::oauth::form::Parameters;
+use crate::oauth::provider::{Identified, Provider};
 use crate::tickets::TicketPurpose;
 
 const CODE_WITHIN: Duration = Duration::from_secs(60);
+/// A user may have to copy the code to another machine.
+const LOGIN_CODE_WITHIN: Duration = Duration::from_mins(5);
+/// The page that shows the code for `tollbook login --headless`.
+pub(super) const LOGIN_CODE: &str = "/login-code";
+
+/// Anybody can make a link to this page, so it repeats nothing but a well-formed code.
+pub(super) fn code_page(answer: &Parameters) -> Response<Bytes> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    match answer
+        .get("code")
+        .filter(|code| code.len() <= 64 && code.bytes().all(is_plain))
+    {
+        Some(code) => {
+            let text = format!(
+                "Paste `{code}` into the terminal where you ran `tollbook login`, and give it to \
+                 nobody else"
+            );
+            page::message(StatusCode::OK, "Your sign-in code", &text)
+        }
+        None => {
+            let text = "The sign-in was cancelled, or you have no admin role; ask an administrator";
+            page::message(StatusCode::FORBIDDEN, "Sign-in failed", text)
+        }
+    }
+}
 
 impl AuthorizationServer {
     pub(super) async fn pass_to_own_access(&self, head: &Parts, body: Bytes) -> Routed {
@@ -47,18 +73,25 @@ impl AuthorizationServer {
             self.broker.provider()?,
             asked.get("redirect_uri").unwrap_or_default(),
         );
-        if self
-            .broker
-            .store
-            .replica
-            .read(|state| state.version() < CONSOLE)
-        {
+        if self.broker.store.replica.read(|state| {
+            state.version()
+                < if matches!(own, OwnPage::Login) {
+                    CHANGE_SETS
+                } else {
+                    CONSOLE
+                }
+        }) {
             return Err(Rejected::request(
                 "a node runs a version that is too old for this; upgrade all nodes",
             ));
         }
         let redirect = Url::parse(text).ok().filter(|url| match own {
             OwnPage::Access => text == self.broker.url("/me/"),
+            OwnPage::Login => {
+                text == self.broker.url(LOGIN_CODE)
+                    || (is_loopback(url)
+                        && text == url.origin().ascii_serialization() + "/callback")
+            }
             OwnPage::Console => {
                 text == url.origin().ascii_serialization() + "/console/"
                     && (is_loopback(url) || provider.rules.redirects.iter().any(|one| one == text))
@@ -88,6 +121,7 @@ impl AuthorizationServer {
         let title = match own {
             OwnPage::Access => "Open My access?",
             OwnPage::Console => "Sign in to the console?",
+            OwnPage::Login => "Sign in to the command line, with your admin role?",
         };
         self.begin(
             &flow,
@@ -103,7 +137,17 @@ impl AuthorizationServer {
     }
 
     /// Before anything is stored of a person.
-    pub(super) fn check_own_access(&self, own: OwnPage, owner: &str) -> Result<(), Rejected> {
+    pub(super) fn check_own_access(
+        &self,
+        own: OwnPage,
+        provider: &Provider,
+        user: &Identified,
+    ) -> Result<(), Rejected> {
+        let owner = &user.owner;
+        let has_rule = provider
+            .rules
+            .role_of(self.broker.is_user(owner), &user.groups)
+            .is_some();
         let (has_it, lacks) = self.broker.store.replica.read(|state| match own {
             OwnPage::Access => (
                 state
@@ -112,9 +156,10 @@ impl AuthorizationServer {
                 "no grant yet",
             ),
             OwnPage::Console => (
-                state.staff_member(owner).is_some(),
+                has_rule || state.staff_member(owner).is_some(),
                 "no role, and the console needs the role `reader`",
             ),
+            OwnPage::Login => (has_rule || state.staff_member(owner).is_some(), "no role"),
         });
         if has_it {
             Ok(())
@@ -128,11 +173,12 @@ impl AuthorizationServer {
     /// The last step: the browser goes back to the page with a code.
     pub(super) async fn finish_own(&self, own: OwnPage, flow: &Flow, owner: String) -> Routed {
         let (client, store) = (flow.client.as_ref().ok_or_else(lost)?, &self.broker.store);
-        let purpose = match own {
-            OwnPage::Access => TicketPurpose::Access(&client.challenge),
-            OwnPage::Console => TicketPurpose::Console(&client.challenge),
+        let (purpose, life) = match own {
+            OwnPage::Access => (TicketPurpose::Access(&client.challenge), CODE_WITHIN),
+            OwnPage::Console => (TicketPurpose::Console(&client.challenge), CODE_WITHIN),
+            OwnPage::Login => (TicketPurpose::Login(&client.challenge), LOGIN_CODE_WITHIN),
         };
-        let (code, ticket) = purpose.draw(TicketHolder::Person(owner), store.now(), CODE_WITHIN);
+        let (code, ticket) = purpose.draw(TicketHolder::Person(owner), store.now(), life);
         let Ok(CommandResult::Put { .. }) = store
             .replica
             .commit(&ConsoleCommand::TicketPut(ticket).into())

@@ -57,7 +57,7 @@ impl AuthorizationServer {
             }))
         };
         if let Some(own) = flow.own {
-            self.check_own_access(own, &person.owner)?;
+            self.check_own_access(own, &provider, &person)?;
             store.apply(|| put(None)).await?;
             return self.finish_own(own, flow, person.owner.clone()).await;
         }

@@ -43,6 +43,8 @@ pub(super) struct Flow {
 pub(super) enum OwnPage {
     Access,
     Console,
+    /// `tollbook login`.
+    Login,
 }
 
 /// Where the browser is.

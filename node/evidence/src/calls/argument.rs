@@ -2,16 +2,17 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Number, Value};
 
 use super::error::CallsError;
 
 /// An argument that must have a value.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ArgumentFilter {
-    /// Such as `amount`, `args.payee.iban`, `items[0]`, `items[*].sku` or `args["a.b"]`.
+    /// Such as `amount`, `payee.iban` or `items[*].sku`.
     pub path: String,
     /// Equals a string with this text, and any value that has this text as JSON.
     pub value: String,

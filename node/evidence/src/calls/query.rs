@@ -2,6 +2,7 @@
 
 use std::ops::{Range, RangeInclusive};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use tollbook_state::UserKey;
@@ -33,50 +34,50 @@ const GRANTS_MAX: usize = 256;
 /// Argument filters in one query.
 const ARGUMENTS_MAX: usize = 16;
 
-/// Which calls are wanted. A call must match every field that is set. Names are those that the
-/// call's intent has, and so are its time and index.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Which calls are wanted. A call must match every field that is set; names, time and index are
+/// those of its intent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CallFilter {
-    /// Names or IDs of grants; the call has one of them.
+    /// Names or IDs; the call has one of them.
     pub grants: Vec<String>,
     /// The grant's owner, in any letter case.
     pub user: Option<String>,
-    /// A call's ID, or at least its first 8 digits.
+    /// A call ID, or at least its first 8 digits.
     pub call: Option<String>,
-    /// A server's name or ID.
+    /// A name or ID.
     pub server: Option<String>,
-    /// A tool, or the method of a call that has no tool.
+    /// A tool, or the method of a call without one.
     pub tool: Option<String>,
-    /// One of [`DECISIONS`].
+    /// `allow` or `deny`.
     pub decision: Option<String>,
-    /// One of [`OUTCOMES`].
+    /// An outcome's status, or `open`.
     pub outcome: Option<String>,
     /// The rule that denied the call.
     pub rule: Option<String>,
-    /// The first instant that counts, in microseconds since the Unix epoch.
+    /// Microseconds since the Unix epoch, inclusive.
     pub since: Option<u64>,
-    /// The first instant that no longer counts.
+    /// The same, exclusive.
     pub until: Option<u64>,
-    /// The first index that counts.
+    /// Inclusive.
     pub from_index: Option<u64>,
-    /// The first index that no longer counts.
+    /// Exclusive.
     pub until_index: Option<u64>,
 }
 
-/// A search for calls, and what each row shall include.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// A search for calls. `args`, `arguments` and `results` need the role `auditor`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CallQuery {
     /// Which calls.
     pub filter: CallFilter,
-    /// Arguments that must all have these values.
+    /// All must hold.
     pub args: Vec<ArgumentFilter>,
     /// Include the arguments.
     pub arguments: bool,
     /// Include the results.
     pub results: bool,
-    /// Include approvals. Only with [`CallFilter::call`].
+    /// Include approvals; only with `filter.call`.
     pub approvals: bool,
     /// Stop after so many calls.
     pub limit: Option<u64>,

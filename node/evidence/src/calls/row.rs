@@ -1,5 +1,6 @@
 //! What a search returns.
 
+use schemars::JsonSchema;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -12,8 +13,8 @@ const NONE: &str = "none";
 const NOT_CAPTURED: &str = "not_captured";
 const OPEN: &str = "open";
 
-/// One line of a search's result.
-#[derive(Debug, Serialize, Deserialize)]
+/// One line of a search, with exactly one field. A complete result ends with `end`.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CallLine {
     /// A call that matches.
@@ -26,38 +27,38 @@ pub enum CallLine {
     Error(String),
 }
 
-/// What a reader must know to interpret a result.
-#[derive(Debug, Default, Serialize, Deserialize)]
+/// What a reader needs to interpret a search's result.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SearchEnd {
     /// The number of rows.
     pub calls: u64,
-    /// Records before this one are pruned or not on this node, so they were not searched.
+    /// Earlier records are pruned or not on this node.
     pub first_record: u64,
-    /// Calls that match the other filters, but whose arguments could not be compared.
+    /// Calls whose arguments were not available for `args`.
     pub not_compared: u64,
-    /// For an empty result: the filter values that no call of the searched period has.
+    /// For an empty result: filter values that no call of the period has.
     pub unknown: Vec<UnknownValue>,
 }
 
 /// A filter value that no call has.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnknownValue {
     /// `user`, `grant`, `server`, `tool` or `rule`.
     pub filter: String,
     /// As it was given.
     pub value: String,
-    /// A value that calls have and that may have been meant.
+    /// A value that may have been meant.
     pub similar: Option<String>,
 }
 
-/// One call: its intent, joined with its newest outcome. Absent values are `null`.
-#[derive(Debug, Serialize, Deserialize)]
+/// One call: its intent, joined with its newest outcome.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CallRow {
-    /// The call's ID.
+    /// The call ID.
     pub call: String,
     /// The index of the intent.
     pub index: u64,
-    /// The time of the intent, in microseconds since the Unix epoch.
+    /// Microseconds since the Unix epoch.
     pub t: u64,
     /// The grant's owner.
     pub user: Option<String>,
@@ -83,19 +84,19 @@ pub struct CallRow {
     pub policy: Option<CallPolicy>,
     /// The rule that denied the call.
     pub rule: Option<String>,
-    /// Why the rule denied it, if not by its conditions.
+    /// Why, if not by the rule's conditions.
     pub reason: Option<String>,
     /// The policy's message for the denial.
     pub message: Option<String>,
-    /// The approval request that denied the call, or that let it pass.
+    /// The approval request that denied the call, or let it pass.
     pub request: Option<String>,
-    /// The decisions on that request, if they were asked for.
+    /// The decisions on that request, if asked for.
     pub approvals: Option<Vec<CallApproval>>,
-    /// The call that used the approval, if approvals were asked for and it is another call.
+    /// The other call that used the approval, if approvals were asked for.
     pub approved_call: Option<String>,
     /// The earlier call that this one continues.
     pub resumes: Option<String>,
-    /// The paths and JSON values of the arguments that the policy records in plain text.
+    /// Path and JSON value of the arguments that the policy records in plain text.
     pub clear: Vec<(String, String)>,
     /// The outcome's status, or `open`. A denied call has none.
     pub outcome: Option<String>,
@@ -103,26 +104,29 @@ pub struct CallRow {
     pub outcome_index: Option<u64>,
     /// What caused that status.
     pub cause: Option<String>,
-    /// The outcome replaces an earlier `unknown` or `detached` one.
+    /// The outcome replaces an `unknown` or `detached` one.
     pub late: bool,
     /// How long the server took.
     pub duration_us: Option<u64>,
     /// The size of the response.
     pub bytes: Option<u64>,
-    /// `redacted` or `withheld`, if the client did not get the response as the server sent it.
+    /// `redacted` or `withheld`.
     pub inspected: Option<String>,
-    /// [`STORED`], or a word for [`why_unavailable`].
+    /// `stored`, or why not: `none`, `not_captured`, `too_large`, `no_key`, `erased`, `expired`,
+    /// `missing`, `cut`, `changed`, `unreadable`.
     pub arguments_status: String,
-    /// The arguments, if they were asked for and could be read.
+    /// The arguments, if asked for and available.
+    #[schemars(with = "Option<serde_json::Value>")]
     pub arguments: Option<Box<RawValue>>,
     /// As `arguments_status`.
     pub result_status: String,
-    /// The server's response, if it was asked for and could be read.
+    /// The server's response, if asked for and available.
+    #[schemars(with = "Option<serde_json::Value>")]
     pub result: Option<Box<RawValue>>,
 }
 
 /// The policy that decided a call.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CallPolicy {
     /// Its name.
     pub name: String,
@@ -133,12 +137,12 @@ pub struct CallPolicy {
 }
 
 /// An approver's decision on a request.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CallApproval {
     /// The index of its record.
     #[serde(default)]
     pub index: u64,
-    /// When it was made.
+    /// Microseconds since the Unix epoch.
     pub t: u64,
     /// The approver.
     pub person: String,
@@ -148,22 +152,23 @@ pub struct CallApproval {
     pub reason: Option<String>,
 }
 
-/// One payload in plain text, or the reason why there is none.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// One payload, or why there is none. Calls come in the order of their intents; a call for which
+/// capture was off has no line.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PayloadLine {
-    /// The index of the record that refers to the payload.
+    /// The record that refers to the payload.
     pub index: u64,
-    /// The call's ID.
+    /// The call ID.
     pub call: String,
     /// `args`, `params` or `reply`.
     pub path: String,
-    /// The exact text that the record's commitment covers.
+    /// The exact text that the commitment covers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// The key that opens that commitment, in hex.
+    /// The key of that commitment, in hex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opening: Option<String>,
-    /// A word for [`why_unavailable`].
+    /// As `arguments_status` of `CallRow`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<String>,
 }

@@ -57,9 +57,10 @@ struct AdminFields {
 
 impl RecordedChange {
     /// The kinds of object that a change can be about.
-    pub const OBJECTS: [&'static str; 16] = [
+    pub const OBJECTS: [&'static str; 17] = [
         "capture",
         "cluster",
+        "configuration",
         "credential",
         "grant",
         "label",
@@ -150,6 +151,7 @@ impl RecordedChange {
 fn object_of(action: &str) -> &'static str {
     let (first, _) = action.split_once('_').unwrap_or((action, ""));
     match (action, first) {
+        ("apply", _) => "configuration",
         ("sign_in_rules", _) => "sso_rules",
         ("tools_mode", _) => "pinning",
         ("second_person" | "break_glass", _) => "two_person",

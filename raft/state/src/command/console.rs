@@ -1,10 +1,11 @@
 //! Commands for two-person approval and one-time links.
 
+use alloc::format;
 use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use super::{GrantId, Micros, PolicyDigest, PolicyPut, TokenHash};
+use super::{CHANGE_SETS, CONSOLE, ChangeSet, GrantId, Micros, PolicyDigest, PolicyPut, TokenHash};
 use crate::times::micros;
 
 /// New variants go at the end: the order is part of the format.
@@ -36,22 +37,52 @@ pub enum ConsoleCommand {
     TicketUse(TokenHash, Option<Ticket>),
 }
 
-/// Which changes of a policy need a second person, from the weakest setting to the strongest.
+impl ConsoleCommand {
+    /// See [`super::Command::version`].
+    pub(super) fn version(&self) -> u16 {
+        let of_ticket = |ticket: &Ticket| match ticket.holder {
+            TicketHolder::Person(_) | TicketHolder::Grant(_) => CONSOLE,
+            TicketHolder::Role(..) => CHANGE_SETS,
+        };
+        match self {
+            Self::Propose(_, ProposedChange::Set(_) | ProposedChange::Action(..), _) => CHANGE_SETS,
+            Self::Propose(_, ProposedChange::Setting(_, setting), _)
+            | Self::Force { setting, .. } => setting.version(),
+            Self::TicketPut(ticket) | Self::TicketUse(_, Some(ticket)) => of_ticket(ticket),
+            Self::Propose(_, ProposedChange::Policy(_), _)
+            | Self::Decide { .. }
+            | Self::TicketUse(_, None) => CONSOLE,
+        }
+    }
+}
+
+/// Which changes need a second person, from the weakest setting to the strongest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SecondPerson {
     /// None.
     #[default]
     Never,
-    /// All but those that only make it stricter.
+    /// Changes of policies, except those that only make one stricter.
     Loosens,
-    /// All.
+    /// All changes of policies.
     Always,
+    /// All changes of any kind, except a few that only take access away.
+    Everything,
 }
 
 impl SecondPerson {
     /// All settings.
-    pub const ALL: [Self; 3] = [Self::Never, Self::Loosens, Self::Always];
+    pub const ALL: [Self; 4] = [Self::Never, Self::Loosens, Self::Always, Self::Everything];
+
+    /// The cluster version from which on it can be set.
+    #[must_use]
+    pub const fn version(self) -> u16 {
+        match self {
+            Self::Never | Self::Loosens | Self::Always => CONSOLE,
+            Self::Everything => CHANGE_SETS,
+        }
+    }
 
     /// The word for it.
     #[must_use]
@@ -60,6 +91,7 @@ impl SecondPerson {
             Self::Never => "never",
             Self::Loosens => "loosens",
             Self::Always => "always",
+            Self::Everything => "everything",
         }
     }
 }
@@ -71,6 +103,11 @@ pub enum ProposedChange {
     Policy(PolicyPut),
     /// Somebody wants another setting.
     Setting(String, SecondPerson),
+    /// Any other changes of the state.
+    Set(ChangeSet),
+    /// An author, and something that a node does outside the state, such as showing the recovery
+    /// key. Once it is approved, the author proposes it again, which uses the approval up.
+    Action(String, String),
 }
 
 impl ProposedChange {
@@ -79,7 +116,8 @@ impl ProposedChange {
     pub fn actor(&self) -> &str {
         match self {
             Self::Policy(put) => &put.actor,
-            Self::Setting(actor, _) => actor,
+            Self::Setting(actor, _) | Self::Action(actor, _) => actor,
+            Self::Set(set) => &set.actor,
         }
     }
 
@@ -88,7 +126,18 @@ impl ProposedChange {
     pub fn policy(&self) -> Option<&PolicyPut> {
         match self {
             Self::Policy(put) => Some(put),
-            Self::Setting(..) => None,
+            Self::Setting(..) | Self::Set(_) | Self::Action(..) => None,
+        }
+    }
+
+    /// One line that says what is to change.
+    #[must_use]
+    pub fn title(&self) -> String {
+        match self {
+            Self::Policy(put) => format!("policy {}", put.name),
+            Self::Setting(_, setting) => format!("second-person {}", setting.name()),
+            Self::Set(set) => set.title.clone(),
+            Self::Action(_, action) => action.clone(),
         }
     }
 }
@@ -125,4 +174,6 @@ pub enum TicketHolder {
     Person(String),
     /// Whoever got the link for this grant.
     Grant(GrantId),
+    /// A user who has run `tollbook login`. It lasts no longer than their role has this token.
+    Role(String, TokenHash),
 }

@@ -242,6 +242,14 @@ pub enum Permission {
     Administer,
     /// Read the captured arguments and results of calls.
     ReadPayloads,
+    /// See who one is, and replace or end one's own token.
+    Identify,
+    /// Approve and reject calls, also where that is limited to some servers.
+    Decide,
+    /// Download the audit log's files, as a backup does.
+    CopyLog,
+    /// Download the state and the encrypted payloads.
+    Backup,
 }
 
 impl Permission {
@@ -249,9 +257,10 @@ impl Permission {
     #[must_use]
     pub const fn least_role(self) -> StaffRole {
         match self {
-            Self::Monitor => StaffRole::Monitor,
-            Self::Read => StaffRole::Reader,
-            Self::Approve => StaffRole::Approver,
+            Self::Monitor | Self::Identify => StaffRole::Monitor,
+            Self::Read | Self::CopyLog => StaffRole::Reader,
+            Self::Approve | Self::Decide => StaffRole::Approver,
+            Self::Backup => StaffRole::Backup,
             Self::Administer => StaffRole::Administrator,
             Self::ReadPayloads => StaffRole::Auditor,
         }
@@ -272,12 +281,15 @@ pub enum StaffRole {
     Administrator,
     /// Reads what a reader does, and payloads. Changes nothing.
     Auditor,
+    /// Takes backups, and nothing else.
+    Backup,
 }
 
 impl StaffRole {
     /// All of them.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Monitor,
+        Self::Backup,
         Self::Reader,
         Self::Auditor,
         Self::Approver,
@@ -293,6 +305,7 @@ impl StaffRole {
             Self::Approver => "approver",
             Self::Administrator => "administrator",
             Self::Auditor => "auditor",
+            Self::Backup => "backup",
         }
     }
 
@@ -300,9 +313,14 @@ impl StaffRole {
     #[must_use]
     pub const fn may(self, permission: Permission) -> bool {
         match permission {
-            Permission::Monitor => true,
-            Permission::Read => !matches!(self, Self::Monitor),
-            Permission::Approve => matches!(self, Self::Approver | Self::Administrator),
+            Permission::Identify => true,
+            Permission::Monitor => !matches!(self, Self::Backup),
+            Permission::Read => !matches!(self, Self::Monitor | Self::Backup),
+            Permission::CopyLog => !matches!(self, Self::Monitor),
+            Permission::Backup => matches!(self, Self::Backup | Self::Administrator),
+            Permission::Approve | Permission::Decide => {
+                matches!(self, Self::Approver | Self::Administrator)
+            }
             Permission::Administer => matches!(self, Self::Administrator),
             Permission::ReadPayloads => matches!(self, Self::Auditor),
         }
@@ -316,6 +334,7 @@ impl StaffRole {
                 super::TOOL_CONTROL
             }
             Self::Auditor => super::PAYLOADS,
+            Self::Backup => super::CHANGE_SETS,
         }
     }
 }

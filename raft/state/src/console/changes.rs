@@ -1,13 +1,15 @@
 //! Changes pending two-person approval. Their audit actions must not begin with `policy_`, which
 //! verifiers interpret as a new revision.
 
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use sha2::{Digest as _, Sha256};
+
 use super::ConsoleTables;
-use crate::applying::{Applying, applied, within};
+use crate::applying::{Applying, ApproverRuling, DONE, applied, within};
 use crate::audit_log::Entry;
+use crate::codec::encode;
 use crate::command::{
     ChangeKind, Micros, Permission, PolicyPut, ProposedChange, SecondPerson, Staff,
 };
@@ -28,7 +30,7 @@ impl ConsoleTables {
 }
 
 impl State {
-    /// Which changes of a policy need a second person.
+    /// Which changes need a second person.
     #[must_use]
     pub fn second_person(&self) -> SecondPerson {
         self.console
@@ -48,10 +50,18 @@ impl State {
         self.console.changes.values()
     }
 
-    /// The people who may approve.
+    /// The users who may approve changes. An approver who is limited to some servers may not.
     pub fn approvers(&self) -> impl Iterator<Item = &Staff> {
-        self.staff()
-            .filter(|staff| staff.role.may(Permission::Approve) && self.now() < staff.expires)
+        self.staff().filter(|staff| {
+            staff.role.may(Permission::Approve)
+                && self.now() < staff.expires
+                && self.role_servers(&staff.person).is_empty()
+        })
+    }
+
+    fn is_approver(&self, person: &str) -> bool {
+        let mut all = self.approvers();
+        all.any(|staff| may_be_same_user(&staff.person, person))
     }
 
     /// Whether such a change of this policy would wait.
@@ -59,7 +69,7 @@ impl State {
     pub fn needs_second_person(&self, policy: &str, kind: ChangeKind) -> bool {
         match (kind, self.second_person()) {
             (ChangeKind::Proposal, _)
-            | (_, SecondPerson::Always)
+            | (_, SecondPerson::Always | SecondPerson::Everything)
             | (ChangeKind::Change, SecondPerson::Loosens) => true,
             (_, SecondPerson::Never) => false,
             (ChangeKind::Tightening(than), SecondPerson::Loosens) => self
@@ -68,30 +78,34 @@ impl State {
         }
     }
 
-    fn is_in_force(&self, put: &PolicyPut) -> bool {
+    pub(super) fn is_in_force(&self, put: &PolicyPut) -> bool {
         self.policy(&put.name)
             .is_some_and(|policy| policy.digest == put.digest)
-    }
-
-    pub(crate) fn policy_put_alone(&mut self, entry: &mut Entry, put: PolicyPut) -> CommandResult {
-        if self.second_person() != SecondPerson::Never && !self.is_in_force(&put) {
-            return CommandResult::NotDecided(NotDecided::Alone);
-        }
-        self.policy_put(entry, put)
     }
 
     /// Refuses to end the role of one of the last two approvers.
     pub(crate) fn check_dispensable(&self, person: &str) -> Result<(), CommandResult> {
         let is_needed = self.second_person() != SecondPerson::Never
             && self.approvers().count() <= 2
-            && self
-                .approvers()
-                .any(|staff| may_be_same_user(&staff.person, person));
+            && self.is_approver(person);
         if is_needed {
             Err(CommandResult::NotDecided(NotDecided::TooFew))
         } else {
             Ok(())
         }
+    }
+
+    /// Refuses a stricter setting under which nothing could be approved.
+    pub(super) fn check_enough_approvers(
+        &self,
+        change: &ProposedChange,
+    ) -> Result<(), CommandResult> {
+        if matches!(change, ProposedChange::Setting(_, setting) if *setting > self.second_person())
+            && self.approvers().count() < 2
+        {
+            return Err(CommandResult::NotDecided(NotDecided::TooFew));
+        }
+        Ok(())
     }
 
     /// `Put` where the change is made, `Recorded` where it waits.
@@ -102,22 +116,17 @@ impl State {
         change: ProposedChange,
         kind: ChangeKind,
     ) -> Applying {
-        let waits = match &change {
-            ProposedChange::Policy(put) => {
-                policies::check(put)?;
-                let revision = self.policy(&put.name).map_or(0, |policy| policy.revision);
-                let is_conflict = put.expected.is_some_and(|expected| expected != revision);
-                !self.is_in_force(put) && !is_conflict && self.needs_second_person(&put.name, kind)
+        match &change {
+            ProposedChange::Policy(put) => policies::check(put)?,
+            ProposedChange::Setting(..) => self.check_enough_approvers(&change)?,
+            ProposedChange::Set(set) => drop(self.checked_commands(set)?),
+            ProposedChange::Action(actor, action) => {
+                within("actor", actor.len(), limits::NAME_BYTES)?;
+                within("action", action.len(), limits::TITLE_BYTES)?;
             }
-            ProposedChange::Setting(_, setting)
-                if *setting > self.second_person() && self.approvers().count() < 2 =>
-            {
-                return Err(CommandResult::NotDecided(NotDecided::TooFew));
-            }
-            ProposedChange::Setting(_, setting) => *setting < self.second_person(),
-        };
-        if !waits {
-            return self.make_change(entry, change);
+        }
+        if !self.change_waits(&change, kind) || self.use_approval(entry, &change) {
+            return self.make_change(entry, change, 0);
         }
         within("id", id.len(), limits::NAME_BYTES)?;
         let first = self.next_index(entry);
@@ -126,7 +135,10 @@ impl State {
                 return Ok(self.recorded_since(entry, first));
             }
             Some(_) => return Err(CommandResult::Conflict { revision: 0 }),
-            None => self.make_room_for_change(entry)?,
+            None => {
+                self.void_earlier_plans(entry, &change);
+                self.make_room_for_change(entry)?;
+            }
         }
         let request = ChangeRequest {
             id,
@@ -136,9 +148,38 @@ impl State {
             status: ApprovalStatus::Waiting,
             approver: None,
         };
-        self.change_record(entry, request.change.actor(), "change_ask", &request, None);
+        let author = request.change.actor();
+        self.change_record(entry, (author, "change_ask"), &request, None);
         entry.touch(Row::Console(self.console.insert_change(request)));
         Ok(self.recorded_since(entry, first))
+    }
+
+    /// Uses up the approval of an action, if it has one whose approvers still have their roles.
+    fn use_approval(&mut self, entry: &mut Entry, change: &ProposedChange) -> bool {
+        let approved = self.change_requests().find(|one| {
+            matches!(change, ProposedChange::Action(..))
+                && one.status == ApprovalStatus::Approved
+                && one.change == *change
+                && one.approvers().all(|person| self.is_approver(person))
+        });
+        let Some(id) = approved.map(|one| one.id.clone()) else {
+            return false;
+        };
+        self.admin_record(entry, change.actor(), "change_use", &id, &change.title());
+        self.console.changes.remove(&id);
+        entry.touch(Row::Console(ConsoleRow::Change(id)));
+        true
+    }
+
+    /// A pipeline that runs again replaces its pending plan, so that plans do not pile up.
+    fn void_earlier_plans(&mut self, entry: &mut Entry, change: &ProposedChange) {
+        let is_plan =
+            |one: &ProposedChange| matches!(one, ProposedChange::Set(set) if set.plan.is_some());
+        if is_plan(change) {
+            self.void_changes_where(entry, |one| {
+                is_plan(&one.change) && one.change.actor() == change.actor()
+            });
+        }
     }
 
     fn make_room_for_change(&mut self, entry: &mut Entry) -> Result<(), CommandResult> {
@@ -157,48 +198,87 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn decide_change(
+    pub(crate) fn decide_change(
         &mut self,
         entry: &mut Entry,
         person: &str,
         id: &str,
-        refusal: Option<&str>,
+        ruling: ApproverRuling<'_>,
     ) -> Applying {
-        within("reason", refusal.map_or(0, str::len), limits::REASON_BYTES)?;
-        let mut request = self
-            .console
-            .changes
-            .get(id)
-            .ok_or(CommandResult::NotFound)?
-            .clone();
-        let refuse = |why| Err(CommandResult::NotDecided(why));
-        if !self
-            .approvers()
-            .any(|staff| may_be_same_user(&staff.person, person))
-        {
-            return refuse(NotDecided::NoRole);
-        }
-        if request.status != ApprovalStatus::Waiting {
-            return refuse(NotDecided::Outdated);
-        }
+        within(
+            "reason",
+            ruling.reason().map_or(0, str::len),
+            limits::REASON_BYTES,
+        )?;
+        let request = self.console.changes.get(id);
+        let mut request = request.ok_or(CommandResult::NotFound)?.clone();
+        self.may_decide_change(person, &request, ruling)
+            .map_err(CommandResult::NotDecided)?;
         let first = self.next_index(entry);
-        if refusal.is_some() {
-            request.status = ApprovalStatus::Refused;
-        } else if may_be_same_user(request.change.actor(), person) {
-            return refuse(NotDecided::Author);
+        let action = if ruling.approves() {
+            self.approve_change(entry, person, &mut request)?
         } else {
-            self.make_change(entry, request.change.clone())?;
-            (request.status, request.approver) = (ApprovalStatus::Approved, Some(person.into()));
-        }
-        self.change_record(
-            entry,
-            person,
-            refusal.map_or("change_approve", |_| "change_refuse"),
-            &request,
-            refusal,
-        );
+            request.status = ApprovalStatus::Refused;
+            "change_refuse"
+        };
+        self.change_record(entry, (person, action), &request, Some(ruling));
+        request.drop_decided_commands();
         entry.touch(Row::Console(self.console.insert_change(request)));
         Ok(self.recorded_since(entry, first))
+    }
+
+    fn may_decide_change(
+        &self,
+        person: &str,
+        request: &ChangeRequest,
+        ruling: ApproverRuling<'_>,
+    ) -> Result<(), NotDecided> {
+        let is_person = |name: &str| may_be_same_user(name, person);
+        if !self.is_approver(person) {
+            let is_limited = !self.role_servers(person).is_empty();
+            Err(if is_limited {
+                NotDecided::Limited
+            } else {
+                NotDecided::NoRole
+            })
+        } else if request.status != ApprovalStatus::Waiting {
+            Err(NotDecided::Outdated)
+        } else if ruling.approves() && is_person(request.change.actor()) {
+            Err(NotDecided::Author)
+        } else if ruling.approves() && request.approvers().any(is_person) {
+            Err(NotDecided::Twice)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Counts the approval, and makes the change if it is the last. Returns the record's action.
+    fn approve_change(
+        &mut self,
+        entry: &mut Entry,
+        person: &str,
+        request: &mut ChangeRequest,
+    ) -> Result<&'static str, CommandResult> {
+        let earlier = request.approvers().filter(|one| self.is_approver(one));
+        let approvers: Vec<&str> = earlier.chain([person]).collect();
+        let is_last = approvers.len() >= self.approvals_needed(request.change.actor()).into();
+        request.approver = Some(approvers.join("\n"));
+        if !is_last {
+            return Ok("change_first_approval");
+        }
+        let waited_us = entry.t.0.saturating_sub(request.asked.0);
+        let made = self.make_change(entry, request.change.clone(), waited_us);
+        if matches!(request.change, ProposedChange::Set(_)) && made.as_ref().is_err_and(is_outdated)
+        {
+            self.void_changes_where(entry, |one| one.id == request.id);
+            return Err(CommandResult::NotDecided(NotDecided::Outdated));
+        }
+        made?;
+        if matches!(request.change, ProposedChange::Action(..)) {
+            request.until = Micros(entry.t.0.saturating_add(limits::ACTION_US));
+        }
+        request.status = ApprovalStatus::Approved;
+        Ok("change_approve")
     }
 
     pub(super) fn force(
@@ -217,11 +297,19 @@ impl State {
             });
             entry.touch(Row::Console(ConsoleRow::Control));
         }
-        self.make_change(entry, ProposedChange::Setting(actor.into(), setting))
+        self.make_change(entry, ProposedChange::Setting(actor.into(), setting), 0)
     }
 
-    fn make_change(&mut self, entry: &mut Entry, change: ProposedChange) -> Applying {
+    /// `waited_us` is the time since the change was proposed.
+    pub(super) fn make_change(
+        &mut self,
+        entry: &mut Entry,
+        change: ProposedChange,
+        waited_us: u64,
+    ) -> Applying {
         match change {
+            ProposedChange::Set(set) => self.apply_set(entry, &set, waited_us),
+            ProposedChange::Action(..) => Ok(DONE),
             ProposedChange::Policy(put) => applied(self.policy_put(entry, put)),
             ProposedChange::Setting(actor, setting) => {
                 let changed = setting != self.second_person();
@@ -245,58 +333,73 @@ impl State {
     fn change_record(
         &mut self,
         entry: &mut Entry,
-        actor: &str,
-        action: &str,
+        (actor, action): (&str, &str),
         request: &ChangeRequest,
-        reason: Option<&str>,
+        ruling: Option<ApproverRuling<'_>>,
     ) {
-        let what = match &request.change {
-            ProposedChange::Policy(put) => format!("policy {}", put.name),
-            ProposedChange::Setting(_, setting) => format!("second-person {}", setting.name()),
+        let after = match &request.change {
+            ProposedChange::Policy(put) => Some(put.digest.0),
+            ProposedChange::Set(set) => Some(Sha256::digest(encode(&set.commands)).into()),
+            ProposedChange::Setting(..) | ProposedChange::Action(..) => None,
         };
-        let after = request.change.policy().map(|put| put.digest.0);
         let side = |status: &str| {
             let mut fields = Vec::from([
                 ("status", String::from(status)),
                 ("author", request.change.actor().into()),
                 ("expires", describe::time(Some(request.until))),
             ]);
-            fields.extend(match &request.change {
-                ProposedChange::Policy(put) => describe::digest(Some(&put.digest.0)),
-                ProposedChange::Setting(_, setting) => describe::single("mode", setting.name()),
-            });
+            fields.extend(describe::digest(after.as_ref()));
+            if let ProposedChange::Setting(_, setting) = &request.change {
+                fields.push(("mode", setting.name().into()));
+            }
             fields
         };
-        let fields = if request.status == ApprovalStatus::Waiting {
-            (Vec::new(), side("pending"))
-        } else {
-            (
-                side("pending"),
-                side(reason.map_or("approved", |_| "rejected")),
-            )
+        let (title, pending) = (request.change.title(), side("pending"));
+        let (name, fields) = match ruling {
+            None => (&*title, (Vec::new(), pending)),
+            Some(ApproverRuling::Reject(reason)) => (reason, (pending, side("rejected"))),
+            Some(ApproverRuling::Approve(reason)) => {
+                let is_done = request.status == ApprovalStatus::Approved;
+                let mut now = side(if is_done { "approved" } else { "pending" });
+                now.push(("reason", reason.unwrap_or_default().into()));
+                (&*title, (pending, now))
+            }
         };
-        self.described_change(
-            entry,
-            &fields,
-            &AdminChange {
-                actor,
-                action,
-                target: &request.id,
-                name: reason.unwrap_or(&what),
-                revision: 0,
-                before: None,
-                after,
-            },
-        );
+        let change = AdminChange {
+            actor,
+            action,
+            target: &request.id,
+            name,
+            revision: 0,
+            before: None,
+            after,
+        };
+        self.described_change(entry, &fields, &change);
     }
 
     /// Ends what waits to change this policy, or without one the setting.
     pub(crate) fn void_changes(&mut self, entry: &mut Entry, policy: Option<&str>) {
+        self.void_changes_where(entry, |one| match &one.change {
+            ProposedChange::Policy(put) => policy == Some(&put.name),
+            ProposedChange::Setting(..) => policy.is_none(),
+            ProposedChange::Set(_) | ProposedChange::Action(..) => false,
+        });
+    }
+
+    /// Ends the pending changes that this user has proposed or approved, or would benefit from.
+    pub(crate) fn void_changes_of(&mut self, entry: &mut Entry, user: &str) {
+        self.void_changes_where(entry, |one| {
+            let mut involved = one.approvers().chain([one.change.actor()]);
+            involved.any(|name| may_be_same_user(name, user))
+                || matches!(&one.change, ProposedChange::Set(set) if set.benefits(user))
+        });
+    }
+
+    fn void_changes_where(&mut self, entry: &mut Entry, ends: impl Fn(&ChangeRequest) -> bool) {
         for request in self.console.changes.values_mut() {
-            if request.status == ApprovalStatus::Waiting
-                && request.change.policy().map(|put| &*put.name) == policy
-            {
+            if request.status == ApprovalStatus::Waiting && ends(request) {
                 request.status = ApprovalStatus::Void;
+                request.drop_decided_commands();
                 entry.touch(Row::Console(ConsoleRow::Change(request.id.clone())));
             }
         }
@@ -312,4 +415,23 @@ impl State {
             entry.touch(Row::Console(ConsoleRow::Change(id)));
         }
     }
+}
+
+impl ChangeRequest {
+    /// The commands of a set may be large, and may hold encrypted credentials.
+    fn drop_decided_commands(&mut self) {
+        if self.status != ApprovalStatus::Waiting
+            && let ProposedChange::Set(set) = &mut self.change
+        {
+            set.commands = Vec::new();
+        }
+    }
+}
+
+/// Whether a change failed because its objects have changed. A limit may be gone at the next try.
+const fn is_outdated(failure: &CommandResult) -> bool {
+    !matches!(
+        failure,
+        CommandResult::Full(_) | CommandResult::NotDecided(_)
+    )
 }

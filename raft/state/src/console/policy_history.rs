@@ -1,11 +1,12 @@
-//! Stores the text of earlier policy revisions, so that a denial can be shown with its rule.
+//! Stores the text of earlier policy revisions, so that a denial can be shown with its rule,
+//! and who wrote each revision.
 
 use alloc::string::String;
 
 use super::ConsoleTables;
 use crate::audit_log::Entry;
-use crate::command::CONSOLE;
-use crate::rows::console::{ConsoleRow, FormerText};
+use crate::command::{CHANGE_SETS, CONSOLE};
+use crate::rows::console::{ConsoleRow, FormerText, PolicyAuthors};
 use crate::rows::{Policy, Row};
 use crate::{State, limits};
 
@@ -16,9 +17,40 @@ impl ConsoleTables {
             .insert((former.name.clone(), former.revision), former);
         row
     }
+
+    pub(super) fn insert_authors(&mut self, authors: PolicyAuthors) -> ConsoleRow {
+        let row = ConsoleRow::Authors(authors.name.clone());
+        self.authors.insert(authors.name.clone(), authors);
+        row
+    }
 }
 
 impl State {
+    /// Who wrote a revision. Unknown for those from before cluster version 15.
+    #[must_use]
+    pub fn policy_author(&self, name: &str, revision: u64) -> Option<&str> {
+        let mut all = self.console.authors.get(name)?.authors.iter();
+        all.find_map(|(of, author)| (*of == revision).then_some(&**author))
+    }
+
+    pub(crate) fn keep_author(&mut self, entry: &mut Entry, name: &str, author: (u64, String)) {
+        if self.version() < CHANGE_SETS {
+            return;
+        }
+        let mut row = self.console.authors.remove(name).unwrap_or_default();
+        let excess = row.authors.len().saturating_sub(limits::POLICY_HISTORY);
+        row.authors.drain(..excess);
+        row.authors.push(author);
+        row.name = name.into();
+        entry.touch(Row::Console(self.console.insert_authors(row)));
+    }
+
+    pub(crate) fn forget_authors(&mut self, entry: &mut Entry, name: &str) {
+        if self.console.authors.remove(name).is_some() {
+            entry.touch(Row::Console(ConsoleRow::Authors(name.into())));
+        }
+    }
+
     /// The text of a former revision, if it is still kept.
     #[must_use]
     pub fn former_text(&self, name: &str, revision: u64) -> Option<&str> {

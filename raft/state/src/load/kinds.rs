@@ -21,7 +21,7 @@ pub enum RowKind {
     Inventory,
     /// A policy.
     Policy,
-    /// The text of a former revision of a policy.
+    /// The text of a former revision of a policy, or the revisions' authors.
     FormerPolicy,
     /// A grant.
     Grant,
@@ -39,8 +39,6 @@ pub enum RowKind {
     Sums,
     /// A user's role.
     Role,
-    /// The two-person setting.
-    ChangeControl,
     /// The capture setting.
     Capture,
     /// A stored credential, or the keys that encrypt them.
@@ -51,6 +49,8 @@ pub enum RowKind {
     Request,
     /// A sign-in, an authorization code, a one-time link, or the lease of a token's renewal.
     Session,
+    /// The two-person setting. It is last, because it makes other changes wait.
+    ChangeControl,
 }
 
 impl State {
@@ -79,11 +79,11 @@ const fn kind(row: &Row) -> RowKind {
         | Row::Pruned
         | Row::Sweep => RowKind::LogProgress,
         Row::Server(_) => RowKind::Server,
-        Row::Tools(ToolRow::Inventory(_) | ToolRow::Tool(..) | ToolRow::Variants(..)) => {
-            RowKind::Inventory
-        }
+        Row::Tools(
+            ToolRow::Inventory(_) | ToolRow::Tool(..) | ToolRow::Variants(..) | ToolRow::Pinned(_),
+        ) => RowKind::Inventory,
         Row::Policy(_) => RowKind::Policy,
-        Row::Console(ConsoleRow::Former(..)) => RowKind::FormerPolicy,
+        Row::Console(ConsoleRow::Former(..) | ConsoleRow::Authors(_)) => RowKind::FormerPolicy,
         Row::Grant(_) => RowKind::Grant,
         Row::DayKey(..) => RowKind::DayKey,
         Row::Counter(_) => RowKind::Counter,
@@ -91,7 +91,7 @@ const fn kind(row: &Row) -> RowKind {
         Row::OAuth(OAuthRow::Rules) => RowKind::SignInRules,
         Row::OAuth(OAuthRow::Person(_)) => RowKind::Person,
         Row::Tools(ToolRow::Sums(_)) => RowKind::Sums,
-        Row::Tools(ToolRow::Staff(_)) => RowKind::Role,
+        Row::Tools(ToolRow::Staff(_) | ToolRow::RoleTerms(_)) => RowKind::Role,
         Row::Console(ConsoleRow::Control) => RowKind::ChangeControl,
         Row::Capture => RowKind::Capture,
         Row::Credential(_) | Row::Vault => RowKind::Credential,

@@ -81,7 +81,7 @@ impl State {
         self.sign_in(&under.id).is_some_and(lasts) && self.are_rules(under.rules)
     }
 
-    fn are_rules(&self, revision: u64) -> bool {
+    pub(crate) fn are_rules(&self, revision: u64) -> bool {
         self.sign_in_rules()
             .is_some_and(|rules| rules.revision == revision)
     }

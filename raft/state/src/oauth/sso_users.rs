@@ -203,7 +203,23 @@ impl State {
             ..Person::default()
         };
         entry.touch(Row::OAuth(self.oauth.insert_person(person)));
-        // The name may be given to another account before these codes are over.
+        self.remove_codes_of(entry, owner);
+    }
+
+    pub(crate) fn rename_person(&mut self, entry: &mut Entry, from: &str, to: &str) {
+        self.remove_codes_of(entry, from);
+        let stored = self.person(from).map(|person| key(&person.owner));
+        if let Some(mut person) = stored.and_then(|key| self.oauth.people.remove(&key)) {
+            let groups = bytes(&person.groups);
+            self.oauth.groups_bytes = self.oauth.groups_bytes.saturating_sub(groups);
+            let old = core::mem::replace(&mut person.owner, to.into());
+            entry.touch(Row::OAuth(OAuthRow::Person(old)));
+            entry.touch(Row::OAuth(self.oauth.insert_person(person)));
+        }
+    }
+
+    /// The name may be given to another account before these codes expire.
+    fn remove_codes_of(&mut self, entry: &mut Entry, owner: &str) {
         let codes = self.oauth.codes.values();
         let codes = codes.filter(|code| self.is_same_user(&code.owner, owner));
         for id in codes.map(|code| code.id).collect::<Vec<_>>() {

@@ -25,8 +25,22 @@ pub struct ChangeRequest {
     pub until: Micros,
     /// How it stands; an approved one is made.
     pub status: ApprovalStatus,
-    /// Who approved it.
+    /// Who approved it; two approvers are on a line each.
     pub approver: Option<String>,
+}
+
+impl ChangeRequest {
+    /// Who has approved it.
+    pub fn approvers(&self) -> impl Iterator<Item = &str> {
+        self.approver.iter().flat_map(|all| all.lines())
+    }
+}
+
+/// Who wrote each remembered revision of a policy, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PolicyAuthors {
+    pub(crate) name: String,
+    pub(crate) authors: Vec<(u64, String)>,
 }
 
 /// The newest time that the setting was changed without a second person.
@@ -61,16 +75,19 @@ pub(crate) enum ConsoleRow {
     Control,
     Former(String, u64),
     Ticket([u8; 32]),
+    Authors(String),
 }
 
 pub(crate) const CHANGE: u8 = b'D';
 pub(crate) const CONTROL: u8 = b'E';
 pub(crate) const FORMER: u8 = b'F';
+pub(crate) const AUTHORS: u8 = b'G';
 pub(crate) const TICKET: u8 = b'H';
 
 impl ConsoleRow {
     pub(super) fn key(&self) -> Vec<u8> {
         match self {
+            Self::Authors(name) => joined(AUTHORS, name.as_bytes()),
             Self::Change(id) => joined(CHANGE, id.as_bytes()),
             Self::Control => joined(CONTROL, &[]),
             Self::Former(name, revision) => {

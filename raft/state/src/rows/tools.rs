@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::joined;
 use crate::codec::{CodecError, decode, encode};
-use crate::command::{Account, CallId, GrantId, Handle, Micros, PolicyDigest, ServerId};
+use crate::command::{
+    Account, CallId, GrantId, Handle, Micros, PolicyDigest, ServerId, ToolHashes,
+};
 use crate::times::micros;
 
 /// One call that people are asked about, until it passes or its time is over.
@@ -111,6 +113,21 @@ pub(crate) struct TaskPolicy {
     pub(crate) kept: Micros,
 }
 
+/// The tool hashes that were set in advance for a server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PinnedHashes {
+    pub(crate) server: ServerId,
+    pub(crate) hashes: ToolHashes,
+}
+
+/// What a role has beyond [`crate::command::Staff`]. Only a limited or SSO role has this row.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RoleTerms {
+    pub(crate) person: String,
+    pub(crate) servers: Vec<String>,
+    pub(crate) is_from_sso: bool,
+}
+
 /// Names one row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ToolRow {
@@ -122,6 +139,8 @@ pub(crate) enum ToolRow {
     TaskPolicy(PolicyDigest),
     Tool(ServerId, String),
     Variants(ServerId, String),
+    Pinned(ServerId),
+    RoleTerms(String),
 }
 
 pub(crate) const REQUEST: u8 = b'A';
@@ -130,6 +149,8 @@ pub(crate) const INVENTORY: u8 = b'I';
 pub(crate) const TASK: u8 = b'J';
 pub(crate) const TASK_POLICY: u8 = b'K';
 pub(crate) const STAFF: u8 = b'M';
+pub(crate) const ROLE_TERMS: u8 = b'O';
+pub(crate) const PINNED: u8 = b'Q';
 pub(crate) const TOOL: u8 = b'T';
 pub(crate) const VARIANTS: u8 = b'V';
 
@@ -137,6 +158,8 @@ impl ToolRow {
     pub(super) fn key(&self) -> Vec<u8> {
         match self {
             Self::Inventory(server) => joined(INVENTORY, &server.0),
+            Self::Pinned(server) => joined(PINNED, &server.0),
+            Self::RoleTerms(person) => joined(ROLE_TERMS, person.as_bytes()),
             Self::Request(id) => joined(REQUEST, id.as_bytes()),
             Self::Staff(person) => joined(STAFF, person.as_bytes()),
             Self::Sums(account) => {

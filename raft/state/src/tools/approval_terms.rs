@@ -26,6 +26,8 @@ impl Command {
                 **command,
                 ServerPut(..) | RolePut { .. } | RoleRemove { .. }
             )
+        } else if let Self::Admin(_) = self {
+            true
         } else if let Self::OAuth(command) = self {
             matches!(**command, OAuthCommand::ConnectorRemove { .. })
         } else {
@@ -54,7 +56,7 @@ impl State {
         let may_approve = |name: &String| {
             self.staff_member(name).is_some_and(|staff| {
                 staff.role.may(Permission::Approve) && self.now() < staff.expires
-            })
+            }) && self.may_decide_for(name, &grant.id)
         };
         request.terms.as_ref().is_none_or(|terms| {
             terms.target == self.call_target(grant)

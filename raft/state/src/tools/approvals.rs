@@ -9,7 +9,7 @@ use tollbook_audit::record::Approval;
 use tollbook_audit::{Record, hex};
 
 use super::ToolTables;
-use crate::applying::{Applying, within};
+use crate::applying::{Applying, ApproverRuling, within};
 use crate::audit_log::Entry;
 use crate::command::{CallId, CredentialId, GrantId, Micros, Permission, Resealed};
 use crate::effects::{CommandResult, NotDecided};
@@ -176,35 +176,39 @@ impl State {
         entry.touch(Row::Tools(ToolRow::Request(id)));
     }
 
-    pub(super) fn decide(
+    pub(crate) fn decide(
         &mut self,
         entry: &mut Entry,
         person: String,
         id: &str,
-        refusal: Option<&str>,
+        ruling: ApproverRuling<'_>,
         message: Option<String>,
     ) -> Applying {
-        for text in [refusal, message.as_deref()] {
+        for text in [ruling.reason(), message.as_deref()] {
             within("reason", text.map_or(0, str::len), limits::REASON_BYTES)?;
         }
         let request = self.request(id);
         let request = request.filter(|request| entry.t < request.until && !request.is_in_use());
         let mut request = request.ok_or(CommandResult::NotFound)?.clone();
-        self.may_decide(&person, &request, refusal.is_none())
+        self.may_decide(&person, &request, ruling.approves())
             .map_err(CommandResult::NotDecided)?;
         let definition = text::hex_option(request.definition.as_ref());
         let record = Approval {
             grant: &text::grant(&request.grant),
             request: id,
             person: &person,
-            decision: refusal.map_or("approve", |_| "refuse"),
-            reason: refusal,
+            decision: if ruling.approves() {
+                "approve"
+            } else {
+                "refuse"
+            },
+            reason: ruling.reason(),
             call_digest: &hex(&request.digest),
             policy_digest: &hex(&request.policy.0),
             tool_definition: definition.as_deref(),
         };
         let first = self.write(entry, Some(&request.call), &Record::Approval(record));
-        if refusal.is_some() {
+        if !ruling.approves() {
             request.status = ApprovalStatus::Refused;
             if let Some(terms) = &mut request.terms {
                 terms.message = message;
@@ -237,6 +241,8 @@ impl State {
         Err(
             if staff.is_none_or(|staff| !staff.role.may(Permission::Approve)) {
                 NotDecided::NoRole
+            } else if !self.may_decide_for(person, &request.grant) {
+                NotDecided::Limited
             } else if request.status == ApprovalStatus::Void || !self.is_current(request) {
                 NotDecided::Void
             } else if owner.is_some_and(is_person) {

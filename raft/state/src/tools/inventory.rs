@@ -398,7 +398,7 @@ impl State {
         Ok(result)
     }
 
-    fn decided_on(&mut self, entry: &mut Entry, mut inventory: Inventory) {
+    pub(super) fn decided_on(&mut self, entry: &mut Entry, mut inventory: Inventory) {
         inventory.decisions = inventory.decisions.saturating_add(1);
         entry.touch(Row::Tools(self.tools.insert_inventory(inventory)));
         self.void_outdated_requests(entry, None);
@@ -473,6 +473,13 @@ impl State {
         }
         let trust = if self.inventory(server).on_change == OnChange::Note {
             ListTrust::Always
+        } else if let Some(pinned) = self.pinned_hashes(server) {
+            let is_pinned = pinned.get(&name).is_some_and(|all| all.contains(&hash));
+            if is_pinned && listed.text.is_some() {
+                ListTrust::Pinned
+            } else {
+                ListTrust::AsStored
+            }
         } else if takes_new && !listed.findings.iter().any(|one| self.quarantines(one)) {
             ListTrust::First
         } else {
@@ -498,7 +505,7 @@ impl State {
     }
 
     /// A copy of a tool's rows; empty ones for a tool that is first seen now.
-    fn pins(&self, server: ServerId, name: String, now: Micros) -> ToolPins {
+    pub(super) fn pins(&self, server: ServerId, name: String, now: Micros) -> ToolPins {
         let variants = self.variants(server, &name).cloned();
         let variants = variants.unwrap_or_else(|| ToolVariants::none(server, name.clone()));
         let tool = self.tool(server, &name).cloned().unwrap_or(Tool {
@@ -542,7 +549,7 @@ impl State {
         } else {
             names.to_vec()
         };
-        Ok(self.accept_where(entry, actor, server, names, |_| true))
+        Ok(self.accept_where(entry, actor, server, names, |_, _| true))
     }
 
     pub(super) fn definitions_accept(
@@ -558,7 +565,9 @@ impl State {
             .tools_of(server)
             .map(|tool| tool.name.clone())
             .collect();
-        Ok(self.accept_where(entry, actor, server, names, |one| definitions.contains(one)))
+        Ok(self.accept_where(entry, actor, server, names, |_, one| {
+            definitions.contains(one)
+        }))
     }
 
     fn check_looked_at(&self, server: ServerId, hash: [u8; 32]) -> Result<(), CommandResult> {
@@ -567,13 +576,13 @@ impl State {
         is_same.then_some(()).ok_or(CommandResult::Stale)
     }
 
-    fn accept_where(
+    pub(super) fn accept_where(
         &mut self,
         entry: &mut Entry,
         actor: &str,
         server: ServerId,
         names: Vec<String>,
-        is_wanted: impl Fn(&[u8; 32]) -> bool,
+        is_wanted: impl Fn(&str, &[u8; 32]) -> bool,
     ) -> CommandResult {
         let first = self.next_index(entry);
         for name in names {
@@ -581,7 +590,10 @@ impl State {
             // Nobody has seen a definition whose text is not kept.
             let seen = tool.flat_map(|tool| self.waiting_of(tool));
             let seen = seen.filter(|one| one.text.is_some()).map(|one| one.hash);
-            for hash in seen.filter(&is_wanted).collect::<Vec<_>>() {
+            for hash in seen
+                .filter(|hash| is_wanted(&name, hash))
+                .collect::<Vec<_>>()
+            {
                 let mut pins = self.pins(server, name.clone(), entry.t);
                 let old = describe::digest(pins.tool.accepted.as_ref().map(|old| &old.hash));
                 pins.accept(&hash);
@@ -652,6 +664,9 @@ impl State {
         if self.tools.inventories.remove(&server).is_some() {
             entry.touch(Row::Tools(ToolRow::Inventory(server)));
         }
+        if self.tools.pinned.remove(&server).is_some() {
+            entry.touch(Row::Tools(ToolRow::Pinned(server)));
+        }
         for (name, _) in self.tools.listed.remove(&server).unwrap_or_default() {
             entry.touch(Row::Tools(ToolRow::Tool(server, name)));
         }
@@ -680,7 +695,12 @@ impl State {
     }
 
     /// Stores a tool, and records how the definition with this hash stands now.
-    fn pins_put(&mut self, entry: &mut Entry, mut pins: ToolPins, news: Option<[u8; 32]>) {
+    pub(super) fn pins_put(
+        &mut self,
+        entry: &mut Entry,
+        mut pins: ToolPins,
+        news: Option<[u8; 32]>,
+    ) {
         pins.trim();
         self.record_newly_accepted(entry, &pins);
         let ToolPins { tool, variants } = pins;

@@ -18,7 +18,7 @@ use crate::effects::{Bound, CommandResult, NotDecided, Rejection};
 use crate::grants::AdminChange;
 use crate::rows::tools::ToolRow;
 use crate::rows::{Grant, OpenCall, Row};
-use crate::users::{USER_KEYS, keyed, may_be_same_user};
+use crate::users::{AccountMove, USER_KEYS, keyed, may_be_same_user};
 use crate::{GATE_ACTOR, State, describe, limits, text};
 
 /// What one owner has received under one label.
@@ -99,9 +99,9 @@ impl ToolTables {
             .unwrap_or_default()
     }
 
-    /// Adds the sums of one spelling of a name to those of its key.
-    fn move_sums(&mut self, entry: &mut Entry, old: Account) {
-        let (Some(new), Some(packed)) = (keyed(&old), self.sums.get(&old).cloned()) else {
+    /// Adds the sums of one account to those of another.
+    fn move_sums(&mut self, entry: &mut Entry, old: Account, new: Account) {
+        let Some(packed) = self.sums.get(&old).cloned() else {
             return;
         };
         let moved = unpack(&packed).unwrap_or_default();
@@ -347,17 +347,20 @@ impl State {
             .map_err(|error| CommandResult::Rejected(Rejection::Undecodable(error)))?;
         self.tools
             .change_sums(entry, account.clone(), sums, |sum| sum.since = 0);
-        if self.version() >= USER_KEYS {
-            self.tools.move_sums(entry, account);
+        if self.version() >= USER_KEYS
+            && let Some(key) = keyed(&account)
+        {
+            self.tools.move_sums(entry, account, key);
         }
         Ok(DONE)
     }
 
     /// See [`State::migrate_user_accounts`].
-    pub(crate) fn migrate_sums(&mut self, entry: &mut Entry) {
-        let old = self.tools.sums.keys().filter(|old| keyed(old).is_some());
-        for account in old.cloned().collect::<Vec<_>>() {
-            self.tools.move_sums(entry, account);
+    pub(crate) fn migrate_sums(&mut self, entry: &mut Entry, moved: AccountMove<'_>) {
+        let all = self.tools.sums.keys();
+        let moves = all.filter_map(|old| Some((old.clone(), moved(old)?)));
+        for (old, new) in moves.collect::<Vec<_>>() {
+            self.tools.move_sums(entry, old, new);
         }
     }
 

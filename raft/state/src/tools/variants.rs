@@ -72,6 +72,8 @@ pub(super) enum ListTrust {
     AsStored,
     /// It is accepted, as part of a first list.
     First,
+    /// It is accepted, because its hash was set in advance.
+    Pinned,
     /// It is accepted, as is every change of this server's tools.
     Always,
 }
@@ -108,7 +110,7 @@ impl ToolPins {
         let is_common = offered.is_some() || caller.is_none_or(|one| !one.is_known_to_server);
         let accepted = main.or_else(|| take_from(&mut variants.accepted, &hash));
         let is_accepted = accepted.is_some()
-            || trust == ListTrust::Always
+            || matches!(trust, ListTrust::Always | ListTrust::Pinned)
             || trust == ListTrust::First && is_main;
         let waiting = offered.or_else(|| take_from(&mut variants.waiting, &hash));
         let stored = accepted.or_else(|| waiting.filter(|_| trust != ListTrust::Always));
@@ -183,6 +185,20 @@ impl ToolPins {
         } else {
             let definition = take_from(&mut variants.waiting, hash);
             variants.accepted.extend(definition);
+        }
+    }
+
+    /// Makes an accepted definition wait for review again.
+    pub(super) fn withdraw(&mut self, hash: &[u8; 32]) {
+        let Self { tool, variants } = self;
+        let Some(main) = tool.accepted.take_if(|one| one.hash == *hash) else {
+            let definition = take_from(&mut variants.accepted, hash);
+            return variants.waiting.extend(definition);
+        };
+        tool.accepted = variants.accepted.pop();
+        match tool.offered {
+            Some(_) => variants.waiting.push(main),
+            None => tool.offered = Some(main),
         }
     }
 

@@ -417,15 +417,20 @@ fn list() -> List {
     }
 }
 
-#[test]
-fn every_command_is_read_as_it_was_written() {
-    for (name, command) in commands()
+/// An example of every command.
+pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
+    commands()
         .into_iter()
         .chain(crate::tools::commands())
         .chain(crate::variants::commands())
         .chain(crate::payloads::commands())
         .chain(crate::console::commands())
-    {
+        .chain(crate::change_sets::commands())
+}
+
+#[test]
+fn every_command_is_read_as_it_was_written() {
+    for (name, command) in all_commands() {
         // No wildcard: a new command must be put in the list above.
         match command {
             Command::Genesis(_)
@@ -475,6 +480,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::Baseline
             | Command::CensusOf { .. }
             | Command::CapturePut { .. }
+            | Command::Admin(_)
             | Command::KeyChange { .. } => {}
         }
         let place = BatchId {
@@ -560,6 +566,7 @@ fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     rows.extend(crate::variants::rows());
     rows.extend(crate::payloads::rows());
     rows.extend(crate::console::rows());
+    rows.extend(crate::change_sets::rows());
     rows
 }
 

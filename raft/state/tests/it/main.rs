@@ -7,6 +7,8 @@ mod approvals;
 #[cfg(test)]
 mod batches;
 #[cfg(test)]
+mod change_sets;
+#[cfg(test)]
 mod clock;
 #[cfg(test)]
 mod cluster;
@@ -46,6 +48,8 @@ mod rotation;
 mod sealing;
 #[cfg(test)]
 mod tools;
+#[cfg(test)]
+mod two_person;
 #[cfg(test)]
 mod users;
 #[cfg(test)]

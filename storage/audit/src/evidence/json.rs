@@ -49,8 +49,8 @@ fn oversight(totals: &OversightTotals) -> String {
     json.integer("changes", totals.changes());
     json.integer("calls_approved", totals.calls.approved);
     json.integer("calls_rejected", totals.calls.rejected);
-    json.integer("changes_approved", totals.policy_changes.approved);
-    json.integer("changes_rejected", totals.policy_changes.rejected);
+    json.integer("changes_approved", totals.proposals.approved);
+    json.integer("changes_rejected", totals.proposals.rejected);
     json.integer("break_glass", totals.break_glass);
     json.finish()
 }

@@ -32,7 +32,8 @@ const CHANGED: [(&str, &[&str]); 6] = [
     ("other settings", &[""]),
 ];
 /// Beginnings of the actions that change no setting, unless [`CHANGED`] names them.
-const NO_CHANGES: [&str; 6] = [
+const NO_CHANGES: [&str; 7] = [
+    "apply",
     "break_glass",
     "change_",
     "join_refused",
@@ -47,7 +48,7 @@ pub(super) struct OversightTotals {
     /// In the order of [`CHANGED`].
     changes: [u64; CHANGED.len()],
     pub(super) calls: ReviewCounts,
-    pub(super) policy_changes: ReviewCounts,
+    pub(super) proposals: ReviewCounts,
     pub(super) break_glass: u64,
     /// The first break-glass events, one sentence each.
     first_break_glass: Vec<String>,
@@ -73,8 +74,8 @@ impl OversightTotals {
             return;
         };
         let action = change.action.raw();
-        self.policy_changes.approved += u64::from(action == "change_approve");
-        self.policy_changes.rejected += u64::from(action == "change_refuse");
+        self.proposals.approved += u64::from(action == "change_approve");
+        self.proposals.rejected += u64::from(action == "change_refuse");
         if action == "break_glass" {
             self.add_break_glass(view.t, &Fields::of(record));
         }
@@ -195,7 +196,7 @@ fn approvals(totals: &OversightTotals, is_filtered: bool) -> Vec<String> {
     };
     let lines = [
         line(totals.calls, "calls"),
-        line(totals.policy_changes, "changes"),
+        line(totals.proposals, "changes"),
     ];
     let mut lines: Vec<String> = lines.into_iter().flatten().collect();
     if lines.is_empty() {

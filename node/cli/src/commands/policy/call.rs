@@ -78,15 +78,19 @@ impl PolicyTrial {
 
     /// Reads a policy's file. None: it has errors, which the person has been told.
     pub(super) fn open(path: &Path) -> Result<Option<Self>, Failure> {
-        let text = text_of(path)?;
+        Ok(Self::of_text(path, text_of(path)?))
+    }
+
+    /// As [`Self::open`], for a text that has been read. Errors are reported under `path`.
+    pub(super) fn of_text(path: &Path, text: String) -> Option<Self> {
         match check(&text) {
-            Ok(policy) => Ok(Some(Self::new(text, policy))),
+            Ok(policy) => Some(Self::new(text, policy)),
             Err(found) => {
                 let file = path.display().to_string();
                 for finding in api_all(&found) {
                     note(findings::render(&file, &text, &finding).trim_end());
                 }
-                Ok(None)
+                None
             }
         }
     }

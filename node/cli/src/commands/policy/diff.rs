@@ -6,11 +6,14 @@ use clap::Args;
 use serde::Serialize;
 
 use tollbook_audit::hex;
+use tollbook_control::admin::api;
+use tollbook_control::config::is_name;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Change, Direction};
 
 use super::call::{ALLOW, CallVerdict, PolicyTrial, TrialCall, each_call, no_calls};
-use crate::commands::{Exit, Failure, Output, findings, out, warn};
+use crate::client::ClientError;
+use crate::commands::{Exit, Failure, NodeArgs, Output, findings, out, warn};
 use crate::text::plural;
 
 /// Calls that cannot be read and are named one by one.
@@ -18,7 +21,7 @@ const UNREADABLE_SHOWN: u64 = 10;
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct Diff {
-    /// Current policy file
+    /// Current policy file, or the name of a policy on a node
     old: PathBuf,
     /// Changed policy file
     new: PathBuf,
@@ -26,6 +29,8 @@ pub(in crate::commands) struct Diff {
     /// JSON array; each policy's limit counters start at zero
     #[arg(long, value_name = "FILE|-")]
     calls: Option<PathBuf>,
+    #[command(flatten)]
+    node: NodeArgs,
 }
 
 /// All that is reported.
@@ -75,9 +80,12 @@ struct ChangedVerdict {
     new: CallVerdict,
 }
 
-pub(in crate::commands) fn run(diff: &Diff, output: Output) -> Result<Exit, Failure> {
+pub(in crate::commands) fn run(diff: Diff, output: Output) -> Result<Exit, Failure> {
     // Both, so that the person is told of the errors of both.
-    let (old, new) = (PolicyTrial::open(&diff.old)?, PolicyTrial::open(&diff.new)?);
+    let (old, new) = (
+        current(&diff.old, diff.node)?,
+        PolicyTrial::open(&diff.new)?,
+    );
     let (Some(mut old), Some(mut new)) = (old, new) else {
         return Ok(Exit::Usage);
     };
@@ -102,6 +110,26 @@ pub(in crate::commands) fn run(diff: &Diff, output: Output) -> Result<Exit, Fail
         Output::Json | Output::Jsonl => out::json(&report),
     };
     out::verdict(exit, printed)
+}
+
+/// A file, or else the active revision of the policy with this name.
+fn current(old: &Path, node: NodeArgs) -> Result<Option<PolicyTrial>, Failure> {
+    let name = old
+        .to_str()
+        .filter(|name| is_name(name) && !name.ends_with(".json"));
+    let Some(name) = name.filter(|_| !old.is_file()) else {
+        return PolicyTrial::open(old);
+    };
+    let client = match node.client() {
+        Err(Failure::Client(ClientError::NoNode)) => return PolicyTrial::open(old),
+        client => client?,
+    };
+    let policy: api::Policy = client.get(&["policies", name])?;
+    let text = policy.text.unwrap_or_default();
+    Ok(PolicyTrial::of_text(
+        old,
+        text.trim_start_matches('\u{feff}').to_owned(),
+    ))
 }
 
 fn side(path: &Path, trial: &PolicyTrial) -> Side {

@@ -1,15 +1,18 @@
-//! `tollbook two-person`: shows or sets which policy changes need two-person approval.
+//! `tollbook two-person`: shows or sets which changes need two-person approval.
 
 use clap::Args;
 use http::Method;
 
-use tollbook_control::admin::api::{SecondPerson, SecondPersonNew, SecondPersonSetting};
+use tollbook_control::admin::api::{
+    PendingChange, SecondPerson, SecondPersonNew, SecondPersonSetting,
+};
 
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct SetSecondPerson {
-    /// New setting; `loosens` covers all changes except those that only make a policy stricter
+    /// New setting; `always` covers all policy changes, `loosens` all but those that only make a
+    /// policy stricter, and `everything` every change that can give access or destroy evidence
     #[arg(value_parser = one_of(SecondPerson::ALL, SecondPerson::name))]
     setting: Option<SecondPerson>,
     /// Change the setting without approval, using a node's `admin.token`; this is recorded and
@@ -56,15 +59,30 @@ pub(in crate::commands) fn run(
 
 /// Prints the id of a change that is not made yet.
 pub(super) fn waits(request: &str, output: Output) -> Result<Exit, Failure> {
-    note(&format!(
-        "this change needs two-person approval; another approver must run `tollbook approval \
-         approve {request}`"
-    ));
-    out::verdict(
-        Exit::Temporary,
-        match output {
-            Output::Table => out::line(request),
-            Output::Json | Output::Jsonl => out::json(&serde_json::json!({ "request": request })),
-        },
-    )
+    let change = PendingChange {
+        request: request.to_owned(),
+        detail: format!(
+            "this change needs two-person approval; another approver must run `tollbook approval \
+             approve {request}`"
+        ),
+        ..PendingChange::default()
+    };
+    pending(&change, output)
+}
+
+/// Prints what the command would have printed if that is a new token or link, and else the ID.
+pub(in crate::commands) fn pending(
+    change: &PendingChange,
+    output: Output,
+) -> Result<Exit, Failure> {
+    note(&change.detail);
+    let secret = change.token.as_ref().or(change.link.as_ref());
+    if secret.is_some() {
+        note("the token or link is shown only once, and works once the change is approved");
+    }
+    let printed = match output {
+        Output::Table => out::line(secret.unwrap_or(&change.request)),
+        Output::Json | Output::Jsonl => out::json(change),
+    };
+    out::verdict(Exit::Temporary, printed)
 }

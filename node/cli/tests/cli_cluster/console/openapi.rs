@@ -24,11 +24,14 @@ POST policies/s/rehearsal {"version":"1"}; POST policies/s/proposals {"version":
 PUT policies/p {"version":"1"}; GET policies; GET policies/p; GET policies/p/revisions/1
 DELETE policies/p; GET second-person; PUT second-person {"setting":"never"}
 POST grants {"name":"g","server":"s"}; POST grants/g/extend {}; POST grants/g/rotate {}; GET grants
+PATCH grants/g {"policy":"s"}; GET configuration; POST configuration/plan {"configuration":{}}
+POST configuration/apply {"configuration":{"grants":{"h":{"server":"s"}}}}; GET owners
 GET grants/g; GET usage; DELETE grants/g; PUT credentials/c {"value":"v"}; GET credentials
 GET credentials/c; DELETE credentials/c; GET owners/ann; GET sign-ins; GET seal; POST seal/rotate
 POST owners/ann/review {"label":"l","reason":"r"}; POST seal/recovery-key; DELETE seal/recovery-key
 POST admins {"person":"eve","role":"reader"}; POST admins/eve/rotate {}; GET admins
-DELETE admins/eve; GET counts?by=tool&step=1m; GET audit/records; GET audit/pages; GET audit/live
+PUT admins/eve {"role":"monitor"}; POST owners/eve/rename {"name":"eva"}
+DELETE admins/eva; GET counts?by=tool&step=1m; GET audit/records; GET audit/pages; GET audit/live
 POST audit/calls {"filter":{"user":"ann"}}; POST audit/census {"grants":[]}
 GET audit/log; GET audit/log/checkpoint; GET audit/proofs/0; GET audit/report; GET backup
 GET backup/segments/0; POST audit/openings {"grant":"s","call":"CALL","path":"args"}
@@ -36,7 +39,7 @@ POST audit/erasures {"grant":"s","day":"DAY"}; DELETE owners/ann; POST owners/an
 POST audit/prunings {"before_us":9000000000000000,"sure":false}; GET cluster; POST cluster/tokens
 GET audit/capture; PUT audit/capture {"level":"all"}
 POST cluster/nodes/n1/promote; POST cluster/authority; DELETE cluster/nodes/n2
-POST cluster/transfer {}; POST cluster/drain"#;
+POST cluster/transfer {}; POST cluster/drain; POST me/token"#;
 
 /// Method, path and description of each.
 pub(crate) fn operations() -> Vec<(String, String, Value)> {
@@ -62,6 +65,7 @@ pub(crate) fn assert_fits(schema: &Value, text: &str) {
     let named = all["components"]["schemas"].as_object_mut().unwrap();
     named
         .values_mut()
+        .filter(|one| one["properties"].is_object())
         .for_each(|one| one["additionalProperties"] = false.into());
     let whole = json!({"allOf": [schema], "$defs": named})
         .to_string()
@@ -151,7 +155,7 @@ fn real_answers_are_as_described() {
         tried.insert(at);
     }
     // These need an issuer or an auditor, or answer with no text.
-    let untried = Regex::new("/oauth$|/sign-in|/state$|/payloads").unwrap();
+    let untried = Regex::new("/oauth$|/sign-in|/login$|/state$|/payloads").unwrap();
     for (at, (method, path, _)) in all.iter().enumerate() {
         assert!(
             tried.contains(&at) || untried.is_match(path),

@@ -1,68 +1,48 @@
 //! Every route of the admin API, with every role.
 
-use std::collections::BTreeSet;
-use std::fs;
 use std::io::Read as _;
-use std::path::Path;
 use std::time::Duration;
 
-use super::office::{Office, assert_has, eventually};
+use serde_json::json;
+
+use super::office::{Office, always_asks, assert_has, eventually, request_in, tool};
 use crate::console::openapi::operations;
 use crate::web;
 
 /// Each role, and the `x-role` of the routes that it may use.
-const ROLES: [(&str, &[&str]); 5] = [
+const ROLES: [(&str, &[&str]); 6] = [
+    ("backup", &["backup"]),
     ("monitor", &["monitor"]),
     ("reader", &["monitor", "reader"]),
     ("auditor", &["monitor", "reader", "auditor"]),
     ("approver", &["monitor", "reader", "approver"]),
     (
         "administrator",
-        &["monitor", "reader", "approver", "administrator"],
+        &["monitor", "reader", "approver", "administrator", "backup"],
     ),
 ];
-
-/// The table of routes and roles is `openapi.json`.
-#[test]
-fn the_table_has_every_route() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../control/src/admin");
-    let files = fs::read_dir(&source)
-        .unwrap()
-        .map(|file| file.unwrap().path())
-        .filter(|file| !file.ends_with("my_access.rs"));
-    let code: String = files
-        .chain([source.with_extension("rs")])
-        .flat_map(fs::read_to_string)
-        .collect();
-    let short = |path: &str| path.trim_start_matches("/api/v1").replace('*', "");
-    let served = code
-        .split(".route(")
-        .skip(1)
-        .filter_map(|rest| rest.split('"').nth(1));
-    let served: BTreeSet<_> = served
-        .filter(|path| *path != "/" && !path.starts_with("/console"))
-        .map(short)
-        .collect();
-    assert_eq!(
-        served,
-        operations()
-            .iter()
-            .map(|(_, path, _)| short(path))
-            .collect()
-    );
-}
+/// The role `backup` also has these, because it must know who it is and copy the audit log.
+const ALSO_FOR_BACKUP: [&str; 5] = [
+    "me",
+    "me/token",
+    "login",
+    "backup",
+    "backup/segments/{first_index}",
+];
 
 #[test]
 fn each_route_takes_only_the_roles_that_have_its_permission() {
     let office = Office::of(1, "");
     let name = regex::Regex::new(r"\{\w+\}").unwrap();
     for (role, routes) in ROLES {
-        let (token, _) = office.person(role, role);
+        let (mut token, _) = office.person(role, role);
         for (method, path, operation) in operations() {
             let Some(needs) = operation["x-role"].as_str() else {
                 continue;
             };
-            let is_denied = !routes.contains(&needs);
+            let short = path.trim_start_matches("/api/v1/");
+            let is_extra = role == "backup" && ALSO_FOR_BACKUP.contains(&short);
+            let is_denied = !routes.contains(&needs) && !is_extra;
             // The state is no text, and its head says enough.
             let method = if path.ends_with("/state") {
                 "HEAD"
@@ -71,6 +51,10 @@ fn each_route_takes_only_the_roles_that_have_its_permission() {
             };
             let route = format!("{method} {}", name.replace_all(&path, "x"));
             let answer = office.api(0, &token, &route, "");
+            if short == "me/token" {
+                let rotated: serde_json::Value = answer.body.parse().unwrap();
+                rotated["token"].as_str().unwrap().clone_into(&mut token);
+            }
             assert_eq!(
                 answer.status() == 403,
                 is_denied,
@@ -120,4 +104,32 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
             .contains("expired")
             .then_some(())
     });
+}
+
+#[test]
+fn a_changed_role_keeps_its_token_and_backup_and_monitor_do_their_jobs() {
+    let office = Office::of(1, "");
+    let (_, cron) = office.person("cron", "backup");
+    let folder = office.home.path().join("backup");
+    office.run(&format!("backup create {} {cron}", folder.display()), 0);
+    office.run(&format!("cluster status {cron}"), 5);
+    office.run("role set cron --role monitor", 0);
+    office.run(&format!("cluster status {cron}"), 0);
+    office.run(&format!("grant list {cron}"), 5);
+}
+
+#[test]
+fn an_approver_for_one_server_neither_sees_nor_approves_the_calls_of_another() {
+    let office = Office::of(1, "");
+    let [near, far] = ["near", "far"].map(|name| {
+        office.server(name, &[json!([tool("a", "")])]);
+        let agent = office.agent(name, &json!({"a": always_asks()}));
+        request_in(&agent.call("a", &json!({})))
+    });
+    let (_, bob) = office.person("bob", "approver --server near");
+    for command in ["show", "approve", "reject --reason=no"] {
+        office.run(&format!("approval {command} {far} {bob}"), 5);
+    }
+    office.run(&format!("approval approve {near} --reason=INC-7 {bob}"), 0);
+    assert_eq!(office.last("approval")["reason"], "INC-7");
 }

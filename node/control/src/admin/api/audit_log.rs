@@ -1,26 +1,28 @@
 //! Admin API types for the audit log: call counts, record pages and files. Times are microseconds
 //! since the Unix epoch, as in audit records.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 /// Calls that were denied or have an outcome.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CallCounts {
-    /// From when on, to the minute; after a day, to the hour.
+    /// The start of the period, rounded to the minute; to the hour if it is over a day ago.
     pub since: u64,
     /// The node's time.
     pub now: u64,
     /// Records that are not counted yet.
     pub behind: u64,
-    /// The calls of all rows, also of those beyond the first 2,000.
+    /// The total of all rows, including those beyond the first 2,000.
     pub total: u64,
-    /// Those with the most calls first.
+    /// The rows, those with the most calls first.
     pub rows: Vec<CountRow>,
 }
 
-/// Calls that agree in what `by` names. An empty name is none, or one that had no room.
-#[derive(Debug, Serialize, Deserialize)]
+/// Calls with the same values in the fields that `by` names. An empty name means there was none, or
+/// the row limit was reached.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CountRow {
     /// With `step`: when the step begins.
     pub t: Option<u64>,
@@ -34,37 +36,37 @@ pub struct CountRow {
     pub rule: Option<String>,
     /// `denied`, or the status of the outcome.
     pub outcome: Option<String>,
-    /// How many.
+    /// The number of calls.
     pub count: u64,
-    /// When the first ended.
+    /// When the first call ended.
     pub first: u64,
-    /// When the last ended.
+    /// When the last call ended.
     pub last: u64,
-    /// The intent of the last.
+    /// The index of the last call's intent record.
     pub index: u64,
     /// The cause of its outcome.
     pub cause: Option<String>,
     /// The median time at the server, rounded down by at most a fifth.
     pub p50_us: Option<u64>,
-    /// The same for 99 of 100.
+    /// The 99th percentile, rounded in the same way.
     pub p99_us: Option<u64>,
 }
 
-/// The calls that have ended since the line before.
-#[derive(Debug, Serialize, Deserialize)]
+/// The calls that have ended since the previous line.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LiveCalls {
     /// At most 10, the newest first.
     pub calls: Vec<LiveCall>,
     /// How many more there were.
     pub skipped: u64,
-    /// Where a new stream at this node goes on.
+    /// The position from which a new stream on this node continues.
     pub after: u64,
 }
 
 /// A call that has ended.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LiveCall {
-    /// Of its intent.
+    /// The index of its intent record.
     pub index: u64,
     /// When it ended.
     pub t: u64,
@@ -80,37 +82,38 @@ pub struct LiveCall {
     pub outcome: String,
 }
 
-/// What was found among at most 100,000 records.
-#[derive(Debug, Serialize, Deserialize)]
+/// The matches among at most 100,000 records.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RecordPage {
     /// The newest first, each with its `index`.
+    #[schemars(with = "Vec<serde_json::Value>")]
     pub records: Vec<Box<RawValue>>,
     /// Where the next page begins; none after the last.
     pub before: Option<u64>,
 }
 
-/// What a verifier needs of a node's book.
-#[derive(Debug, Serialize, Deserialize)]
+/// The audit log files that a verifier needs from a node.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct BookFiles {
-    /// The node's copy of the trust file, which proves nothing to a stranger.
+    /// The node's copy of the trust file. An outside auditor must not rely on it.
     pub trust: String,
-    /// The segments, the newest notes, and of a pruned book the tiles.
+    /// The segments, the newest signed checkpoints and, if the audit log was pruned, the tiles.
     pub files: Vec<BookFile>,
 }
 
-/// One file of the book.
-#[derive(Debug, Serialize, Deserialize)]
+/// One file of the audit log.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct BookFile {
-    /// Below `log/`.
+    /// The path, relative to `log/`.
     pub path: String,
-    /// Its bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// All of a note.
+    /// The full text, for a signed checkpoint.
     pub text: Option<String>,
 }
 
 /// Asks for a signed count of some grants' audit records.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CensusRequest {
     /// Grant IDs.
@@ -118,7 +121,7 @@ pub struct CensusRequest {
 }
 
 /// The response to a [`CensusRequest`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CensusTaken {
     /// The indices of the `census` records. Empty if the cluster knows none of the grants.
     pub records: Vec<u64>,

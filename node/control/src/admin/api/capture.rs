@@ -1,9 +1,10 @@
 //! The capture setting.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Which payloads the cluster captures by default, and for how long.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CaptureStatus {
     /// `none`, `arguments` or `all`.
     pub level: String,
@@ -16,7 +17,7 @@ pub struct CaptureStatus {
 }
 
 /// Changes the capture setting. An absent field keeps its value.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CaptureChange {
     /// As in [`CaptureStatus`].

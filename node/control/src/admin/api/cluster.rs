@@ -1,69 +1,70 @@
 //! Admin API types for cluster members.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{BookReach, SyncTimes};
 
-/// The cluster, as the node that was asked sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The cluster, as the responding node sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterStatus {
-    /// The log's origin, which no other cluster has; none before the first entry.
+    /// The log ID (origin), unique to this cluster; null before the first entry.
     pub cluster: Option<String>,
-    /// Who leads; none: nobody is known to.
+    /// The leader; null if none is known.
     pub leader: Option<u64>,
     /// The newest term.
     pub term: u64,
-    /// Commands up to this version are let in: all members know them.
+    /// The cluster version. All members support the commands up to this version.
     pub version: u16,
     /// All members, by id.
     pub nodes: Vec<ClusterNode>,
 }
 
-/// A member. What only the node itself can say is missing where it does not answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A cluster member. Fields that only the node itself knows are missing if it does not respond.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterNode {
-    /// Never another node's.
+    /// The node ID, which is never reused.
     pub id: u64,
-    /// What people call it.
+    /// The name.
     pub name: String,
-    /// What it is to the others.
+    /// The node's role in the cluster.
     pub role: ClusterRole,
-    /// Whether it answered within a second.
+    /// Whether it responded within a second.
     pub up: bool,
     /// Where clients reach it.
     pub data: String,
     /// Where its peers reach it.
     pub peer: String,
-    /// Index of the newest entry that it has applied; of one that is not up the last that the
-    /// leader knows it to have.
+    /// The index of the newest Raft entry that it has applied; for a node that is down, the last
+    /// that the leader knows it has.
     pub applied: Option<u64>,
-    /// Entries of the leader's log that it lacks.
+    /// The number of entries in the leader's Raft log that it lacks.
     pub lag: Option<u64>,
-    /// Version of its program.
+    /// Its Tollbook version.
     pub version: Option<String>,
-    /// How often its directory was started.
+    /// How many times it was started with its data directory.
     pub starts: Option<u64>,
-    /// How long ago the node that was asked heard it; none of itself.
+    /// The time since the responding node last heard from it; null for the responding node itself.
     pub heard_ms: Option<u64>,
-    /// Its clock ahead of that of the node that was asked, a message's way included; none of
-    /// itself.
+    /// How far its clock is ahead of the responding node's, including message latency; null for the
+    /// responding node itself.
     pub clock_ahead_us: Option<i64>,
-    /// How long syncs of its log take; none before the first.
+    /// The sync latency of its log; null before the first sync.
     pub sync: Option<SyncTimes>,
-    /// How far down its book reaches.
+    /// How much of the audit log it has.
     pub book: Option<BookReach>,
-    /// When the certificate ends that it shows its peers.
+    /// When its peer certificate expires.
     pub certificate_expires: Option<String>,
-    /// Calls on their way through it.
+    /// Its in-flight calls.
     pub calls: Option<usize>,
-    /// Bytes that are free on its disk.
+    /// Free bytes on its disk.
     pub disk_free: Option<u64>,
-    /// Why it should get no calls.
+    /// The reasons why it is not ready for calls.
     pub not_ready: Vec<String>,
 }
 
-/// What a member is to the others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A member's role in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterRole {
     /// Gets entries, has no vote.
@@ -74,66 +75,66 @@ pub enum ClusterRole {
     Voter,
 }
 
-/// A join token, which is shown this once.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A join token, which is shown only once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinTokenMade {
-    /// Public handle.
+    /// The public ID.
     pub id: String,
-    /// The secret, with the fingerprint of the cluster's authority.
+    /// The secret, with the fingerprint of the cluster CA.
     pub token: String,
-    /// Not valid from this on.
+    /// When it expires.
     pub expires: String,
-    /// Where the node that made it is reached by peers.
+    /// The peer address of the node that created it.
     pub peer: String,
 }
 
 /// A member that was changed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberChanged {
-    /// Which.
+    /// The node ID.
     pub id: u64,
-    /// What people call it.
+    /// The name.
     pub name: String,
-    /// What it is; none: no member.
+    /// Its role; null if it is no longer a member.
     pub role: Option<ClusterRole>,
 }
 
-/// Asks for another leader.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to transfer leadership.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferTo {
-    /// Id or name of a voter; none: the one that has come furthest.
+    /// The ID or name of a voter. The default is the most up-to-date voter.
     #[serde(default)]
     pub to: Option<String>,
 }
 
-/// Leadership that was handed over.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of a leadership transfer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Transferred {
-    /// Who led.
+    /// The previous leader.
     pub from: Option<u64>,
-    /// Who leads.
+    /// The new leader.
     pub leader: u64,
 }
 
-/// A node that takes no new calls.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A drained node, which accepts no new calls.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Drained {
-    /// Which.
+    /// The node ID.
     pub id: u64,
-    /// What people call it.
+    /// The name.
     pub name: String,
-    /// Who leads; itself only if no other voter answers.
+    /// The leader; the drained node itself only if no other voter responds.
     pub leader: Option<u64>,
-    /// Calls that are still on their way through it.
+    /// Its remaining in-flight calls.
     pub calls: usize,
 }
 
-/// The authority that signs the nodes' certificates.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The cluster CA, which signs the nodes' certificates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuthorityRenewed {
     /// Hex SHA-256 of its certificate, as join tokens carry it.
     pub authority: String,
-    /// How many members follow it.
+    /// The number of members that use it.
     pub nodes: usize,
 }

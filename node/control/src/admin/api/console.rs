@@ -3,20 +3,21 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Finding, Grant, SecondPerson, StaffRole};
 
-/// Asks for a session, by a token or by a code.
-#[derive(Serialize, Deserialize)]
+/// A request for a session, with a token or a code.
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SessionNew {
     /// An admin token.
     pub token: Option<String>,
-    /// The code of a link, or of the authorization server.
+    /// The code from a link, or from the authorization server.
     pub code: Option<String>,
-    /// With the latter, its PKCE verifier.
+    /// The PKCE verifier, for a code from the authorization server.
     pub verifier: Option<String>,
 }
 
@@ -26,19 +27,19 @@ impl std::fmt::Debug for SessionNew {
     }
 }
 
-/// How people can sign in.
-#[derive(Debug, Serialize, Deserialize)]
+/// The available sign-in methods.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SignInWays {
-    /// The address of the people's listener, if the node has one.
+    /// The URL of the SSO listener, if the node has one.
     pub people: Option<String>,
-    /// Whether company accounts work there.
+    /// Whether an identity provider is configured.
     pub has_provider: bool,
 }
 
 /// A link that opens the console once, within 10 minutes.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct ConsoleLink {
-    /// What follows the address of the admin listener.
+    /// The path to append to the admin listener's address.
     pub path: String,
 }
 
@@ -48,19 +49,20 @@ impl std::fmt::Debug for ConsoleLink {
     }
 }
 
-/// Who asks.
-#[derive(Debug, Serialize, Deserialize)]
+/// The caller.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Me {
-    /// As records name them.
+    /// The caller's name in audit records.
     pub name: String,
-    /// What they may do.
+    /// The caller's role.
+    #[schemars(with = "super::words::RoleWord")]
     pub role: StaffRole,
-    /// False for a directory's token, which cannot approve.
+    /// False for a data directory's `admin.token`, which cannot approve.
     pub is_person: bool,
 }
 
 /// One revision of a policy.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyText {
     /// Hex digest of its canonical form.
     pub digest: String,
@@ -68,23 +70,23 @@ pub struct PolicyText {
     pub text: String,
 }
 
-/// A draft that loads.
-#[derive(Debug, Serialize, Deserialize)]
+/// The result of checking a valid draft policy.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DraftChecked {
-    /// What someone should look at.
+    /// Warnings to review.
     pub warnings: Vec<Finding>,
-    /// How it differs from the policy in force.
+    /// How it differs from the active policy.
     pub differences: Vec<PolicyDifference>,
-    /// Whether it would need a second person.
+    /// Whether it would need two-person approval.
     pub waits: bool,
 }
 
 /// One thing that a draft changes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyDifference {
     /// `loosens`, `tightens`, `changes` or `neutral`.
     pub direction: String,
-    /// The tool that it is about.
+    /// The affected tool.
     pub tool: Option<String>,
     /// Its place in the draft, RFC 6901; none if the draft drops it.
     pub pointer: Option<String>,
@@ -92,33 +94,36 @@ pub struct PolicyDifference {
     pub text: String,
 }
 
-/// Says which changes of policies need a second person.
-#[derive(Debug, Serialize, Deserialize)]
+/// A request to set which policy changes need two-person approval.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SecondPersonNew {
     /// The new setting.
+    #[schemars(with = "super::words::SecondPersonWord")]
     pub setting: SecondPerson,
-    /// The reason to set it without anybody's approval; only with a directory's token.
+    /// The reason for changing the setting without approval; only with a data directory's
+    /// `admin.token`.
     pub break_glass: Option<String>,
 }
 
-/// Which changes of policies need a second person.
-#[derive(Debug, Serialize, Deserialize)]
+/// Which policy changes need two-person approval.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SecondPersonSetting {
-    /// The setting in force.
+    /// The active setting.
+    #[schemars(with = "super::words::SecondPersonWord")]
     pub setting: SecondPerson,
-    /// How many people may approve.
+    /// The number of users who may approve.
     pub approvers: usize,
-    /// When it was last set by force.
+    /// When break-glass access was last used to change it.
     pub glass_broken: Option<String>,
-    /// Why.
+    /// The reason given for that.
     pub reason: Option<String>,
-    /// The id under which the setting that was asked for waits.
+    /// The ID of the approval request, if the requested setting is pending.
     pub request: Option<String>,
 }
 
 /// Up to 100 grants that are not revoked, by name.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct UsagePage {
     /// The grants.
     pub grants: Vec<GrantUsage>,
@@ -126,12 +131,12 @@ pub struct UsagePage {
     pub after: Option<String>,
 }
 
-/// A grant, and how it is used.
-#[derive(Debug, Serialize, Deserialize)]
+/// A grant and its usage.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GrantUsage {
     /// The grant.
     pub grant: Grant,
-    /// Whether its clients sign in, so that it has no token.
+    /// Whether its clients use single sign-on, so that it has no token.
     pub is_of_sign_ins: bool,
     /// Its last call within 30 days, in microseconds since the Unix epoch.
     pub last_used: Option<u64>,
@@ -139,21 +144,21 @@ pub struct GrantUsage {
     pub limits: Vec<LimitUsage>,
 }
 
-/// A limit in its present window.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// A rate limit or quota in its current window.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct LimitUsage {
     /// What is counted.
     pub counter: String,
     /// `minute`, `hour`, `day` or `month`.
     pub window: String,
-    /// The most that it allows.
+    /// The maximum allowed.
     pub max: u64,
-    /// What is used.
+    /// The amount used.
     pub used: u64,
 }
 
 /// A grant, as its owner sees it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct OwnGrant {
     /// The grant and its limits.
     pub usage: GrantUsage,
@@ -161,21 +166,21 @@ pub struct OwnGrant {
     pub tools: BTreeMap<String, Value>,
     /// Whether other tools may be called.
     pub allows_others: bool,
-    /// The keys that the server needs of its owner, and whether each is stored.
+    /// The credentials that the server needs from the grant's owner, and whether each is stored.
     pub keys: BTreeMap<String, bool>,
-    /// What each client is configured with.
+    /// The configuration for each client.
     pub clients: Vec<ClientLines>,
 }
 
-/// What one AI client is configured with.
-#[derive(Debug, Serialize, Deserialize)]
+/// The configuration for one MCP client.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ClientLines {
-    /// Its name.
+    /// The name.
     pub client: String,
-    /// The lines, without the token.
+    /// The configuration text, without the token.
     pub text: String,
-    /// Where they go.
+    /// Where to put the text.
     pub place: String,
-    /// Where the token goes.
+    /// Where to put the token.
     pub token: String,
 }

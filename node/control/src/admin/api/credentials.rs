@@ -1,27 +1,28 @@
 //! Admin API types for stored credentials, their owners and their encryption keys.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize as _;
 
 use super::{Grant, NotRevoked, OwnerAccount};
 
-/// A credential that the gate keeps, without its value.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A stored credential, without its value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Credential {
-    /// What servers name it by.
+    /// The name that servers refer to it by.
     pub name: String,
-    /// The person it belongs to; none: it is everybody's.
+    /// The user it belongs to; null if it is shared.
     pub owner: Option<String>,
-    /// 1, 2, 3, …
+    /// The version of the value, counted from 1.
     pub version: u64,
-    /// When it got this value.
+    /// When this value was set.
     pub set: String,
-    /// From whom: the public id of an admin token.
+    /// Who set it: the public ID of an admin token.
     pub actor: String,
 }
 
-/// A value to be kept.
-#[derive(Serialize, Deserialize)]
+/// A credential value to store.
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CredentialValue {
     /// The secret.
@@ -40,45 +41,47 @@ impl Drop for CredentialValue {
     }
 }
 
-/// A value that is kept from here on.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of storing a credential.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CredentialSet {
-    /// What servers name it by.
+    /// The name that servers refer to it by.
     pub name: String,
-    /// The person it belongs to.
+    /// The user it belongs to.
     pub owner: Option<String>,
-    /// 1, 2, 3, …
+    /// The version of the value, counted from 1.
     pub version: u64,
-    /// Index of its record: calls whose intent stands behind it are sent with this value.
+    /// The index of its audit record. Calls whose intent record comes later are sent with this
+    /// value.
     pub record: u64,
     /// Nodes that have not applied it yet.
     pub not_yet: Vec<String>,
 }
 
-/// What a person has.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A user's grants, credentials, role and account.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Owner {
-    /// Who.
+    /// The user's name.
     pub name: String,
-    /// Their grants, ended ones included.
+    /// The user's grants, including expired and revoked ones.
     pub grants: Vec<Grant>,
     /// Their credentials.
     pub credentials: Vec<Credential>,
-    /// The bytes that the person has received in the last day, by label.
+    /// The bytes that the user has received in the last day, by label.
     #[serde(default)]
     pub seen: std::collections::BTreeMap<String, u64>,
-    /// The person's role on the admin plane.
+    /// The user's admin role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<super::words::RoleWord>")]
     pub role: Option<super::StaffRole>,
-    /// None: the person has never signed in, and was not removed.
+    /// Null if the user has never signed in and was not removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<OwnerAccount>,
 }
 
-/// A person who is cut off.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of removing a user's access.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OwnerRemoved {
-    /// Who.
+    /// The user's name.
     pub name: String,
     /// How many grants were revoked.
     pub grants: usize,
@@ -87,27 +90,27 @@ pub struct OwnerRemoved {
     /// Tokens that are deleted here, and may still be valid at their issuers.
     #[serde(default)]
     pub not_revoked: NotRevoked,
-    /// Index of the record behind which no call of theirs is admitted.
+    /// The index of the audit record after which none of the user's calls is admitted.
     pub record: u64,
     /// Nodes that have not applied it yet.
     pub not_yet: Vec<String>,
 }
 
-/// What seals credentials.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The status of credential encryption.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SealStatus {
-    /// Whether this node opens them.
+    /// Whether this node can decrypt the credentials.
     pub opens: bool,
-    /// Numbers of the data keys; two while values are sealed anew.
+    /// The numbers of the data keys; two during re-encryption.
     pub keys: Vec<u32>,
     /// How many credentials there are.
     pub credentials: usize,
-    /// Whether somebody has the recovery key.
+    /// Whether the recovery key has been saved.
     pub recovery_shown: bool,
 }
 
-/// The key for emergencies.
-#[derive(Serialize, Deserialize)]
+/// The recovery key for stored credentials.
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryKey {
     /// The secret.
     pub key: String,

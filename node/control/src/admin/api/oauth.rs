@@ -2,85 +2,86 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// How many sets of tokens were not revoked at their issuers, by the reason.
 pub type NotRevoked = BTreeMap<String, usize>;
 
-/// The rules of signing in.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The active SSO rules.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RulesInForce {
-    /// 1 for the first ones; every change adds 1.
+    /// 1 for the first rules; every change adds 1.
     pub revision: u64,
-    /// The address that the provider must know as the gate's.
+    /// The gateway's redirect URI, to register at the identity provider.
     pub redirect: String,
     /// The document.
     pub rules: Value,
 }
 
-/// One client of one person at one server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// One user's sign-in from one client to one server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SignIn {
-    /// Public handle; intents name it.
+    /// The public ID, which intent records name.
     pub id: String,
-    /// The person.
+    /// The user.
     pub owner: String,
     /// The server's name.
     pub server: String,
     /// The grant's name.
     pub grant: String,
-    /// What the client calls itself.
+    /// The name that the client gives itself.
     pub client: String,
     /// When it began.
     pub created: String,
     /// When it last got tokens.
     pub refreshed: String,
-    /// When it ends, unless it is refreshed before.
+    /// When it expires, unless it is refreshed first.
     pub ends: String,
 }
 
-/// What is known of a person's company account.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A user's account at the identity provider.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OwnerAccount {
-    /// The provider's id of it.
+    /// The identity provider's ID for the account.
     pub subject: Option<String>,
-    /// As the provider last named them.
+    /// The groups, as the identity provider last reported them.
     pub groups: Vec<String>,
-    /// The person cannot sign in until `owner allow`.
+    /// The user cannot sign in until `tollbook user allow` is run.
     pub removed: bool,
-    /// Servers at which the person has connected an account of their own.
+    /// The servers at which the user has connected their own account.
     pub connected: Vec<String>,
 }
 
-/// How the gate signs in at a server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A server's upstream OAuth connection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OAuthConnection {
     /// `connected`, `renewing`, `signed_out`, or `each_owner`.
     pub status: String,
-    /// Who gives the tokens.
+    /// The issuer of the tokens.
     pub issuer: String,
-    /// Who the gate is there.
+    /// The gateway's client ID at the issuer.
     pub client_id: String,
-    /// What it asks for.
+    /// The requested scopes.
     pub scopes: Vec<String>,
 }
 
-/// The issuer of a server is found.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of starting upstream OAuth for a server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConnectBegun {
-    /// What somebody opens in a browser now: the administrator, or each person. Empty with client
+    /// The URL that the administrator, or each user, opens in a browser next. Empty with client
     /// credentials.
     pub address: String,
-    /// What the browser's answer will have; none: no answer is waited for.
+    /// The `state` that the authorization response will carry; null if no response is expected.
     pub state: Option<String>,
 }
 
-/// What a browser has brought back from an issuer.
-#[derive(Serialize, Deserialize)]
+/// The authorization response that a browser brought back from an issuer.
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BrowserAnswer {
-    /// The query of the address that it was sent to.
+    /// The query string of the redirect URL.
     pub query: String,
 }
 
@@ -90,8 +91,8 @@ impl std::fmt::Debug for BrowserAnswer {
     }
 }
 
-/// The gate signs in at a server no more.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of disconnecting upstream OAuth.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Disconnected {
     /// How many sets of tokens were deleted.
     pub deleted: usize,

@@ -1,21 +1,22 @@
 //! Admin API types for the health of a node and its cluster.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterRole, Diagnosis};
 
 /// What `tollbook status` shows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterHealth {
     /// Whether any finding is an error.
     pub degraded: bool,
-    /// The name of the node that was asked.
+    /// The name of the responding node.
     pub node: String,
-    /// The audit log's name.
+    /// The log ID (origin).
     pub origin: String,
     /// The URL that clients connect to.
     pub url: String,
-    /// When the certificate that clients are shown expires; none without TLS.
+    /// When the certificate that clients are shown expires; null without TLS.
     pub certificate_expires: Option<String>,
     /// Records in the audit log.
     pub records: u64,
@@ -29,10 +30,10 @@ pub struct ClusterHealth {
     pub findings: Vec<Diagnosis>,
 }
 
-/// One member. What only the node itself knows is missing if it does not answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// One member. What only the node itself knows is null if it does not answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeHealth {
-    /// Its name.
+    /// The name.
     pub name: String,
     /// Leader, voter or learner.
     pub role: ClusterRole,
@@ -51,14 +52,14 @@ pub struct NodeHealth {
 }
 
 /// What `tollbook doctor` found.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Diagnoses {
     /// Errors first.
     pub findings: Vec<Diagnosis>,
 }
 
 /// A completed backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupRecorded {
     /// When the node was told of it.
     pub time: String,

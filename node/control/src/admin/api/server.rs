@@ -1,39 +1,43 @@
 //! Admin API types for upstream servers.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{HeaderReference, OAuthConnection, OnChange, Program, Transport};
 
 /// An upstream server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Server {
     /// UUID; also in the endpoint.
     pub id: String,
-    /// What people call it; no two servers share one.
+    /// The name, unique among servers.
     pub name: String,
-    /// Where it is; none: it is a program.
+    /// The URL; null for a stdio server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// What each node runs; none: it is at an URL.
+    /// The stdio server that each node runs; null for an HTTP server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<Program>,
-    /// What clients are configured with.
+    /// The URL to configure in clients.
     pub endpoint: String,
-    /// What clients of people who sign in are configured with; none: there is no such listener.
+    /// The same with the name in place of the UUID, which is equal in every cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub named_endpoint: Option<String>,
+    /// The URL to configure in clients that use single sign-on; null without an SSO listener.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sign_in: Option<String>,
-    /// How the gate signs in there; none: it does not.
+    /// The upstream OAuth connection; null if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oauth: Option<OAuthConnection>,
     /// Sent with every request.
     pub headers: Vec<HeaderReference>,
-    /// How messages travel to an URL.
+    /// The transport, for an HTTP server.
     #[serde(default, skip_serializing_if = "Transport::is_usual")]
     pub transport: Transport,
     /// Networks that its address must be in; empty: any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<String>,
-    /// Names of the clients' headers that it gets too.
+    /// The names of client headers that are forwarded to it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pass_headers: Vec<String>,
     /// PEM certificates of the only CAs that are trusted for it; absent: the node's own.
@@ -41,18 +45,19 @@ pub struct Server {
     pub ca: Option<String>,
     /// What happens when its tools change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<super::words::OnChangeWord>")]
     pub on_change: Option<OnChange>,
-    /// How many tools its inventory has.
+    /// The number of tools in its inventory.
     #[serde(default)]
     pub tools: usize,
-    /// How many of them wait for a person.
+    /// How many of them are quarantined, pending review.
     #[serde(default)]
     pub held: usize,
     /// 1 for a new one; every change adds 1.
     pub revision: u64,
-    /// When it was made.
+    /// When it was created.
     pub created: String,
-    /// What works but wants a look.
+    /// Warnings that do not stop it from working.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

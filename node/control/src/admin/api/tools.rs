@@ -2,35 +2,37 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use tollbook_state::command::{OnChange, StaffRole};
 
-/// A server's inventory.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A server's tool inventory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerTools {
     /// The server's name.
     pub server: String,
     /// What happens when its tools change.
+    #[schemars(with = "super::words::OnChangeWord")]
     pub on_change: OnChange,
-    /// Of this list. Accepting needs it.
+    /// The hash of this list, which is required to accept it.
     pub hash: String,
     /// Ordered by name.
     pub tools: Vec<ServerTool>,
-    /// What wants a look.
+    /// Warnings to review.
     pub warnings: Vec<String>,
 }
 
 /// One tool of an inventory.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerTool {
-    /// Its name.
+    /// The name.
     pub name: String,
     /// `accepted`, `reworded`, `new` or `changed`.
     pub state: String,
-    /// Of the definition that was listed last.
+    /// The hash of the most recently listed definition.
     pub hash: String,
-    /// What is odd about that one.
+    /// Suspicious properties of that definition.
     pub findings: Vec<String>,
     /// When it was first listed.
     pub first_seen: String,
@@ -38,70 +40,87 @@ pub struct ServerTool {
     pub changed: Option<String>,
     /// The text of the accepted definition.
     pub accepted: Option<String>,
-    /// The text of the listed one, if that is another.
+    /// The text of the listed definition, if it differs.
     pub offered: Option<String>,
-    /// Its further definitions: those of other callers, and earlier ones.
+    /// Its other definitions: those listed for other callers, and earlier ones.
     #[serde(default)]
     pub variants: Vec<ServerToolVariant>,
 }
 
-/// A further definition of a tool.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Another definition of a tool.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerToolVariant {
     /// `accepted`, `reworded`, `new` or `changed`.
     pub state: String,
-    /// Of this definition.
+    /// The hash of this definition.
     pub hash: String,
-    /// What is odd about it.
+    /// Suspicious properties of this definition.
     pub findings: Vec<String>,
-    /// Its text; none where it is over a limit.
+    /// Its text; null if it exceeds a size limit.
     pub text: Option<String>,
 }
 
-/// Accepts tools.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to accept tool definitions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Acceptance {
-    /// Of the list that was looked at.
+    /// The hash of the tool list that was reviewed.
     pub hash: String,
-    /// Which tools; empty for all.
+    /// The tools to accept; empty for all.
     #[serde(default)]
     pub tools: Vec<String>,
-    /// In place of `tools`: the hashes of single definitions, or 12 or more of their first digits.
+    /// Instead of `tools`: the hashes of single definitions, or prefixes of at least 12 digits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub definitions: Vec<String>,
 }
 
-/// Gives a person a role.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to assign a role to a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleNew {
-    /// The name that the person has as an owner of grants.
+    /// The user's name, the same as for an owner of grants.
     pub person: String,
-    /// What the person may do.
+    /// The role.
+    #[schemars(with = "super::words::RoleWord")]
     pub role: StaffRole,
     /// As for a grant; 90 days if absent.
     pub expires: Option<String>,
+    /// The only servers whose calls an approver decides on; empty for no limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub servers: Vec<String>,
+    /// The hash of a token that the user has generated with `tollbook role token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_hash: Option<String>,
 }
 
-/// Gives a person another token.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to rotate a user's admin token.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleRotation {
-    /// Another end of the role; absent leaves it.
+    /// A new expiry for the role; if absent, it is unchanged.
     pub expires: Option<String>,
+    /// The hash of a token that the user has generated with `tollbook role token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_hash: Option<String>,
 }
 
-/// A person with a role.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A role assignment.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RoleHolder {
-    /// The person's name.
+    /// The user's name.
     pub person: String,
-    /// What the person may do.
+    /// The role.
+    #[schemars(with = "super::words::RoleWord")]
     pub role: StaffRole,
-    /// When the role ends.
+    /// The only servers whose calls an approver decides on; empty for no limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub servers: Vec<String>,
+    /// Whether the role comes from the SSO rules.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub from_sso: bool,
+    /// When the role expires.
     pub expires: String,
-    /// Only in the answer that makes it.
+    /// The token; only in the response that creates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
 }
@@ -112,64 +131,70 @@ impl std::fmt::Debug for RoleHolder {
     }
 }
 
-/// A request for approval, without its arguments.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// An approval request, without the call's arguments.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AskedCall {
-    /// What commands name it by.
+    /// The request's ID, as used in commands.
     pub id: String,
     /// `waiting`, `approved`, `refused` or `void`.
     pub status: String,
     /// The grant's name.
     pub grant: String,
-    /// Its owner.
+    /// The grant's owner.
     pub owner: Option<String>,
     /// The server's name.
     pub server: String,
     /// The tool.
     pub tool: String,
-    /// The id of the first attempt in the book.
+    /// The ID of the first attempt in the audit log.
     pub call: String,
-    /// The rules that ask, each with its message; none once the policy has changed.
+    /// The rules that require approval, each with its message; none once the policy has changed.
     pub rules: Vec<String>,
-    /// How many must approve.
+    /// The number of approvers required.
     pub people: u8,
-    /// Who has.
+    /// The users who have approved.
     pub approvers: Vec<String>,
-    /// When it was first attempted.
+    /// When the call was first attempted.
     pub asked: String,
-    /// When it ends.
+    /// When the request expires.
     pub until: String,
-    /// Set if it is no call but a change, as `policy refunds`. Then `owner` has proposed it, and
-    /// what is about a call is empty.
+    /// Set if the request is for a change, such as `policy refunds`. Then `owner` proposed the
+    /// change, and the fields about a call are empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<String>,
-    /// The digest of the policy that is proposed.
+    /// The digest of the proposed policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
+    /// Whether the author must repeat their command once it is approved.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_action: bool,
 }
 
-/// A request with all that an approver needs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// An approval request with everything that an approver needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AskedCallInFull {
     /// The request.
     #[serde(flatten)]
     pub request: AskedCall,
-    /// The arguments' JSON as it was sent, while the request waits.
+    /// The arguments' JSON as it was sent, while the request is pending.
     pub arguments: Option<String>,
-    /// The same of the call's other parameters, if it has any.
+    /// The JSON of the call's other parameters, if it has any.
     pub other_params: Option<String>,
     /// The bytes that the owner has received, by label.
     pub seen: BTreeMap<String, u64>,
-    /// The policy that is proposed.
+    /// The proposed policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
-    /// How it differs from the one in force.
+    /// How the proposed policy differs from the active one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differences: Vec<super::PolicyDifference>,
+    /// What any other pending change would do. `text` then has the same as lines.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub plan: Vec<super::PlanItem>,
 }
 
-/// Refuses a request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The reasons for rejecting an approval request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RefusalReason {
     /// For the audit log. The agent does not get it.
@@ -179,23 +204,23 @@ pub struct RefusalReason {
     pub message: Option<String>,
 }
 
-/// Sets one sum of an owner back to 0.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A request to reset a user's counter for a data label.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Review {
-    /// Which sum.
+    /// The label.
     pub label: String,
-    /// For the book.
+    /// The reason, for the audit log.
     pub reason: String,
 }
 
-/// What a review has set back.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of resetting a label's counter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Reviewed {
-    /// Whose sum.
+    /// The user.
     pub owner: String,
-    /// Which sum.
+    /// The label.
     pub label: String,
-    /// The bytes that it had.
+    /// The counter's previous value, in bytes.
     pub was: u64,
 }

@@ -29,6 +29,15 @@ pub(crate) struct Admission {
     pub(crate) ends: Micros,
 }
 
+/// An account that the identity provider has confirmed recently enough.
+#[derive(Debug)]
+pub(crate) struct ConfirmedAccount {
+    pub(crate) provider: Arc<Provider>,
+    pub(crate) groups: Vec<String>,
+    /// Whether the provider can be asked again, because it gave a refresh token.
+    pub(crate) is_rechecked: bool,
+}
+
 impl TokenBroker {
     /// The provider, if it is the one that this person's tokens are of.
     pub(super) fn provider_of(&self, owner: &str) -> Result<Arc<Provider>, OAuthError> {
@@ -53,14 +62,12 @@ impl TokenBroker {
             .then_some(stored)
     }
 
-    /// Asks the provider, unless that was done a moment ago, and applies the rules for a sign-in
-    /// that began at `created`. The inner error is final; the outer one says that nobody knows.
-    pub(crate) async fn admit(
+    /// Asks the provider, unless that was done a moment ago. The inner error is final; the outer
+    /// one says that nobody knows.
+    pub(crate) async fn account(
         &self,
         owner: &str,
-        server: ServerId,
-        created: Micros,
-    ) -> Result<Result<Admission, SignInEnd>, OAuthError> {
+    ) -> Result<Result<ConfirmedAccount, SignInEnd>, OAuthError> {
         let provider = match self.provider_of(owner) {
             Err(OAuthError::OtherAccount) => return Ok(Err(SignInEnd::Closed)),
             provider => provider?,
@@ -86,24 +93,42 @@ impl TokenBroker {
         let Some((stored, person)) = stored.zip(person) else {
             return Ok(Err(SignInEnd::Closed));
         };
-        let (rules, now) = (&provider.rules, self.store.now());
-        let mut ends = after(now, rules.unused);
-        if stored.tokens.refresh.is_none() {
-            if lacks_groups(&stored.tokens) {
-                return Ok(Err(SignInEnd::Expired));
-            }
-            ends = ends.min(after(created, UNASKED_FOR));
-        } else if lacks_groups(&stored.tokens)
-            || after(person.confirmed, rules.grace.max(fresh)) < asked
-        {
+        let is_rechecked = stored.tokens.refresh.is_some();
+        let is_overdue = after(person.confirmed, provider.rules.grace.max(fresh)) < asked;
+        if !is_rechecked && lacks_groups(&stored.tokens) {
+            return Ok(Err(SignInEnd::Expired));
+        } else if is_rechecked && (lacks_groups(&stored.tokens) || is_overdue) {
             return Err(OAuthError::Unconfirmed);
         }
+        Ok(Ok(ConfirmedAccount {
+            provider,
+            groups: person.groups,
+            is_rechecked,
+        }))
+    }
+
+    /// Confirms the account, and applies the rules for a sign-in that began at `created`.
+    pub(crate) async fn admit(
+        &self,
+        owner: &str,
+        server: ServerId,
+        created: Micros,
+    ) -> Result<Result<Admission, SignInEnd>, OAuthError> {
+        let ConfirmedAccount {
+            provider,
+            groups,
+            is_rechecked,
+        } = match self.account(owner).await? {
+            Ok(account) => account,
+            Err(why) => return Ok(Err(why)),
+        };
+        let (rules, now) = (&provider.rules, self.store.now());
+        let mut ends = after(now, rules.unused);
+        if !is_rechecked {
+            ends = ends.min(after(created, UNASKED_FOR));
+        }
         Ok(
-            match rules.decide(
-                &self.server_name(&server),
-                self.is_user(owner),
-                &person.groups,
-            ) {
+            match rules.decide(&self.server_name(&server), self.is_user(owner), &groups) {
                 None => Err(SignInEnd::Denied),
                 Some(_) if ends <= now => Err(SignInEnd::Expired),
                 Some((_, rule)) => Ok(Admission {

@@ -27,6 +27,8 @@ pub(crate) struct PartialChecks {
     open: BTreeMap<String, u64>,
     /// The first grant whose records start too late. Only pruning can explain that.
     late_start: Option<FaultAt>,
+    /// For each grant, the first record with another owner that no later rename explains.
+    other_owners: BTreeMap<String, u64>,
     /// The newest census.
     census: Option<u64>,
     /// The newest record, unless it is a seal.
@@ -47,6 +49,7 @@ impl PartialChecks {
             described: BTreeMap::new(),
             open: BTreeMap::new(),
             late_start: None,
+            other_owners: BTreeMap::new(),
             census: None,
             unsealed: None,
         }
@@ -104,8 +107,12 @@ impl PartialChecks {
         let selection = &self.facts.selection;
         let run = self.facts.grants.get_mut(grant).ok_or(Check::Foreign)?;
         if let Some(names) = GrantNames::of(view, fields) {
-            if names.contradicts(selection.grant.as_deref(), selection.user.as_deref()) {
+            if names.contradicts(selection.grant.as_deref(), None) {
                 return Err(Check::Foreign);
+            } else if names.contradicts(None, selection.user.as_deref()) {
+                self.other_owners.entry(grant.to_owned()).or_insert(index);
+            } else if names.is_rename {
+                self.other_owners.remove(grant);
             }
             if run.label.is_none() {
                 run.label = names.label.map(Cow::into_owned);
@@ -189,7 +196,10 @@ impl PartialChecks {
         }
         let described = self.described.iter();
         let foreign = described.filter(|(one, _)| !self.referred.contains(one));
-        if let Some(index) = foreign.map(|(_, index)| *index).min() {
+        let foreign = foreign
+            .map(|(_, index)| index)
+            .chain(self.other_owners.values());
+        if let Some(&index) = foreign.min() {
             return Err((index, Check::Foreign));
         }
         let recent = Micros(report.last_us.0.saturating_sub(CENSUS_AGE_US_MAX));

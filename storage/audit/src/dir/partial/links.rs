@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::string::String;
 
+use crate::fold_letter;
 use crate::partial::PartialSelection;
 use crate::read::fields::Fields;
 use crate::read::{RecordKind, RecordText, RecordView};
@@ -141,7 +142,7 @@ pub(crate) fn names_user(user: &str, view: &RecordView<'_>, fields: &Fields<'_>)
     }
     let field = match (subject(fields), action(fields)) {
         ("credential" | "role", _) | (_, "owner_review") => "target",
-        (_, "owner_allow" | "owner_remove") => "name",
+        (_, "owner_allow" | "owner_remove" | "owner_rename") => "name",
         (_, action) if is_sign_in(action) => "name",
         (_, _) => return false,
     };
@@ -157,6 +158,8 @@ pub(crate) struct GrantNames<'a> {
     pub(crate) owner: Option<Cow<'a, str>>,
     /// The record would name the owner if the grant had one.
     tells_owner: bool,
+    /// The record changes the owner's name.
+    pub(crate) is_rename: bool,
 }
 
 impl<'a> GrantNames<'a> {
@@ -170,6 +173,7 @@ impl<'a> GrantNames<'a> {
                 label: text("label").filter(|_| tells_owner),
                 owner: text("owner").filter(|_| tells_owner),
                 tells_owner,
+                is_rename: false,
             });
         }
         if !matches!(view.kind.name(), "admin" | "baseline") || subject(fields) != "grant" {
@@ -179,12 +183,17 @@ impl<'a> GrantNames<'a> {
         let mut rows = fields.rows("fields");
         let row = rows.find(|row| row.first().is_some_and(|name| name.raw() == "owner"));
         let values = row.into_iter().flatten().skip(1);
-        let owner = values.filter(|value| !value.raw().is_empty()).last();
+        let mut values = values.filter(|value| !value.raw().is_empty());
+        let (first, second) = (values.next(), values.next());
+        let owner = second.or(first);
         Some(Self {
             id: text("target")?,
             label: text("name").filter(|name| !name.is_empty()),
             owner: owner.map(RecordText::decode),
             tells_owner: owner.is_some(),
+            is_rename: first
+                .zip(second)
+                .is_some_and(|(old, new)| old.raw() != new.raw()),
         })
     }
 
@@ -204,23 +213,11 @@ impl<'a> GrantNames<'a> {
 
 /// Compares users without letter case, as the cluster does.
 pub(crate) fn is_same_user(one: &str, other: &str) -> bool {
-    one.chars().map(fold).eq(other.chars().map(fold))
+    one.chars()
+        .map(fold_letter)
+        .eq(other.chars().map(fold_letter))
 }
 
 fn folded(user: &str) -> String {
-    user.chars().map(fold).collect()
-}
-
-/// Folds only true pairs of letters. The lower case of the Kelvin sign is `k`, but an account that
-/// uses that sign is not `kim`.
-fn fold(letter: char) -> char {
-    match letter {
-        _ if letter.is_ascii() => letter.to_ascii_lowercase(),
-        'ς' => 'σ',
-        _ => {
-            let lower = letter.to_lowercase().next();
-            let paired = lower.filter(|lower| lower.to_uppercase().eq([letter]));
-            paired.unwrap_or(letter)
-        }
-    }
+    user.chars().map(fold_letter).collect()
 }

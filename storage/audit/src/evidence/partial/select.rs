@@ -21,11 +21,15 @@ pub(in crate::evidence) fn select(
     each(dir, 0..u64::MAX, |_, record| {
         if let Some((text, view)) = parse(record)
             && let Some(names) = GrantNames::of(&view, &Fields::of(text))
-            && names.matches(wanted.grant.as_deref(), wanted.user.as_deref())
         {
-            let owner = owners.entry(names.id.into_owned()).or_default();
-            if owner.is_none() {
-                *owner = names.owner.map(Cow::into_owned);
+            if names.matches(wanted.grant.as_deref(), wanted.user.as_deref()) {
+                let owner = owners.entry(names.id.into_owned()).or_default();
+                if owner.is_none() || names.is_rename {
+                    *owner = names.owner.map(Cow::into_owned);
+                }
+            } else if names.is_rename {
+                // The former name may be another user's by now.
+                owners.remove(&*names.id);
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::string::String;
 
 use crate::dir::partial::links::{
-    RecordLink, Referent, counts, is_about_user, is_timeless, referents,
+    GrantNames, RecordLink, Referent, counts, is_about_user, is_timeless, referents,
 };
 use crate::dir::{self, VerifyOptions, read_checkpoint};
 use crate::evidence::{CHANGED, SignedRecords, each, parse};
@@ -122,7 +122,11 @@ impl<'s> PartialPlan<'s> {
                 let is_used = || referents(view, &fields).any(|one| self.referred.contains(&one));
                 is_selected(&grant) && (selection.covers(view.t) || is_used())
             }
-            RecordLink::Grant(grant) => is_selected(&grant) && is_relevant,
+            RecordLink::Grant(grant) => {
+                // A later rename shows that the period's records are the user's.
+                let is_rename = || GrantNames::of(view, &fields).is_some_and(|of| of.is_rename);
+                is_selected(&grant) && (is_relevant || is_rename())
+            }
             RecordLink::Referent(one) => is_relevant && self.referred.contains(&one),
             RecordLink::Census => {
                 let mut counted = counts(view, &fields).peekable();

@@ -1,0 +1,57 @@
+//! Stores the tokens of `tollbook login`, and the address of the latest one.
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder};
+use std::io::{self, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use tempfile::NamedTempFile;
+use url::Url;
+
+const ADDRESS_FILE: &str = "login-address";
+
+/// The directory `tollbook` in the user's configuration directory.
+#[derive(Debug)]
+pub(crate) struct SavedLogins(PathBuf);
+
+impl SavedLogins {
+    pub(crate) fn find(variable: impl Fn(&str) -> Option<OsString>) -> Option<Self> {
+        let path = |name| {
+            variable(name)
+                .map(PathBuf::from)
+                .filter(|path| path.is_absolute())
+        };
+        let base = path("XDG_CONFIG_HOME").or_else(|| Some(path("HOME")?.join(".config")))?;
+        Some(Self(base.join("tollbook")))
+    }
+
+    pub(crate) fn latest_address(&self) -> Option<String> {
+        let address = fs::read_to_string(self.0.join(ADDRESS_FILE)).ok()?;
+        Some(address.trim().to_owned())
+    }
+
+    /// Each scheme, host and port has its own file, so a token is sent only where it came from.
+    pub(crate) fn token_file(&self, node: &Url) -> PathBuf {
+        let (host, port) = (node.host_str(), node.port_or_known_default());
+        let (host, port) = (host.unwrap_or_default(), port.unwrap_or_default());
+        self.0
+            .join(format!("{}_{host}_{port}.token", node.scheme()))
+    }
+
+    pub(crate) fn save(&self, node: &Url, token: &str) -> io::Result<()> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.0)?;
+        self.write(&self.token_file(node), token)?;
+        self.write(&self.0.join(ADDRESS_FILE), node.as_str())
+    }
+
+    /// A temporary file can be read only by its owner.
+    fn write(&self, path: &Path, line: &str) -> io::Result<()> {
+        let mut file = NamedTempFile::new_in(&self.0)?;
+        writeln!(file, "{line}")?;
+        file.persist(path).map(drop).map_err(|error| error.error)
+    }
+}

@@ -1,0 +1,276 @@
+//! Reads a file or a directory into one configuration, and names the file and line of each error.
+
+use std::cell::OnceCell;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use tollbook_control::admin::api::{Configuration, Finding, Severity};
+use tollbook_upstream::text_files::plain;
+
+use super::yaml::{self, FieldLines};
+use crate::commands::run::failure;
+use crate::commands::{Exit, Failure};
+
+/// Bytes of all files together, policies included.
+const BYTES_MAX: usize = 16 << 20;
+/// Entries of all directories together.
+const ENTRIES_MAX: usize = 50_000;
+/// Levels of directories, which also ends a loop of symbolic links.
+const DEPTH_MAX: usize = 16;
+
+/// What is wrong with the files, a line for each error.
+#[derive(Debug, thiserror::Error)]
+#[error("the configuration has errors, so nothing was changed\n{}", .0.join("\n"))]
+pub(super) struct ConfigFileErrors(Vec<String>);
+
+impl From<ConfigFileErrors> for Failure {
+    fn from(errors: ConfigFileErrors) -> Self {
+        failure("TB-APPLY-INVALID", Exit::Usage, errors)
+    }
+}
+
+struct SourceFile {
+    path: PathBuf,
+    text: String,
+    /// Needed only for errors.
+    lines: OnceCell<Vec<FieldLines>>,
+}
+
+/// The files that a configuration was read from.
+#[derive(Default)]
+pub(super) struct ConfigFiles {
+    files: Vec<SourceFile>,
+    /// The file of each policy that has its own.
+    policies: BTreeMap<String, PathBuf>,
+    bytes: usize,
+    errors: Vec<String>,
+}
+
+impl ConfigFiles {
+    pub(super) fn read(root: &Path) -> Result<(Self, Configuration), Failure> {
+        let (mut paths, mut entries) = (Vec::new(), 0);
+        if root.is_dir() {
+            let listed = list(root, DEPTH_MAX, &mut paths, &mut entries);
+            let path = root.to_owned();
+            listed.map_err(|source| Failure::File { path, source })?;
+            // YAML first, so that the policy files which it names are not read as configuration.
+            paths.sort_by_key(|path| (is_json(path), path.clone()));
+        } else {
+            paths.push(root.to_owned());
+        }
+        let (mut this, mut whole) = (Self::default(), Configuration::default());
+        let (mut unreadable, mut named) = (Vec::new(), BTreeSet::new());
+        for path in paths {
+            if named.contains(&real(&path)) {
+                continue;
+            }
+            let Some(text) = this.text_of(&path) else {
+                continue;
+            };
+            match yaml::read(&text) {
+                Ok(documents) => this.add(&mut whole, (path, text), documents, &mut named),
+                Err(error) => unreadable.push((path, error)),
+            }
+        }
+        for (path, (line, mut message)) in unreadable {
+            if root.is_dir() && is_json(&path) && message.contains("unknown field") {
+                message += "; if this is a policy, name it under `policies`, or move it away";
+            }
+            if !named.contains(&real(&path)) {
+                this.errors
+                    .push(format!("{}: {message}", place(&path, line)));
+            }
+        }
+        if this.errors.is_empty() {
+            Ok((this, whole))
+        } else {
+            Err(ConfigFileErrors(this.errors).into())
+        }
+    }
+
+    /// The node's errors, each with its place in the files.
+    pub(super) fn locate(&self, findings: &[Finding]) -> ConfigFileErrors {
+        let errors = findings
+            .iter()
+            .filter(|one| one.severity == Severity::Error);
+        let located = errors.map(|finding| {
+            let parts = finding.pointer.split('/').skip(1);
+            let path: Vec<_> = parts
+                .map(|one| one.replace("~1", "/").replace("~0", "~"))
+                .collect();
+            let help = finding.help.iter().map(|help| format!("; {help}"));
+            let (message, help) = (&finding.message, help.collect::<String>());
+            // A place inside a policy is given by its line.
+            let shown = path.get(..2).filter(|_| finding.line > 0);
+            let object = shown.unwrap_or(&path).join(".");
+            format!(
+                "{}: {object}: {message}{help}",
+                self.place_of(&path, finding.line.into())
+            )
+        });
+        ConfigFileErrors(located.collect())
+    }
+
+    /// `policy_line` is not 0 for an error inside a policy's text.
+    fn place_of(&self, path: &[String], policy_line: u64) -> String {
+        if let [kind, name, ..] = path
+            && policy_line > 0
+        {
+            if let Some(file) = self.policies.get(name) {
+                return place(file, policy_line);
+            }
+            let text = [kind.clone(), name.clone(), "text".to_owned()];
+            if let Some((3, file, line)) = self.places(&text).max() {
+                return place(file, line + policy_line);
+            }
+        }
+        let best = self.places(path).max_by_key(|(depth, ..)| *depth);
+        best.map_or_else(String::new, |(_, file, line)| place(file, line))
+    }
+
+    /// For each document: how much of the path it has, and where.
+    fn places<'a>(&'a self, path: &'a [String]) -> impl Iterator<Item = (usize, &'a Path, u64)> {
+        self.files.iter().flat_map(move |file| {
+            let documents = file.lines.get_or_init(|| FieldLines::of(&file.text));
+            let found = documents.iter().map(move |lines| lines.find(path));
+            found.map(|(depth, line)| (depth, &*file.path, line))
+        })
+    }
+
+    fn text_of(&mut self, path: &Path) -> Option<String> {
+        let text = self.try_read(path);
+        let text = text.map_err(|why| self.errors.push(format!("{}: {why}", path.display())));
+        text.ok()
+    }
+
+    fn try_read(&mut self, path: &Path) -> Result<String, String> {
+        let unreadable = |error: io::Error| format!("cannot read the file: {error}");
+        let source: Box<dyn Read> = if path == Path::new("-") {
+            Box::new(io::stdin())
+        } else {
+            Box::new(File::open(path).map_err(unreadable)?)
+        };
+        let (mut bytes, left) = (Vec::new(), BYTES_MAX.saturating_sub(self.bytes));
+        source
+            .take(left as u64 + 1)
+            .read_to_end(&mut bytes)
+            .map_err(unreadable)?;
+        if bytes.len() > left {
+            return Err(format!(
+                "the files exceed the limit of {} MiB together; apply them in parts",
+                BYTES_MAX >> 20
+            ));
+        }
+        self.bytes += bytes.len();
+        let text = String::from_utf8(plain(&bytes).into_owned());
+        let text = text.map_err(|_| "the file is not UTF-8 or UTF-16; save it as UTF-8")?;
+        Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+    }
+
+    /// Adds a file's documents to the whole, and the policy files that they name to `named`.
+    fn add(
+        &mut self,
+        whole: &mut Configuration,
+        (path, text): (PathBuf, String),
+        documents: Vec<Configuration>,
+        named: &mut BTreeSet<PathBuf>,
+    ) {
+        let folder = path.parent().map(Path::to_owned).unwrap_or_default();
+        let lines = OnceCell::new();
+        self.files.push(SourceFile { path, text, lines });
+        for mut part in documents {
+            for (name, policy) in &mut part.policies {
+                let is_alone = policy.text.is_none() && policy.document.is_none();
+                if let Some(file) = policy.file.take_if(|_| is_alone) {
+                    let file = folder.join(file.replace('\\', "/"));
+                    policy.text = self.policy_text(name, &file);
+                    named.insert(real(&file));
+                    self.policies.insert(name.clone(), file);
+                }
+            }
+            self.merge("servers", &mut whole.servers, part.servers);
+            self.merge("policies", &mut whole.policies, part.policies);
+            self.merge("grants", &mut whole.grants, part.grants);
+            self.merge("roles", &mut whole.roles, part.roles);
+            self.set("sso", &mut whole.sso, part.sso);
+            self.set("settings", &mut whole.settings, part.settings);
+        }
+    }
+
+    fn policy_text(&mut self, name: &str, file: &Path) -> Option<String> {
+        let text = self.try_read(file).map_err(|why| {
+            let field = ["policies", name, "file"].map(str::to_owned);
+            let (place, file) = (self.place_of(&field, 0), file.display());
+            self.errors
+                .push(format!("{place}: policies.{name}: `{file}`: {why}"));
+        });
+        text.ok()
+    }
+
+    fn merge<T>(&mut self, kind: &str, all: &mut BTreeMap<String, T>, more: BTreeMap<String, T>) {
+        for (name, object) in more {
+            match all.entry(name) {
+                Entry::Vacant(free) => drop(free.insert(object)),
+                Entry::Occupied(taken) => self.twice(&[kind.to_owned(), taken.key().clone()]),
+            }
+        }
+    }
+
+    fn set<T>(&mut self, kind: &str, only: &mut Option<T>, another: Option<T>) {
+        if let Some(another) = another
+            && only.replace(another).is_some()
+        {
+            self.twice(&[kind.to_owned()]);
+        }
+    }
+
+    fn twice(&mut self, path: &[String]) {
+        let exact = self.places(path).filter(|(depth, ..)| *depth == path.len());
+        let mut places: Vec<String> = exact.map(|(_, file, line)| place(file, line)).collect();
+        let (last, others) = (places.pop().unwrap_or_default(), places.join(", "));
+        let object = path.join(".");
+        self.errors.push(format!(
+            "{last}: {object}: it is also defined at {others}; keep one"
+        ));
+    }
+}
+
+/// Finds the configuration files. Hidden files, policy tests and schemas are not among them.
+fn list(dir: &Path, depth: usize, found: &mut Vec<PathBuf>, entries: &mut usize) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let (path, name) = (entry.path(), entry.file_name());
+        let name = name.to_string_lossy().to_ascii_lowercase();
+        *entries += 1;
+        if depth == 0 || *entries > ENTRIES_MAX {
+            return Err(io::Error::other(format!(
+                "it has more than {ENTRIES_MAX} entries or {DEPTH_MAX} levels"
+            )));
+        }
+        let ends = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
+        if name.starts_with('.') || ends(&[".test.json", ".schema.json"]) {
+            continue;
+        } else if path.is_dir() {
+            list(&path, depth - 1, found, entries)?;
+        } else if ends(&[".yaml", ".yml", ".json"]) {
+            found.push(path);
+        }
+    }
+    Ok(())
+}
+
+fn is_json(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|ending| ending.eq_ignore_ascii_case("json"))
+}
+
+fn real(path: &Path) -> PathBuf {
+    path.canonicalize().unwrap_or_else(|_| path.to_owned())
+}
+
+fn place(file: &Path, line: u64) -> String {
+    format!("{}:{}", file.display(), line.max(1))
+}

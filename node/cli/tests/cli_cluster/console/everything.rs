@@ -1,0 +1,255 @@
+//! The two-person mode `everything`, against one administrator who tries every route.
+
+use std::collections::BTreeSet;
+
+use regex::Regex;
+use serde_json::{Value, json};
+
+use tollbook_audit::hex;
+use tollbook_gate::token::{Token, TokenClass};
+
+use super::openapi::operations;
+use crate::tools::office::{Office, assert_has, tool};
+use crate::web;
+
+/// Each of these waits for a second person.
+const WAIT: &str = r#"POST servers {"name":"t","url":"URL"}
+PUT servers/s {"name":"s","url":"URL/2"}
+POST servers/s/accept {"hash":"HASH"}; PUT policies/s {"version":"1","default":"allow"}
+POST policies/s/proposals {"version":"1"}; PUT second-person {"setting":"always"}
+POST grants {"name":"g","server":"s"}; PATCH grants/s {"policy":"open"}; POST grants/s/rotate {}
+POST grants/s/extend {"expires":"900d"}; PUT credentials/c {"value":"other"}
+POST owners/ann/rename {"name":"anne"}; POST owners/gone/allow
+POST owners/ann/review {"label":"l","reason":"r"}; POST admins {"person":"eve","role":"approver"}
+PUT admins/cat {"role":"administrator"}; POST admins/cat/rotate {"token_hash":"HASH"}
+POST configuration/apply {"configuration":{"grants":{"h":{"server":"s"}}}}
+POST seal/rotate; POST seal/recovery-key; POST cluster/tokens; POST cluster/authority
+POST cluster/nodes/n1/promote; DELETE cluster/nodes/n1; PUT audit/capture {"level":"none"}
+DELETE seal/recovery-key; POST audit/erasures {"grant":"s","day":"DAY"}"#;
+/// These wait too, but need an identity provider or an old audit log. Their commands are covered by
+/// the state machine's test of every command.
+const WAIT_UNTRIED: &str = "POST servers/s/oauth; PUT servers/s/oauth; PUT sign-in
+POST audit/prunings";
+const TAKE_ACCESS_AWAY: &str = "DELETE servers/s; DELETE servers/s/oauth; DELETE policies/s
+DELETE grants/s; DELETE credentials/c; DELETE owners/ann; DELETE admins/cat; DELETE sign-ins/x
+DELETE session; DELETE login";
+/// They only read, decide another person's request, or concern the caller's session or one node.
+const CHANGE_NO_ACCESS: &str = "POST policies/s/check; POST policies/s/rehearsal; POST audit/calls
+POST configuration/plan; POST audit/payloads; POST audit/openings; POST audit/census
+POST backup/completed; POST approvals/x/give; POST approvals/x/refuse; POST session; POST login
+POST session/links; POST me/token; POST config/reload; POST cluster/drain; POST cluster/transfer";
+
+fn requests(list: &str) -> impl Iterator<Item = [&str; 3]> {
+    list.lines().flat_map(|line| line.split("; ")).map(|one| {
+        let mut words = one.splitn(3, ' ');
+        [(); 3].map(|()| words.next().unwrap_or_default())
+    })
+}
+
+#[test]
+fn every_route_that_is_no_get_is_classified() {
+    let lists = [WAIT, WAIT_UNTRIED, TAKE_ACCESS_AWAY, CHANGE_NO_ACCESS];
+    let name = Regex::new(r"\{\w+\}").unwrap();
+    for (method, path, about) in operations().into_iter().filter(|one| one.0 != "GET") {
+        let pattern = Regex::new(&format!("^{}$", name.replace_all(&path, "[^/]+"))).unwrap();
+        let is_in = |list: &str| {
+            let mut all = requests(list);
+            all.any(|[verb, one, _]| verb == method && pattern.is_match(&format!("/api/v1/{one}")))
+        };
+        assert_eq!(
+            lists.into_iter().filter(|list| is_in(list)).count(),
+            1,
+            "{method} {path}"
+        );
+        let is_described = about["responses"]["202"].is_object();
+        assert!(
+            is_described || !(is_in(WAIT) || is_in(WAIT_UNTRIED)),
+            "{method} {path}"
+        );
+    }
+}
+
+/// The flags of the administrator `root` and the approvers `bob` and `cat`, and `root`'s token.
+fn make_strict(office: &Office) -> ([String; 3], String) {
+    let (token, root) = office.person("root", "administrator");
+    let [bob, cat] = ["bob", "cat"].map(|name| office.person(name, "approver").1);
+    office.run("two-person everything", 0);
+    ([root, bob, cat], token)
+}
+
+/// Runs a command that must wait. Returns its output and the request's ID.
+fn submit(office: &Office, line: &str) -> (String, String) {
+    let said = office.run(line, 75);
+    let id = Regex::new(r"approval approve (\w+)")
+        .unwrap()
+        .captures(&said);
+    (said.clone(), id.expect(&said)[1].to_owned())
+}
+
+#[test]
+fn one_administrator_changes_nothing_through_any_route() {
+    let office = Office::of(2, "");
+    let server = office.server("s", &[json!([tool("a", "")])]);
+    let agent = office.agent("s", &json!({}));
+    agent.call("a", &json!({"x": 1}));
+    server.lock().pages = vec![json!([tool("a", "changed")])];
+    agent.list();
+    office.apply("open", &json!({"a": {}}));
+    office.run("credential set c --from env:VALUE", 0);
+    office.person("gone", "reader");
+    office.run("user remove gone", 0);
+    let (_, token) = make_strict(&office);
+    let [url, hash, made] = [
+        ("server show s", "url"),
+        ("server tools s", "hash"),
+        ("grant show s", "created"),
+    ]
+    .map(|(line, field)| office.json(line)[field].as_str().unwrap().to_owned());
+    let all = WAIT
+        .replace("URL", &url)
+        .replace("HASH", &hash)
+        .replace("DAY", made.get(..10).unwrap());
+    let (before, records) = (office.run("export", 0), office.records("admin").len());
+    for token in [token, office.token()] {
+        for [method, path, body] in requests(&all) {
+            let answer = office.api(0, &token, &format!("{method} {path}"), body);
+            assert_eq!(answer.status(), 202, "{method} {path}: {answer:?}");
+            assert!(!answer.body.contains("tba_"), "{answer:?}");
+        }
+    }
+    for request in office.json("approval list").as_array().unwrap() {
+        let id = request["id"].as_str().unwrap();
+        assert!(
+            !office
+                .run(&format!("approval show {id}"), 0)
+                .contains("cannot describe")
+        );
+    }
+    assert_eq!(office.run("export", 0), before);
+    let later = office.records("admin").split_off(records);
+    let actions = BTreeSet::from_iter(later.iter().map(|one| one["action"].as_str().unwrap()));
+    assert_eq!(actions, ["change_ask"].into());
+}
+
+#[test]
+fn the_approver_sees_the_plan_and_the_token_works_only_after_approval() {
+    let office = Office::of(1, "");
+    office.server("s", &[json!([tool("x", "")])]);
+    office.apply("open", &json!({}));
+    let ([root, bob, _], _) = make_strict(&office);
+    let file = office.file("c.yaml", &"grants: {bot: {server: s, policy: open}}");
+    let (said, id) = submit(&office, &format!("apply {file} --commit 4f2a9c1 {root}"));
+    let token = said.lines().next().unwrap().strip_prefix("bot ").unwrap();
+    let call = || web::call(&(office.nodes[0].address("data") + "/mcp/s/"), token).status();
+    assert_eq!(call(), 401);
+    let shown = office.run(&format!("approval show {id} {bob}"), 0);
+    assert_has(&shown, "+ grant bot  (widens access)");
+    assert_has(&shown, "4f2a9c1");
+    office.run(&format!("approval approve {id} {root}"), 5);
+    office.run(&format!("approval approve {id}"), 5);
+    office.run(&format!("approval approve {id} {bob}"), 0);
+    assert_eq!(call(), 200);
+    office.run(&format!("grant revoke bot {root}"), 0);
+    office.run(&format!("approval approve {id} {bob}"), 6);
+    assert_eq!(call(), 401);
+}
+
+#[test]
+fn admin_token_and_its_holders_own_role_are_one_person() {
+    let office = Office::of(1, "");
+    let ([root, bob, _], _) = make_strict(&office);
+    let (_, id) = submit(&office, "role add eve --role approver");
+    assert!(
+        !office
+            .run(&format!("approval show {id}"), 0)
+            .contains("token hash")
+    );
+    office.run(&format!("approval approve {id} {root}"), 0);
+    assert!(!office.run("role list", 0).contains("eve"));
+    office.run(&format!("approval approve {id} {bob}"), 0);
+    assert_has(&office.run("role list", 0), "eve");
+}
+
+#[test]
+fn users_get_their_own_tokens_and_no_other() {
+    let office = Office::of(1, "");
+    let ([root, bob, _], _) = make_strict(&office);
+    assert_has(
+        &office.run(&format!("role rotate bob {root}"), 6),
+        "another user's token is never shown",
+    );
+    let own = office.json("role token");
+    let [token, hash] = ["token", "hash"].map(|field| own[field].as_str().unwrap());
+    let add = format!("role add eve --role reader --token-hash {hash} {root}");
+    let (_, id) = submit(&office, &add);
+    assert_has(&office.run(&format!("approval show {id} {bob}"), 0), hash);
+    office.run(&format!("approval approve {id} {bob}"), 0);
+    let rotated: Value = office
+        .api(0, token, "POST me/token", "")
+        .body
+        .parse()
+        .unwrap();
+    let statuses = [token, rotated["token"].as_str().unwrap()];
+    assert_eq!(
+        statuses.map(|one| office.api(0, one, "GET me", "").status()),
+        [401, 200]
+    );
+}
+
+#[test]
+fn the_recovery_key_is_shown_once_for_each_approval() {
+    let office = Office::of(1, "");
+    office.run("credential set c --from env:VALUE", 0);
+    let ([root, bob, _], token) = make_strict(&office);
+    let (_, id) = submit(&office, &format!("seal recovery-key {root}"));
+    office.run(&format!("approval approve {id} {bob}"), 0);
+    let statuses = [(); 2].map(|()| office.api(0, &token, "POST seal/recovery-key", "").status());
+    assert_eq!(statuses, [200, 202]);
+}
+
+#[test]
+fn break_glass_needs_admin_token_and_is_recorded() {
+    let office = Office::of(1, "");
+    let ([root, ..], _) = make_strict(&office);
+    office.run(&format!("two-person never --break-glass=outage {root}"), 5);
+    office.run("two-person never --break-glass=outage", 0);
+    let records = office.records("admin");
+    assert!(
+        records
+            .iter()
+            .any(|one| one["action"] == "break_glass" && one["name"] == "outage")
+    );
+}
+
+#[test]
+fn a_server_that_the_approver_would_see_only_in_part_is_refused() {
+    let office = Office::of(1, "");
+    let ([root, ..], _) = make_strict(&office);
+    let url = "http://127.0.0.1:9/elsewhere/mcp?token=9/elsewhere/mcp";
+    let said = office.run(&format!("server add s --url {url} {root}"), 2);
+    assert_has(&said, "could not see this whole definition");
+}
+
+#[test]
+fn a_session_does_not_pass_to_the_next_user_with_its_tokens_hash() {
+    let office = Office::of(1, "");
+    let (token, _) = office.person("ann", "administrator");
+    let base = office.nodes[0].address("admin");
+    let origin = format!("Origin: {base}\r\nContent-Type: application/json\r\n");
+    let body = json!({ "token": token }).to_string();
+    let begun = web::send("POST", &format!("{base}/api/v1/session"), &origin, &body);
+    let cookie = format!(
+        "Cookie: {}\r\n",
+        begun.header("set-cookie").split(';').next().unwrap()
+    );
+    let me = || web::send("GET", &format!("{base}/api/v1/me"), &cookie, "").status();
+    assert_eq!(me(), 200);
+    office.run("role remove ann", 0);
+    let hash = hex(&Token::parse_as(TokenClass::Admin, &token).unwrap().hash().0);
+    office.run(
+        &format!("role add bob --role approver --token-hash {hash}"),
+        0,
+    );
+    assert_has(&office.api(0, &token, "GET me", "").body, "bob");
+    assert_eq!(me(), 401);
+}

@@ -1,0 +1,150 @@
+//! `tollbook login`, and admin roles from the identity provider's groups.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::process::{Command, Stdio};
+
+use regex::Regex;
+use serde_json::{Value, json};
+
+use super::company::{ALWAYS_ASKS, Company};
+use crate::node::{text, tollbook};
+use crate::tools::office::{assert_has, eventually};
+use crate::web;
+
+/// A command on a user's own machine, which has no data directory.
+fn as_user(company: &Company, user: &str, line: &str) -> Command {
+    let mut command = tollbook();
+    command.args(line.split(' ')).env("BROWSER", "true");
+    command.env("XDG_CONFIG_HOME", company.home.path().join(user));
+    command
+}
+
+fn run(company: &Company, user: &str, line: &str) -> (i32, String) {
+    let output = as_user(company, user, line).output().unwrap();
+    (
+        output.status.code().unwrap(),
+        text(&output.stdout) + &text(&output.stderr),
+    )
+}
+
+/// Signs in at the last node. Returns the exit code and what was printed.
+fn login(company: &Company, user: &str, flags: &str) -> (i32, String) {
+    let address = company.nodes.last().unwrap().address("admin");
+    let mut command = as_user(company, user, &format!("login{flags} --addr {address}"));
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    let (mut stderr, mut said) = (BufReader::new(child.stderr.take().unwrap()), String::new());
+    for _ in 0..2 {
+        stderr.read_line(&mut said).unwrap();
+    }
+    let page = company
+        .browser(user)
+        .go(said.lines().last().unwrap(), "/callback");
+    if flags.is_empty() {
+        web::send("GET", page.header("location"), "", "");
+    } else {
+        let code = Regex::new("<code>(.+?)</code>")
+            .unwrap()
+            .captures(&page.body);
+        writeln!(
+            child.stdin.take().unwrap(),
+            " {}\r",
+            &code.expect(&page.body)[1]
+        )
+        .unwrap();
+    }
+    stderr.read_to_string(&mut said).unwrap();
+    let output = child.wait_with_output().unwrap();
+    (output.status.code().unwrap(), text(&output.stdout) + &said)
+}
+
+fn with_roles(nodes: usize) -> Company {
+    let company = Company::start(nodes, ALWAYS_ASKS);
+    let roles = json!([
+        {"role": "administrator", "groups": ["platform"]},
+        {"role": "reader", "groups": ["staff"]},
+    ]);
+    company.apply(&json!({ "roles": roles }));
+    company
+}
+
+fn set_groups(company: &Company, groups: &Value) {
+    company.provider.books().habits["claims"] = json!({ "groups": groups });
+}
+
+#[test]
+fn a_role_follows_the_users_groups_and_ends_with_the_last() {
+    let company = with_roles(3);
+    set_groups(&company, &json!(["staff", "platform"]));
+    let (code, said) = login(&company, "ann", "");
+    assert_eq!(code, 0, "{said}");
+    assert_has(&said, "administrator");
+    assert!(!said.contains("tba_"), "{said}");
+    assert_eq!(run(&company, "ann", "grant create g --server shop").0, 0);
+    assert_eq!(company.records("grant_put").pop().unwrap()["actor"], "ann");
+    assert_eq!(run(&company, "ann", "role rotate").0, 2);
+    set_groups(&company, &json!(["staff"]));
+    assert_eq!(run(&company, "ann", "grant revoke g").0, 5);
+    assert_eq!(run(&company, "ann", "grant list").0, 0);
+    set_groups(&company, &json!(["other"]));
+    assert_eq!(run(&company, "ann", "grant list").0, 5);
+    assert_eq!(company.admin(&["role", "list"]), json!([]));
+    set_groups(&company, &json!(["staff"]));
+    assert_eq!(run(&company, "ann", "grant list").0, 5);
+    company.finish(&[]);
+}
+
+#[test]
+fn a_pasted_code_works_and_the_token_ends_with_logout_or_the_account() {
+    let company = with_roles(1);
+    for user in ["ann", "bob"] {
+        let (code, said) = login(&company, user, " --headless");
+        assert_eq!(
+            (code, run(&company, user, "server list").0),
+            (0, 0),
+            "{said}"
+        );
+    }
+    let files = std::fs::read_dir(company.home.path().join("ann/tollbook")).unwrap();
+    let mut saved = files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap());
+    let token = saved.find(|text| text.starts_with("tba_")).unwrap();
+    assert_eq!(run(&company, "ann", "logout").0, 0);
+    let bearer = format!("Authorization: Bearer {}\r\n", token.trim());
+    let url = company.nodes[0].address("admin") + "/api/v1/servers";
+    assert_eq!(web::send("GET", &url, &bearer, "").status(), 401);
+    company.provider.books().closed.insert("bob".to_owned());
+    eventually(|| (run(&company, "bob", "server list").0 == 5).then_some(()));
+    assert!(!company.admin(&["role", "list"]).to_string().contains("bob"));
+}
+
+#[test]
+fn a_user_without_a_rule_gets_no_token_and_an_assigned_role_wins() {
+    let company = with_roles(1);
+    set_groups(&company, &json!(["guests"]));
+    let (code, said) = login(&company, "eve", "");
+    assert_eq!(code, 5, "{said}");
+    assert_has(&said, "`eve` has no role");
+    set_groups(&company, &json!(["platform"]));
+    company.admin(&["role", "add", "eve", "--role", "monitor"]);
+    assert_has(&login(&company, "eve", "").1, "monitor");
+}
+
+#[test]
+fn one_administrator_gets_no_lasting_token_from_a_login_and_no_other_role_from_the_rules() {
+    let company = with_roles(1);
+    for (user, role) in [
+        ("ann", "administrator"),
+        ("bob", "approver"),
+        ("cat", "approver"),
+    ] {
+        company.admin(&["role", "add", user, "--role", role]);
+    }
+    company.admin(&["two-person", "everything"]);
+    assert_eq!(login(&company, "ann", "").0, 0);
+    assert_eq!(run(&company, "ann", "role rotate ann").0, 2);
+    assert_eq!(run(&company, "ann", "role remove ann").0, 75);
+    assert_eq!(run(&company, "ann", "user remove cat").0, 0);
+}

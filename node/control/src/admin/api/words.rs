@@ -1,0 +1,27 @@
+//! JSON Schemas for the enums of the state crate, which has no schema library.
+
+use std::borrow::Cow;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+
+use tollbook_state::command::{OnChange, SecondPerson, StaffRole};
+
+macro_rules! schema_of_words {
+    ($schema:ident, $words:ident) => {
+        pub(super) enum $schema {}
+
+        impl JsonSchema for $schema {
+            fn schema_name() -> Cow<'static, str> {
+                stringify!($words).into()
+            }
+
+            fn json_schema(_: &mut SchemaGenerator) -> Schema {
+                json_schema!({ "type": "string", "enum": $words::ALL.map($words::name) })
+            }
+        }
+    };
+}
+
+schema_of_words!(OnChangeWord, OnChange);
+schema_of_words!(RoleWord, StaffRole);
+schema_of_words!(SecondPersonWord, SecondPerson);

@@ -1,0 +1,149 @@
+//! `/api/v1/configuration`: exports the configuration, and plans and applies a wanted one.
+//!
+//! The planner turns a wanted configuration into commands, which are committed as one change set.
+//! The plan that a user reads is derived from those commands, for its author and its approver
+//! alike.
+
+pub(super) mod describe;
+mod export;
+mod plan;
+mod secrets;
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_state::command::{CHANGE_SETS, ChangeKind, ChangeSet, PlanOrigin, ProposedChange};
+use tollbook_state::{CommandResult, State as ClusterState};
+
+use self::plan::{PlanContext, PlannedChanges};
+use super::api::{ConfigurationApplied, PlanRequest};
+use super::guard::Actor;
+use super::operations::checks;
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
+use super::{Plane, respond, sign_in, submit};
+
+/// Bytes of a request with a whole configuration.
+const REQUEST_BYTES_MAX: usize = 32 << 20;
+
+type WantedConfiguration = JsonBody<PlanRequest, REQUEST_BYTES_MAX>;
+
+/// Runs `work` on a copy of the configuration, so that calls do not wait for it.
+pub(super) async fn on_copy<T: Send + 'static>(
+    plane: &Plane,
+    work: impl FnOnce(&ClusterState) -> T + Send + 'static,
+) -> Result<T, AdminRefusal> {
+    // One at a time, because each copy takes memory.
+    let turn = Arc::clone(&plane.planning).acquire_owned().await;
+    respond::catch_up(plane).await?;
+    let replica = plane.replica.clone();
+    let on_copy = move || {
+        let _turn = turn;
+        work(&replica.read(ClusterState::without_calls))
+    };
+    respond::blocking(on_copy).await
+}
+
+pub(super) async fn show(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+    let now = respond::now(&plane);
+    let exported = on_copy(&plane, move |state| export::configuration(state, now));
+    respond::object(StatusCode::OK, &exported.await?, None)
+}
+
+pub(super) async fn plan(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(request): WantedConfiguration,
+) -> Result<Response, AdminRefusal> {
+    let planned = planned(&plane, &admin, request).await?;
+    respond::object(StatusCode::OK, &planned.plan, None)
+}
+
+pub(super) async fn apply(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(request): WantedConfiguration,
+) -> Result<Response, AdminRefusal> {
+    submit::check_version(&plane, CHANGE_SETS)?;
+    let (reviewed, source) = (request.plan.clone(), request.source.clone());
+    if let Some(source) = &source {
+        checks::reason(source).map_err(|_| AdminRefusal::Source)?;
+    }
+    let mut planned = planned(&plane, &admin, request).await?;
+    if reviewed.is_some_and(|id| !id.eq_ignore_ascii_case(&planned.plan.id)) {
+        return Err(AdminRefusal::PlanOutdated);
+    }
+    let request = if planned.commands.is_empty() {
+        None
+    } else {
+        commit(&plane, &admin, &mut planned, source).await?
+    };
+    let status = request
+        .as_ref()
+        .map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
+    let applied = ConfigurationApplied {
+        plan: planned.plan,
+        request,
+        grants: planned.issued,
+    };
+    respond::object(status, &applied, None)
+}
+
+async fn planned(
+    plane: &Plane,
+    admin: &Actor,
+    request: PlanRequest,
+) -> Result<PlannedChanges, AdminRefusal> {
+    let context = PlanContext {
+        actor: admin.0.clone(),
+        now: respond::now(plane),
+        stdio: plane.gate.servers.mode(),
+        data_url: plane.gate.door.base_url.clone(),
+        sso_url: plane.broker.people.url.clone(),
+        labels: plane.gate.labels_beside("").await,
+    };
+    on_copy(plane, move |state| plan::plan(state, &context, &request)).await?
+}
+
+/// Returns the ID of the approval request if the changes must wait.
+async fn commit(
+    plane: &Plane,
+    admin: &Actor,
+    planned: &mut PlannedChanges,
+    source: Option<String>,
+) -> Result<Option<String>, AdminRefusal> {
+    if let Some(rules) = planned.rules.take() {
+        sign_in::check_provider(plane, rules).await?;
+    }
+    submit::create_keys(plane, admin, planned.keys).await?;
+    let count = planned.plan.changes.len();
+    let mut title = format!("apply {count} change{}", if count == 1 { "" } else { "s" });
+    if let Some(source) = &source {
+        title += &format!(" from {source}");
+    }
+    let origin = PlanOrigin {
+        basis: planned.basis,
+        source: source.unwrap_or_default(),
+    };
+    let set = ChangeSet::new(admin.0.clone(), title, Some(origin), &planned.commands);
+    let proposed = submit::propose(plane, ProposedChange::Set(set), ChangeKind::Change).await;
+    let (result, request) = proposed.map_err(AdminRefusal::of_apply)?;
+    if request.is_some() {
+        return Ok(request);
+    }
+    if matches!(
+        result,
+        CommandResult::Stale
+            | CommandResult::Conflict { .. }
+            | CommandResult::NotFound
+            | CommandResult::InUse { .. }
+    ) {
+        return Err(AdminRefusal::PlanOutdated);
+    }
+    problem::done(result)?;
+    submit::follow_up(plane, &planned.commands).await;
+    Ok(None)
+}

@@ -1,0 +1,162 @@
+//! Describes the replicated state in the form of configuration files.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tollbook_audit::hex;
+use tollbook_gate::units::{write_duration, write_size};
+use tollbook_state::command::{
+    CaptureSetting, Micros, OnChange, Staff, ToolHashes, Transport, Upstream,
+};
+use tollbook_state::{Grant, State};
+
+use super::secrets;
+use crate::admin::api::{
+    self, CaptureConfig, Configuration, ExportedConfiguration, GrantConfig, PolicyConfig,
+    RoleConfig, ServerConfig, SettingsConfig,
+};
+use crate::times;
+
+/// Expired grants and roles are left out, because applying them would create nothing.
+pub(super) fn configuration(state: &State, now: Micros) -> ExportedConfiguration {
+    let mut warnings = Vec::new();
+    let servers = state.servers().map(|one| {
+        let (name, on_change) = (&one.name, state.inventory(one.id).on_change);
+        let mut config = server(&one.upstream, on_change);
+        let hashes = state.accepted_hashes(one.id);
+        let has_hashes = !hashes.is_empty() || state.pinned_hashes(one.id).is_some();
+        config.tools = (has_hashes && on_change != OnChange::Note).then(|| tools(&hashes));
+        for field in secrets::hide(&mut config) {
+            warnings.push(format!(
+                "`{}` of server `{name}` contains a secret, which is left out; store it with \
+                 `tollbook credential set`, and write `{{stored:NAME}}` in its place",
+                field.join(".")
+            ));
+        }
+        if config.headers.len() < one.upstream.headers().len() {
+            warnings.push(format!(
+                "server `{name}` sends a header twice, and only the last value is exported"
+            ));
+        }
+        if state.connector(&one.id).is_some() {
+            warnings.push(format!(
+                "the upstream OAuth connection of server `{name}` is not exported; in another \
+                 cluster, run `tollbook server connect-oauth {name}`"
+            ));
+        }
+        (name.clone(), config)
+    });
+    let servers = servers.collect();
+    let policies = state.policies().map(|one| {
+        let config = PolicyConfig {
+            text: Some(plain_text(&one.text)),
+            ..PolicyConfig::default()
+        };
+        (one.name.clone(), config)
+    });
+    let grants = managed_grants(state).filter(|one| is_active(one, now));
+    let grants = grants.map(|one| (one.label.clone(), grant(state, one)));
+    let roles = assigned_roles(state).filter(|one| now < one.expires);
+    let roles = roles.map(|one| {
+        (
+            one.person.clone(),
+            role(one, state.role_servers(&one.person)),
+        )
+    });
+    let sso = state.sign_in_rules();
+    let configuration = Configuration {
+        schema: None,
+        servers,
+        policies: policies.collect(),
+        grants: grants.collect(),
+        roles: roles.collect(),
+        sso: sso.and_then(|rules| serde_json::from_str(&rules.text).ok()),
+        settings: Some(SettingsConfig {
+            two_person: Some(state.second_person()),
+            capture: Some(capture(state.capture())),
+        }),
+    };
+    ExportedConfiguration {
+        configuration,
+        warnings,
+    }
+}
+
+/// The grants that files describe: those that have a token and are not revoked.
+pub(super) fn managed_grants(state: &State) -> impl Iterator<Item = &Grant> {
+    state.grants_after("").filter(|one| !one.is_of_sign_ins())
+}
+
+pub(super) fn is_active(grant: &Grant, now: Micros) -> bool {
+    grant.expires.is_none_or(|end| now < end)
+}
+
+pub(super) fn assigned_roles(state: &State) -> impl Iterator<Item = &Staff> {
+    state.staff().filter(|one| !state.is_sso_role(&one.person))
+}
+
+/// The same policy with Unix line ends, and without a byte order mark.
+fn plain_text(text: &str) -> String {
+    let text = text.trim_start_matches('\u{feff}').trim();
+    text.replace("\r\n", "\n") + "\n"
+}
+
+/// A server without its tools. It may contain secrets.
+pub(super) fn server(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
+    let mut config = ServerConfig {
+        url: upstream.url().map(str::to_owned),
+        transport: match upstream.transport() {
+            Transport::Events => api::Transport::Sse,
+            Transport::Streamable => api::Transport::Http,
+        },
+        headers: upstream.headers().iter().cloned().collect(),
+        pass_headers: upstream.passed().to_vec(),
+        networks: upstream.networks().to_vec(),
+        ca: upstream.ca().map(str::to_owned),
+        on_change: Some(on_change),
+        ..ServerConfig::default()
+    };
+    if let Upstream::Program {
+        command,
+        environment,
+        writes,
+    } = upstream
+    {
+        config.command.clone_from(command);
+        config.env = environment.iter().cloned().collect();
+        config.writes.clone_from(writes);
+    }
+    config
+}
+
+fn tools(hashes: &ToolHashes) -> BTreeMap<String, Vec<String>> {
+    let all = hashes.iter();
+    all.map(|(name, of_tool)| (name.clone(), of_tool.iter().map(|one| hex(one)).collect()))
+        .collect()
+}
+
+pub(super) fn grant(state: &State, grant: &Grant) -> GrantConfig {
+    let server = state.server(&grant.server);
+    GrantConfig {
+        server: server.map(|one| one.name.clone()).unwrap_or_default(),
+        policy: grant.policy.clone(),
+        owner: grant.owner.clone(),
+        expires: grant.expires.map(times::time),
+    }
+}
+
+pub(super) fn role(staff: &Staff, servers: &[String]) -> RoleConfig {
+    RoleConfig {
+        role: staff.role,
+        servers: (!servers.is_empty()).then(|| servers.to_vec()),
+        expires: Some(times::time(staff.expires)),
+    }
+}
+
+pub(super) fn capture(setting: CaptureSetting) -> CaptureConfig {
+    CaptureConfig {
+        level: Some(setting.level.name().to_owned()),
+        limit: Some(write_size(setting.limit_bytes.into())),
+        retention: Some(write_duration(Duration::from_micros(setting.retention_us))),
+    }
+}

@@ -1,0 +1,268 @@
+//! The planner: compares a wanted configuration with the state, and produces the commands that
+//! close the gap. It reports all errors at once, each with the place that it is about.
+
+mod access;
+mod objects;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sha2::{Digest as _, Sha256};
+
+use tollbook_audit::hex;
+use tollbook_gate::units::{read_duration, read_size};
+use tollbook_state::command::{
+    ChangeKind, Command, ConsoleCommand, Micros, ProposedChange, SecondPerson, ServerId,
+};
+use tollbook_state::{State, limits};
+use tollbook_upstream::with_causes;
+
+use super::describe;
+use crate::admin::api::{
+    CaptureChange, CaptureConfig, Configuration, ConfigurationPlan, Finding, IssuedGrant,
+    PlanRequest, Severity,
+};
+use crate::admin::operations::{KeysNeeded, capture};
+use crate::admin::problem::AdminRefusal;
+use crate::config::ProgramMode;
+use crate::oauth::rules::Rules;
+
+/// Errors that one response names.
+const ERRORS_MAX: usize = 100;
+const ID_BYTES: usize = 8;
+
+/// What the planner needs to know beside the state.
+pub(super) struct PlanContext {
+    pub(super) actor: String,
+    pub(super) now: Micros,
+    pub(super) stdio: ProgramMode,
+    pub(super) data_url: String,
+    pub(super) sso_url: Option<String>,
+    /// The data labels that active policies assign.
+    pub(super) labels: BTreeSet<String>,
+}
+
+/// A plan, and what is needed to apply it.
+pub(super) struct PlannedChanges {
+    pub(super) plan: ConfigurationPlan,
+    pub(super) commands: Vec<Command>,
+    /// The digest of the configuration that was planned against.
+    pub(super) basis: [u8; 32],
+    pub(super) issued: Vec<IssuedGrant>,
+    pub(super) keys: KeysNeeded,
+    /// The SSO rules, if they change.
+    pub(super) rules: Option<Rules>,
+}
+
+struct Planner<'a> {
+    state: &'a State,
+    context: &'a PlanContext,
+    request: &'a PlanRequest,
+    wanted: &'a Configuration,
+    /// The IDs of the wanted servers, new ones included.
+    server_ids: BTreeMap<&'a str, ServerId>,
+    errors: Vec<Finding>,
+    planned: PlannedChanges,
+}
+
+pub(super) fn plan(
+    state: &State,
+    context: &PlanContext,
+    request: &PlanRequest,
+) -> Result<PlannedChanges, AdminRefusal> {
+    let wanted = &request.configuration;
+    let objects =
+        wanted.servers.len() + wanted.policies.len() + wanted.grants.len() + wanted.roles.len();
+    if request.prune && objects == 0 && !request.allow_empty {
+        return Err(AdminRefusal::PruneAll);
+    }
+    let mut planner = Planner::new(state, context, request);
+    // Approvers can be removed only after the mode is relaxed, and must exist before it is raised.
+    planner.two_person(|new, old| new < old);
+    planner.servers();
+    planner.policies();
+    planner.grants();
+    planner.roles();
+    planner.sso();
+    planner.unlisted_objects();
+    planner.capture();
+    planner.check_approvers();
+    planner.two_person(|new, old| new > old);
+    let (mut planned, count) = (planner.planned, planner.errors.len());
+    if count > 0 {
+        planner.errors.truncate(ERRORS_MAX);
+        return Err(AdminRefusal::Configuration(count, planner.errors));
+    }
+    if planned.commands.len() > limits::SET_COMMANDS {
+        return Err(AdminRefusal::PlanTooLarge(planned.commands.len()));
+    }
+    planned.plan.changes = describe::plan(state, &planned.commands);
+    Ok(planned)
+}
+
+impl<'a> Planner<'a> {
+    fn new(state: &'a State, context: &'a PlanContext, request: &'a PlanRequest) -> Self {
+        let (basis, wanted) = (state.configuration_digest(), &request.configuration);
+        let files = serde_json::to_vec(&(wanted, request.prune)).unwrap_or_default();
+        let id = Sha256::new_with_prefix(basis)
+            .chain_update(files)
+            .finalize();
+        let plan = ConfigurationPlan {
+            id: hex(id.get(..ID_BYTES).unwrap_or_default()),
+            changes: Vec::new(),
+            unmanaged: Vec::new(),
+            warnings: Vec::new(),
+        };
+        Self {
+            state,
+            context,
+            request,
+            wanted,
+            server_ids: BTreeMap::new(),
+            errors: Vec::new(),
+            planned: PlannedChanges {
+                plan,
+                commands: Vec::new(),
+                basis,
+                issued: Vec::new(),
+                keys: KeysNeeded::default(),
+                rules: None,
+            },
+        }
+    }
+
+    fn actor(&self) -> String {
+        self.context.actor.clone()
+    }
+
+    fn push(&mut self, command: impl Into<Command>) {
+        self.planned.commands.push(command.into());
+    }
+
+    fn warn(&mut self, warning: String) {
+        self.planned.plan.warnings.push(warning);
+    }
+
+    fn error(&mut self, path: &[&str], message: String) {
+        self.errors.push(Finding {
+            code: "configuration".to_owned(),
+            severity: Severity::Error,
+            line: 0,
+            column: 0,
+            end_line: 0,
+            end_column: 0,
+            pointer: pointer(path),
+            message,
+            help: None,
+        });
+    }
+
+    /// The value, or else notes the error.
+    fn at<T>(&mut self, path: &[&str], result: Result<T, AdminRefusal>) -> Option<T> {
+        result
+            .map_err(|refusal| self.error(path, with_causes(&refusal)))
+            .ok()
+    }
+
+    /// The ID of a server that exists after the change.
+    fn server(&mut self, path: &[&str], name: &str) -> Option<ServerId> {
+        let stored = self.state.server_by_name(name).map(|server| server.id);
+        let id = self.server_ids.get(name).copied();
+        let id = id.or_else(|| stored.filter(|_| !self.request.prune));
+        if id.is_none() {
+            self.missing(path, ("server", "servers"), name, stored.is_some());
+        }
+        id
+    }
+
+    /// Checks that a policy exists after the change.
+    fn policy(&mut self, path: &[&str], name: &str) {
+        let is_stored = self.state.policy(name).is_some();
+        if !self.wanted.policies.contains_key(name) && (self.request.prune || !is_stored) {
+            self.missing(path, ("policy", "policies"), name, is_stored);
+        }
+    }
+
+    fn missing(&mut self, path: &[&str], (kind, list): (&str, &str), name: &str, is_stored: bool) {
+        let why = if is_stored {
+            "is not in the files, so `--prune` would remove it"
+        } else {
+            "is neither in the files nor in the cluster"
+        };
+        self.error(
+            path,
+            format!("{kind} `{name}` {why}; add it under `{list}`"),
+        );
+    }
+
+    fn two_person(&mut self, is_due: fn(SecondPerson, SecondPerson) -> bool) {
+        let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
+        if let Some(mode) = wanted.filter(|mode| is_due(*mode, self.state.second_person())) {
+            let change = ProposedChange::Setting(self.actor(), mode);
+            self.push(ConsoleCommand::Propose(
+                String::new(),
+                change,
+                ChangeKind::Change,
+            ));
+        }
+    }
+
+    /// Refuses files that would leave too few approvers for two-person approval.
+    fn check_approvers(&mut self) {
+        let old = self.state.second_person();
+        let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
+        let (mode, left) = (wanted.unwrap_or(old), self.approvers_afterwards());
+        let is_worse = mode > old || left < self.state.approvers().count();
+        if mode != SecondPerson::Never && left < 2 && is_worse {
+            let message = "two-person approval requires at least two approvers whose roles have \
+                           not expired; add them under `roles`";
+            let path: &[&str] = if wanted.is_some() {
+                &["settings", "two_person"]
+            } else {
+                &["roles"]
+            };
+            self.error(path, message.to_owned());
+        }
+    }
+
+    fn capture(&mut self) {
+        let Some(wanted) = self
+            .wanted
+            .settings
+            .as_ref()
+            .and_then(|all| all.capture.as_ref())
+        else {
+            return;
+        };
+        let put = capture_change(wanted).and_then(|change| capture::put(self.state, &change));
+        if let Some((setting, keys)) = self.at(&["settings", "capture"], put)
+            && setting != self.state.capture()
+        {
+            self.planned.keys.add(keys);
+            let actor = self.actor();
+            self.push(Command::CapturePut { actor, setting });
+        }
+    }
+}
+
+fn capture_change(wanted: &CaptureConfig) -> Result<CaptureChange, AdminRefusal> {
+    let limit = wanted.limit.as_deref().map(|text| {
+        read_size(text).ok_or(AdminRefusal::Capture(
+            "`limit` must be a size such as `256KiB`",
+        ))
+    });
+    let retention = wanted.retention.as_deref().map(|text| {
+        let wrong = AdminRefusal::Capture("`retention` must be a duration such as `90d`");
+        read_duration(text).map(|time| time.as_secs()).ok_or(wrong)
+    });
+    Ok(CaptureChange {
+        level: wanted.level.clone(),
+        limit_bytes: limit.transpose()?,
+        retention_seconds: retention.transpose()?,
+    })
+}
+
+/// RFC 6901.
+fn pointer(path: &[&str]) -> String {
+    let escaped = |name: &&str| format!("/{}", name.replace('~', "~0").replace('/', "~1"));
+    path.iter().map(escaped).collect()
+}

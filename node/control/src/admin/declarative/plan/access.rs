@@ -1,0 +1,356 @@
+//! Plans grants, role assignments and the SSO rules.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use tollbook_audit::evidence::{When, span};
+use tollbook_state::command::{
+    Command, GrantId, Micros, OAuthCommand, Permission, ServerId, Staff, ToolCommand,
+};
+use tollbook_state::{Grant, UserKey};
+
+use super::Planner;
+use crate::admin::api::{GrantConfig, IssuedGrant, RoleConfig};
+use crate::admin::declarative::export;
+use crate::admin::operations::grants::{self, GrantTerms};
+use crate::admin::operations::{KeysNeeded, checks, roles, sso};
+use crate::admin::problem::AdminRefusal;
+use crate::times::{after, time};
+
+/// How long before a role expires each plan says so.
+const ROLE_NOTICE: Duration = Duration::from_hours(14 * 24);
+
+/// When a grant or a role ends.
+#[derive(Clone, Copy)]
+struct WantedExpiry {
+    at: Micros,
+    /// It is a date. A duration counts only when its object is created.
+    is_fixed: bool,
+}
+
+impl WantedExpiry {
+    /// Unlike a single command, a file may have a date that has passed since it was written.
+    fn read(text: Option<&str>, now: Micros) -> Result<Self, AdminRefusal> {
+        let text = text.unwrap_or("90d");
+        let is_date = text
+            .trim()
+            .starts_with(|letter: char| letter.is_ascii_digit())
+            && text.contains('-');
+        let (at, is_fixed) = match (span(text), When::read_at(text, now)) {
+            (Some(life), _) if life > 0 => (Micros(now.0.saturating_add(life)), false),
+            (None, Ok(when)) if is_date => (when.end, true),
+            _ => {
+                let found = checks::shortened(text);
+                return Err(AdminRefusal::Expires { found });
+            }
+        };
+        if now < at {
+            checks::expires(Some(&time(at)), now)?;
+        }
+        Ok(Self { at, is_fixed })
+    }
+
+    fn of_role(self, old: Option<&Staff>) -> Micros {
+        old.filter(|_| !self.is_fixed)
+            .map_or(self.at, |old| old.expires)
+    }
+}
+
+fn is_approver(role: &RoleConfig) -> bool {
+    role.role.may(Permission::Approve) && role.servers.is_none()
+}
+
+impl Planner<'_> {
+    pub(super) fn grants(&mut self) {
+        self.unlisted_grants();
+        let revoked = self
+            .state
+            .grants()
+            .filter_map(|one| Some((&*one.label, one.revoked_at?)));
+        let revoked: BTreeMap<&str, Micros> = revoked.collect();
+        for (name, wanted) in &self.wanted.grants {
+            let server = self.server(&["grants", name, "server"], &wanted.server);
+            if let Some(policy) = &wanted.policy {
+                self.policy(&["grants", name, "policy"], policy);
+            }
+            let expiry = WantedExpiry::read(wanted.expires.as_deref(), self.context.now);
+            let expiry = self.at(&["grants", name, "expires"], expiry);
+            let Some((server, expiry)) = server.zip(expiry) else {
+                continue;
+            };
+            match (self.state.grant_by_label(name), revoked.get(&**name)) {
+                (Some(old), _) => self.change_grant(old, wanted, server, expiry),
+                (None, when) => {
+                    if let Some(when) = when.filter(|_| self.context.now < expiry.at) {
+                        self.warn(format!(
+                            "grant `{name}` was revoked at {}; the files create it again, with a \
+                             new token",
+                            time(*when)
+                        ));
+                    }
+                    self.create_grant(name, wanted, server, expiry);
+                }
+            }
+        }
+    }
+
+    fn change_grant(&mut self, old: &Grant, wanted: &GrantConfig, id: ServerId, end: WantedExpiry) {
+        let name = &old.label;
+        if old.is_of_sign_ins() {
+            self.at::<()>(&["grants", name], Err(AdminRefusal::GrantOfSignIns));
+            return;
+        }
+        let has_same_owner = match &wanted.owner {
+            Some(owner) => self.state.is_owned_by(old.owner.as_deref(), owner),
+            None => old.owner.is_none(),
+        };
+        // Whoever has the token must not act as another user, or on another server.
+        if old.server != id || !has_same_owner {
+            self.push(self.revocation(old.id));
+            return self.create_grant(name, wanted, id, end);
+        }
+        let expires = if end.is_fixed {
+            Some(end.at)
+        } else {
+            old.expires
+        };
+        if !end.is_fixed && !export::is_active(old, self.context.now) {
+            self.warn(format!(
+                "grant `{name}` has expired; give it a date in `expires`, or run `tollbook grant \
+                 extend {name}`"
+            ));
+        }
+        if (&wanted.policy, expires) != (&old.policy, old.expires) {
+            self.push(grants::update(&self.context.actor, old, |put| {
+                (put.policy, put.expires) = (wanted.policy.clone(), expires);
+            }));
+        }
+    }
+
+    fn create_grant(&mut self, name: &str, wanted: &GrantConfig, id: ServerId, end: WantedExpiry) {
+        let context = self.context;
+        if end.at <= context.now {
+            return self.warn(format!(
+                "grant `{name}` is not created, because its date has passed"
+            ));
+        }
+        let owner = wanted.owner.as_deref();
+        if owner
+            .and_then(|user| self.state.person(user))
+            .is_some_and(|user| user.removed)
+        {
+            let message = "this user was offboarded; remove the grant from the files, or run \
+                           `tollbook user allow`";
+            return self.error(&["grants", name, "owner"], message.to_owned());
+        }
+        let terms = GrantTerms {
+            name,
+            server: id,
+            policy: wanted.policy.as_deref(),
+            owner,
+            expires: end.at,
+        };
+        let created = grants::create(self.state, &context.actor, &terms);
+        let Some((command, token)) = self.at(&["grants", name], created) else {
+            return;
+        };
+        self.push(command);
+        let base = context.data_url.trim_end_matches('/');
+        let mut issued = IssuedGrant {
+            name: name.to_owned(),
+            endpoint: format!("{base}/mcp/{}/", wanted.server),
+            token: (!self.request.collect).then(|| token.expose().to_owned()),
+            link: None,
+        };
+        if self.request.collect {
+            let url = context.sso_url.as_ref().ok_or(AdminRefusal::PeopleOff);
+            let (command, path) = grants::link(GrantId(token.id()), context.now);
+            issued.link = self
+                .at(&["grants", name], url)
+                .map(|url| url.clone() + &path);
+            self.push(command);
+        }
+        self.planned.issued.push(issued);
+    }
+
+    /// Expired grants and SSO grants are in no file. They go only with their server or policy.
+    fn unlisted_grants(&mut self) {
+        let (state, wanted) = (self.state, self.wanted);
+        for grant in state.grants_after("") {
+            let server = state.server(&grant.server);
+            let keeps_server = server.is_some_and(|one| wanted.servers.contains_key(&one.name));
+            let mut policy = grant.policy.iter();
+            let keeps_policy = policy.all(|name| wanted.policies.contains_key(name));
+            if wanted.grants.contains_key(&grant.label) {
+                continue;
+            } else if !grant.is_of_sign_ins() && export::is_active(grant, self.context.now) {
+                self.unlisted("grant", &grant.label, self.revocation(grant.id));
+            } else if !self.request.prune || (keeps_server && keeps_policy) {
+                continue;
+            } else if grant.is_of_sign_ins() && keeps_server {
+                // Revoking would bar its user. The SSO rules give it a policy at the next refresh.
+                self.push(grants::update(&self.context.actor, grant, |put| {
+                    put.policy = None;
+                }));
+            } else {
+                self.push(self.revocation(grant.id));
+            }
+        }
+    }
+
+    fn revocation(&self, grant: GrantId) -> Command {
+        Command::GrantRevoke {
+            actor: self.actor(),
+            grant,
+            expected: None,
+        }
+    }
+
+    pub(super) fn roles(&mut self) {
+        let mut names = BTreeMap::new();
+        let mut wanted: Vec<_> = self.wanted.roles.iter().collect();
+        // New approvers come first, so that the last two are never missing in between.
+        wanted.sort_by_key(|(_, role)| !is_approver(role));
+        for (name, role) in wanted {
+            if let Some(other) = names.insert(UserKey::of(name), name) {
+                let message = format!("this is the same user as `{other}`; keep one of them");
+                self.error(&["roles", name], message);
+            }
+            self.role(name, role);
+        }
+        for staff in export::assigned_roles(self.state) {
+            if self.context.now < staff.expires && !names.contains_key(&UserKey::of(&staff.person))
+            {
+                let (actor, person) = (self.actor(), staff.person.clone());
+                let remove = ToolCommand::RoleRemove { actor, person };
+                self.unlisted("role", &staff.person, remove.into());
+            }
+        }
+    }
+
+    fn role(&mut self, name: &str, wanted: &RoleConfig) {
+        let mut servers = wanted.servers.clone().unwrap_or_default();
+        if wanted.servers.as_ref().is_some_and(Vec::is_empty) {
+            let message = "`servers` is empty; name a server, or remove the field for no limit";
+            self.error(&["roles", name, "servers"], message.to_owned());
+        }
+        servers.sort();
+        servers.dedup();
+        for server in &servers {
+            self.server(&["roles", name, "servers"], server);
+        }
+        let end = WantedExpiry::read(wanted.expires.as_deref(), self.context.now);
+        let Some(end) = self.at(&["roles", name, "expires"], end) else {
+            return;
+        };
+        let old = roles::assigned(self.state, name).ok();
+        let ends = end.of_role(old.as_ref());
+        if old.is_some() && ends < after(self.context.now, ROLE_NOTICE) {
+            self.warn(format!(
+                "the role of `{name}` ends at {}; give it a later date in `expires`, or remove it",
+                time(ends)
+            ));
+        }
+        let staff = match old.clone() {
+            Some(old) => Ok(Staff {
+                role: wanted.role,
+                expires: end.of_role(Some(&old)),
+                ..old
+            }),
+            None if end.at <= self.context.now => {
+                return self.warn(format!(
+                    "`{name}` gets no role, because its date has passed"
+                ));
+            }
+            None if self.state.person(name).is_some_and(|user| user.removed) => {
+                let message = "this user was offboarded; remove the role from the files, or run \
+                               `tollbook user allow`";
+                return self.error(&["roles", name], message.to_owned());
+            }
+            None => roles::no_token().map(|token| Staff {
+                person: name.to_owned(),
+                role: wanted.role,
+                token,
+                expires: end.at,
+            }),
+        };
+        if staff.as_ref().ok() == old.as_ref() && servers == self.state.role_servers(name) {
+            return;
+        }
+        let actor = &self.context.actor;
+        let command = staff.and_then(|staff| roles::assign(self.state, actor, staff, servers));
+        if let Some(command) = self.at(&["roles", name], command) {
+            self.push(command);
+        }
+    }
+
+    pub(super) fn approvers_afterwards(&self) -> usize {
+        let listed = |user: &str| {
+            self.wanted
+                .roles
+                .keys()
+                .any(|one| UserKey::matches(one, user))
+        };
+        let stays = |user: &str| !self.request.prune || self.state.is_sso_role(user);
+        let others = self.state.approvers();
+        let others = others.filter(|one| !listed(&one.person) && stays(&one.person));
+        let lasts = |name: &str, role: &RoleConfig| {
+            let end = WantedExpiry::read(role.expires.as_deref(), self.context.now);
+            let old = roles::assigned(self.state, name).ok();
+            end.is_ok_and(|end| self.context.now < end.of_role(old.as_ref()))
+        };
+        let wanted = self.wanted.roles.iter();
+        others.count()
+            + wanted
+                .filter(|(name, role)| is_approver(role) && lasts(name, role))
+                .count()
+    }
+
+    pub(super) fn sso(&mut self) {
+        let stored = self.state.sign_in_rules().map(|rules| &*rules.text);
+        let Some(wanted) = &self.wanted.sso else {
+            return self.unlisted_sso(stored);
+        };
+        let put = sso::put(self.state, &self.context.actor, &wanted.to_string());
+        let Some((command, rules)) = self.at(&["sso"], put) else {
+            return;
+        };
+        for (at, rule) in rules.grants.iter().enumerate() {
+            self.server(&["sso", "grants", &at.to_string(), "server"], &rule.server);
+            self.policy(&["sso", "grants", &at.to_string(), "policy"], &rule.policy);
+        }
+        for (at, rule) in rules.roles.iter().enumerate() {
+            for server in rule.servers.iter().flatten() {
+                self.server(&["sso", "roles", &at.to_string(), "servers"], server);
+            }
+        }
+        if stored != Some(&wanted.to_string()) {
+            let url = self.context.sso_url.as_ref().ok_or(AdminRefusal::PeopleOff);
+            self.at(&["sso"], url);
+            self.planned.keys.add(KeysNeeded::VAULT);
+            self.planned.rules = Some(rules);
+            self.push(command);
+        }
+    }
+
+    /// The identity provider stays, because stored accounts refer to it. Only its rules go.
+    fn unlisted_sso(&mut self, stored: Option<&str>) {
+        let Some(Ok(Value::Object(mut document))) = stored.map(serde_json::from_str) else {
+            return;
+        };
+        let lists = [
+            document.insert("grants".to_owned(), json!([])),
+            document.remove("roles"),
+        ];
+        if lists.iter().flatten().any(|list| *list != json!([])) {
+            let (actor, text) = (self.actor(), Value::Object(document).to_string());
+            self.unlisted(
+                "SSO",
+                "rules",
+                OAuthCommand::RulesPut { actor, text }.into(),
+            );
+        }
+    }
+}

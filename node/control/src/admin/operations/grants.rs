@@ -1,0 +1,107 @@
+//! Operations on grants.
+
+use std::time::Duration;
+
+use tollbook_gate::token::{Token, TokenClass};
+use tollbook_state::command::{
+    Command, ConsoleCommand, GrantId, GrantPut, Micros, ServerId, TicketHolder,
+};
+use tollbook_state::{Grant, State};
+
+use super::checks;
+use crate::admin::problem::AdminRefusal;
+use crate::tickets::TicketPurpose;
+
+const LINK_FOR: Duration = Duration::from_hours(72);
+
+/// What a new grant is made of. Its server and policy may be added by the same change set.
+pub(in crate::admin) struct GrantTerms<'a> {
+    pub(in crate::admin) name: &'a str,
+    pub(in crate::admin) server: ServerId,
+    pub(in crate::admin) policy: Option<&'a str>,
+    pub(in crate::admin) owner: Option<&'a str>,
+    pub(in crate::admin) expires: Micros,
+}
+
+/// A new grant, and its token.
+pub(in crate::admin) fn create(
+    state: &State,
+    actor: &str,
+    terms: &GrantTerms<'_>,
+) -> Result<(Command, Token), AdminRefusal> {
+    checks::name("grant", terms.name)?;
+    checks::user(state, terms.owner)?;
+    let token = Token::generate(TokenClass::Grant).map_err(|_| AdminRefusal::Random)?;
+    let put = GrantPut {
+        actor: actor.to_owned(),
+        grant: GrantId(token.id()),
+        label: terms.name.to_owned(),
+        owner: terms.owner.map(str::to_owned),
+        server: terms.server,
+        policy: terms.policy.map(str::to_owned),
+        token: token.hash(),
+        not_before: None,
+        expires: Some(terms.expires),
+        expected: 0,
+    };
+    Ok((Command::GrantPut(put), token))
+}
+
+/// Changes a grant and keeps its tokens.
+pub(in crate::admin) fn update(
+    actor: &str,
+    grant: &Grant,
+    change: impl FnOnce(&mut GrantPut),
+) -> Command {
+    let mut put = GrantPut {
+        actor: actor.to_owned(),
+        grant: grant.id,
+        label: grant.label.clone(),
+        owner: grant.owner.clone(),
+        server: grant.server,
+        policy: grant.policy.clone(),
+        token: grant.token,
+        not_before: grant.not_before,
+        expires: grant.expires,
+        expected: grant.revision,
+    };
+    change(&mut put);
+    Command::GrantPut(put)
+}
+
+/// A one-time link for collecting a grant's token: its command, and its path on the SSO listener.
+pub(in crate::admin) fn link(grant: GrantId, now: Micros) -> (Command, String) {
+    let (code, ticket) = TicketPurpose::Access("").draw(TicketHolder::Grant(grant), now, LINK_FOR);
+    let command = ConsoleCommand::TicketPut(ticket).into();
+    (command, format!("/me/#code={code}"))
+}
+
+/// By ID; else the active grant of that name; else the newest that had the name.
+pub(in crate::admin) fn find<'s>(state: &'s State, text: &str) -> Result<&'s Grant, AdminRefusal> {
+    let id = text.as_bytes().try_into().ok().map(GrantId);
+    let newest = || {
+        let named = state.grants().filter(|grant| grant.label == text);
+        named.max_by_key(|grant| grant.created)
+    };
+    let found = id.and_then(|id| state.grant(&id));
+    let found = found.or_else(|| state.grant_by_label(text)).or_else(newest);
+    found.ok_or_else(|| unknown(text.to_owned()))
+}
+
+/// A grant that can still be changed, and its revision.
+pub(in crate::admin) fn unrevoked(state: &State, name: &str) -> Result<(Grant, u64), AdminRefusal> {
+    let grant = find(state, name)?;
+    if grant.revoked_at.is_some() {
+        let name = name.to_owned();
+        return Err(AdminRefusal::GrantRevoked { name });
+    }
+    // A token of its own would outlast the account.
+    if grant.is_of_sign_ins() {
+        return Err(AdminRefusal::GrantOfSignIns);
+    }
+    Ok((grant.clone(), grant.revision))
+}
+
+pub(in crate::admin) fn unknown(name: String) -> AdminRefusal {
+    AdminRefusal::GrantUnknown { name }
+}

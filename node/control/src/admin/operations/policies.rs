@@ -1,0 +1,100 @@
+//! Operations on policies.
+
+use tollbook_gate::decide::policies::policy_put;
+use tollbook_policy::json::{ProfileLimits, parse};
+use tollbook_policy::{Direction, Policy, check_among, diff};
+use tollbook_state::State;
+use tollbook_state::command::{ChangeKind, PAYLOADS, PolicyDigest, PolicyPut, TOOL_CONTROL};
+
+use super::{KeysNeeded, checks};
+use crate::admin::api::{Finding, PolicyDifference};
+use crate::admin::problem::AdminRefusal;
+
+/// The cluster version from which every node can load a policy that names `secrets_v2` or
+/// `approvers`.
+const NEWER_POLICY_WORDS: u16 = 13;
+/// What a grant without a policy is held to.
+const NOTHING_ALLOWED: &str = r#"{"version":"1"}"#;
+
+/// Checks and compiles a policy, which takes milliseconds. `is_label` says whether another policy
+/// assigns a label.
+pub(in crate::admin) fn compile(
+    actor: &str,
+    name: &str,
+    text: &str,
+    is_label: &dyn Fn(&str) -> bool,
+) -> Result<(PolicyPut, Policy), AdminRefusal> {
+    checks::name("policy", name)?;
+    let policy = check_among(text, is_label);
+    let policy = policy.map_err(|found| AdminRefusal::Findings(findings(&found)))?;
+    Ok((policy_put(actor, name, text, &policy), policy))
+}
+
+/// Refuses a policy that not every node can load.
+pub(in crate::admin) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminRefusal> {
+    if policy.controls_tools() {
+        checks::version(state, TOOL_CONTROL)?;
+    }
+    if policy.names_secrets_v2() || policy.names_approvers() {
+        checks::version(state, NEWER_POLICY_WORDS)?;
+    }
+    if policy.names_capture() {
+        checks::version(state, PAYLOADS)?;
+    }
+    Ok(KeysNeeded {
+        vault: policy.asks(),
+        // An older cluster accepts the level `sealed`, and captures from its upgrade on.
+        payloads: policy.captures() && state.version() >= PAYLOADS,
+    })
+}
+
+/// The digest and the text of a policy's active revision.
+pub(in crate::admin) fn active(state: &State, name: &str) -> Option<(PolicyDigest, String)> {
+    state.policy(name).map(|old| (old.digest, old.text.clone()))
+}
+
+/// How a draft differs from the active revision. It is stricter if it tightens something, and all
+/// else is neutral and leaves what the audit log records.
+pub(in crate::admin) fn compare(
+    active: Option<(PolicyDigest, String)>,
+    draft: &str,
+) -> (Vec<PolicyDifference>, ChangeKind) {
+    let (digest, old) = active.unzip();
+    let [old, new] = [old.as_deref().unwrap_or(NOTHING_ALLOWED), draft].map(|text| {
+        let text = text.trim_start_matches('\u{feff}').to_owned();
+        parse(text, &ProfileLimits::CALL).ok()
+    });
+    let both = old.as_ref().zip(new.as_ref());
+    let changes = both.map_or_else(Vec::new, |(old, new)| diff(old.root(), new.root()));
+    let mut directions = changes.iter().map(|one| one.direction);
+    let is_stricter = directions.any(|one| one == Direction::Tightens)
+        && changes.iter().all(|one| {
+            matches!(one.direction, Direction::Tightens | Direction::Neutral)
+                && one.new.as_deref().or(one.old.as_deref()) != Some("/audit")
+        });
+    let shown = changes.into_iter().map(|one| PolicyDifference {
+        direction: one.direction.name().to_owned(),
+        tool: one.tool,
+        pointer: one.new,
+        text: one.text,
+    });
+    let kind = digest.filter(|_| is_stricter);
+    (
+        shown.collect(),
+        kind.map_or(ChangeKind::Change, ChangeKind::Tightening),
+    )
+}
+
+pub(in crate::admin) fn findings(found: &[tollbook_policy::Finding]) -> Vec<Finding> {
+    found.iter().map(Finding::from).collect()
+}
+
+pub(in crate::admin) fn unknown(name: String) -> AdminRefusal {
+    AdminRefusal::PolicyUnknown { name }
+}
+
+/// Refuses the name of a policy that does not exist.
+pub(in crate::admin) fn check_exists(state: &State, name: &str) -> Result<(), AdminRefusal> {
+    let policy = state.policy(name);
+    policy.map(drop).ok_or_else(|| unknown(name.to_owned()))
+}

@@ -1,0 +1,196 @@
+//! Operations on upstream servers.
+
+use http::header::AUTHORIZATION;
+use url::{Host, Url};
+use uuid::Uuid;
+
+use tollbook_state::command::{
+    Command, OAUTH, OnChange, ServerId, ServerOption, ServerPut, TOOL_CONTROL, ToolCommand,
+    Transport, Upstream, VAULT,
+};
+use tollbook_state::{Server, State};
+use tollbook_upstream::Target;
+use tollbook_upstream::routes::{Route, RouteError};
+use tollbook_upstream::tls::PrivateCa;
+
+use super::checks;
+use crate::admin::api;
+use crate::admin::problem::AdminRefusal;
+use crate::config::ProgramMode;
+
+/// A server's new definition, and the command that stores it.
+pub(in crate::admin) struct PlannedServer {
+    pub(in crate::admin) command: Command,
+    pub(in crate::admin) upstream: Upstream,
+}
+
+/// Adds the server with this ID, or replaces its definition. `stdio` is this node's setting.
+pub(in crate::admin) fn put(
+    state: &State,
+    actor: &str,
+    id: ServerId,
+    mut new: api::ServerNew,
+    stdio: ProgramMode,
+) -> Result<PlannedServer, AdminRefusal> {
+    checks::name("server", &new.name)?;
+    let (old, name, on_change) = (state.server(&id), new.name.clone(), new.on_change);
+    if state.server_by_name(&name).is_some_and(|one| one.id != id) {
+        return Err(AdminRefusal::ServerNameTaken { name });
+    }
+    // A client from before private CAs sends none, and must not remove one by that.
+    let stored_ca = || Some(old?.upstream.ca()?.to_owned()).filter(|_| new.url.is_some());
+    new.ca = new.ca.or_else(stored_ca).filter(|pem| !pem.is_empty());
+    let upstream = upstream(new, stdio)?;
+    // What the gateway could not use is never committed.
+    let route = Route::new(&upstream).map_err(AdminRefusal::ServerInvalid)?;
+    if upstream.ca().is_some() {
+        checks::version(state, upstream.version())?;
+    }
+    if !route.is_old() {
+        checks::version(state, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
+    }
+    if state.connector(&id).is_some() {
+        oauth_target(route)?;
+    }
+    let put = ServerPut {
+        actor: actor.to_owned(),
+        server: id,
+        name,
+        upstream: upstream.clone(),
+        expected: old.map_or(0, |old| old.revision),
+    };
+    let command = match (on_change, checks::version(state, TOOL_CONTROL)) {
+        (Some(mode), known) => known.map(|()| ToolCommand::ServerPut(put, mode).into())?,
+        (None, Ok(())) if old.is_none() => ToolCommand::ServerPut(put, OnChange::Hold).into(),
+        (None, _) => Command::ServerPut(put),
+    };
+    Ok(PlannedServer { command, upstream })
+}
+
+/// The server that a command adds or changes, with its pinning mode if the command sets one.
+pub(in crate::admin) fn put_by(command: &Command) -> Option<(&ServerPut, Option<OnChange>)> {
+    if let Command::ServerPut(put) = command {
+        Some((put, None))
+    } else if let Command::Tools(inner) = command
+        && let ToolCommand::ServerPut(put, mode) = &**inner
+    {
+        Some((put, Some(*mode)))
+    } else {
+        None
+    }
+}
+
+pub(in crate::admin) fn new_id() -> ServerId {
+    ServerId(Uuid::new_v4().into_bytes())
+}
+
+/// By id, else by name.
+pub(in crate::admin) fn find<'b>(state: &'b State, text: &str) -> Result<&'b Server, AdminRefusal> {
+    let by_id = Uuid::try_parse(text)
+        .ok()
+        .and_then(|id| state.server(&ServerId(id.into_bytes())));
+    by_id
+        .or_else(|| state.server_by_name(text))
+        .ok_or_else(|| unknown(text.to_owned()))
+}
+
+/// Where a server is, if it is of a kind at which the gateway can use OAuth.
+pub(in crate::admin) fn oauth_target(route: Route) -> Result<Target, AdminRefusal> {
+    let Route::Http { target, fixed } = route else {
+        return Err(AdminRefusal::OAuthServer);
+    };
+    let has_key = !target.references().is_empty()
+        || fixed.iter().any(|header| header.name() == AUTHORIZATION);
+    if has_key {
+        Err(AdminRefusal::OAuthServer)
+    } else {
+        Ok(target)
+    }
+}
+
+pub(in crate::admin) fn unknown(name: String) -> AdminRefusal {
+    AdminRefusal::ServerUnknown { name }
+}
+
+/// The oldest form of a definition that can hold all of `new`.
+fn upstream(new: api::ServerNew, stdio: ProgramMode) -> Result<Upstream, AdminRefusal> {
+    let pairs =
+        |list: Vec<api::HeaderReference>| list.into_iter().map(|of| (of.name, of.from)).collect();
+    let is_plain = new.transport == api::Transport::Http
+        && new.networks.is_empty()
+        && new.pass_headers.is_empty()
+        && new.ca.is_none();
+    let transport = match new.transport {
+        api::Transport::Http => Transport::Streamable,
+        api::Transport::Sse => Transport::Events,
+    };
+    // Parsed first, so that only certificates are stored: the text may also hold a private key.
+    let ca = new
+        .ca
+        .map(|pem| PrivateCa::parse(pem.as_bytes()))
+        .transpose();
+    let ca = ca.map_err(|fault| AdminRefusal::ServerInvalid(RouteError::Ca(fault)))?;
+    let options: Vec<_> = ca
+        .iter()
+        .map(|ca| ServerOption::Ca(ca.pem().into()))
+        .collect();
+    Ok(match (new.url, new.program) {
+        (Some(url), None) if !options.is_empty() => Upstream::Extended {
+            url,
+            headers: pairs(new.headers),
+            transport,
+            networks: new.networks,
+            passed: new.pass_headers,
+            options,
+        },
+        // Members of older versions know this one.
+        (Some(url), None) if is_plain => Upstream::Http {
+            url,
+            headers: pairs(new.headers),
+        },
+        (Some(url), None) if new.pass_headers.is_empty() => Upstream::Endpoint {
+            url,
+            headers: pairs(new.headers),
+            transport,
+            networks: new.networks,
+        },
+        (Some(url), None) => Upstream::Passing {
+            url,
+            headers: pairs(new.headers),
+            transport,
+            networks: new.networks,
+            passed: new.pass_headers,
+        },
+        (None, Some(_)) if stdio == ProgramMode::Off => {
+            return Err(AdminRefusal::ProgramsOff);
+        }
+        (None, Some(program)) if new.headers.is_empty() && is_plain => Upstream::Program {
+            command: program.command,
+            environment: pairs(program.environment),
+            writes: program.writes,
+        },
+        (Some(_), Some(_)) | (None, _) => return Err(AdminRefusal::ServerShape),
+    })
+}
+
+pub(in crate::admin) fn warnings(upstream: &Upstream) -> Vec<String> {
+    let Some(url) = upstream.url() else {
+        return Vec::new();
+    };
+    let Ok(parsed) = Url::parse(url) else {
+        return Vec::new();
+    };
+    let local = match parsed.host() {
+        Some(Host::Domain(name)) => name == "localhost",
+        Some(Host::Ipv4(ip)) => ip.is_loopback(),
+        Some(Host::Ipv6(ip)) => ip.is_loopback(),
+        None => false,
+    };
+    if parsed.scheme() == "http" && !local {
+        vec![format!(
+            "calls to {url} leave this machine unencrypted; use https, or a network that you trust"
+        )]
+    } else {
+        Vec::new()
+    }
+}

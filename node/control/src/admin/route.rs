@@ -1,0 +1,220 @@
+//! One route of the admin API: its handler, the permission that it needs, and its description.
+//!
+//! A route's request body and parameters are derived from the types of its handler's arguments.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Extension, Path, RawQuery, Request, State};
+use axum::handler::Handler;
+use axum::routing::{MethodFilter, MethodRouter, on};
+use http::{HeaderMap, Method, StatusCode};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+
+use tollbook_state::command::Permission;
+
+use super::Plane;
+use super::api::PendingChange;
+use super::named_change::NamedChange;
+use super::respond::{JsonBody, OptionalBody, Queried};
+
+pub(super) const BYTES: &str = "application/octet-stream";
+pub(super) const LINES: &str = "application/x-ndjson";
+pub(super) const TEXT: &str = "text/plain";
+
+/// A JSON object that has a specification of its own, such as a policy.
+pub(super) type AnyObject = BTreeMap<String, serde_json::Value>;
+
+/// Adds a type to a schema collection, and returns the schema that refers to it.
+pub(super) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
+
+pub(super) struct AdminRoute {
+    pub(super) method: Method,
+    /// Relative to `/api/v1/`, unless it begins with `/`.
+    path: &'static str,
+    /// None: the route needs no token.
+    pub(super) needs: Option<Permission>,
+    pub(super) summary: &'static str,
+    pub(super) handler: MethodRouter<Arc<Plane>>,
+    pub(super) input: RouteInput,
+    pub(super) outputs: Vec<RouteOutput>,
+}
+
+#[derive(Default)]
+pub(super) struct RouteInput {
+    /// The body, and whether it is required.
+    pub(super) body: Option<(SchemaOf, bool)>,
+    pub(super) query: Option<SchemaOf>,
+    pub(super) headers: Vec<&'static str>,
+}
+
+pub(super) struct RouteOutput {
+    pub(super) status: StatusCode,
+    pub(super) media_type: &'static str,
+    pub(super) schema: Option<SchemaOf>,
+}
+
+/// An argument of a handler, or all of them.
+pub(super) trait DescribesInput {
+    fn describe(_: &mut RouteInput) {}
+}
+
+impl AdminRoute {
+    fn new<H: Handler<T, Arc<Plane>>, T: DescribesInput + 'static>(
+        method: Method,
+        path: &'static str,
+        needs: Option<Permission>,
+        handler: H,
+        summary: &'static str,
+    ) -> Self {
+        let mut input = RouteInput::default();
+        T::describe(&mut input);
+        let filter = MethodFilter::try_from(method.clone()).expect("routes use standard methods");
+        Self {
+            method,
+            path,
+            needs,
+            summary,
+            handler: on(filter, handler),
+            input,
+            outputs: Vec::new(),
+        }
+    }
+
+    pub(super) fn path(&self) -> String {
+        if self.path.starts_with('/') {
+            self.path.to_owned()
+        } else {
+            format!("/api/v1/{}", self.path)
+        }
+    }
+
+    /// It responds with a `T` and this status.
+    pub(super) fn responds<T: JsonSchema>(self, status: StatusCode) -> Self {
+        self.output(status, "application/json", Some(schema_of::<T>))
+    }
+
+    pub(super) fn returns<T: JsonSchema>(self) -> Self {
+        self.responds::<T>(StatusCode::OK)
+    }
+
+    pub(super) fn creates<T: JsonSchema>(self) -> Self {
+        self.responds::<T>(StatusCode::CREATED)
+    }
+
+    /// In the two-person mode `everything`, it responds with a [`PendingChange`].
+    pub(super) fn may_wait(self) -> Self {
+        self.responds::<PendingChange>(StatusCode::ACCEPTED)
+    }
+
+    /// It responds with something that is not one JSON document.
+    pub(super) fn sends(self, media_type: &'static str) -> Self {
+        self.output(StatusCode::OK, media_type, None)
+    }
+
+    pub(super) fn output(
+        mut self,
+        status: StatusCode,
+        media_type: &'static str,
+        schema: Option<SchemaOf>,
+    ) -> Self {
+        self.outputs.push(RouteOutput {
+            status,
+            media_type,
+            schema,
+        });
+        self
+    }
+
+    /// Its handler reads this body by itself.
+    pub(super) fn takes<T: JsonSchema>(mut self) -> Self {
+        JsonBody::<T>::describe(&mut self.input);
+        self
+    }
+
+    pub(super) fn reads_header(mut self, name: &'static str) -> Self {
+        self.input.headers.push(name);
+        self
+    }
+}
+
+/// A route that needs no token.
+pub(super) fn open<H: Handler<T, Arc<Plane>>, T: DescribesInput + 'static>(
+    method: Method,
+    path: &'static str,
+    handler: H,
+    summary: &'static str,
+) -> AdminRoute {
+    AdminRoute::new(method, path, None, handler, summary)
+}
+
+macro_rules! guarded_routes {
+    ($($name:ident $method:ident),*) => {$(
+        pub(super) fn $name<H: Handler<T, Arc<Plane>>, T: DescribesInput + 'static>(
+            path: &'static str,
+            needs: Permission,
+            handler: H,
+            summary: &'static str,
+        ) -> AdminRoute {
+            AdminRoute::new(Method::$method, path, Some(needs), handler, summary)
+        }
+    )*};
+}
+
+guarded_routes!(delete DELETE, get GET, patch PATCH, post POST, put PUT);
+
+pub(super) fn schema_of<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
+    generator.subschema_for::<T>()
+}
+
+impl<T: JsonSchema, const LIMIT: usize> DescribesInput for JsonBody<T, LIMIT> {
+    fn describe(input: &mut RouteInput) {
+        input.body = Some((schema_of::<T>, true));
+    }
+}
+
+impl<T: JsonSchema> DescribesInput for OptionalBody<T> {
+    fn describe(input: &mut RouteInput) {
+        input.body = Some((schema_of::<T>, false));
+    }
+}
+
+impl<T: JsonSchema> DescribesInput for Queried<T> {
+    fn describe(input: &mut RouteInput) {
+        input.query = Some(T::json_schema);
+    }
+}
+
+impl DescribesInput for NamedChange {
+    fn describe(input: &mut RouteInput) {
+        input.headers.push("If-Match");
+    }
+}
+
+impl DescribesInput for HeaderMap {}
+impl DescribesInput for RawQuery {}
+impl DescribesInput for Request {}
+impl<T> DescribesInput for Extension<T> {}
+impl<T> DescribesInput for Path<T> {}
+impl<T> DescribesInput for Result<Path<T>, PathRejection> {}
+impl<T> DescribesInput for State<T> {}
+
+/// Axum names a handler's arguments as a tuple that begins with a marker.
+macro_rules! describe_arguments {
+    ($($argument:ident)*) => {
+        impl<M, $($argument: DescribesInput),*> DescribesInput for (M, $($argument,)*) {
+            fn describe(_input: &mut RouteInput) {
+                $($argument::describe(_input);)*
+            }
+        }
+    };
+}
+
+describe_arguments!();
+describe_arguments!(A);
+describe_arguments!(A B);
+describe_arguments!(A B C);
+describe_arguments!(A B C D);
+describe_arguments!(A B C D E);
+describe_arguments!(A B C D E F);

@@ -1,0 +1,208 @@
+//! `/api/v1/owners`: lists, shows, renames and offboards users.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::{Extension, Path, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_state::command::{
+    Account, AdminCommand, CHANGE_SETS, Command, Micros, Person, VAULT, VaultCommand,
+};
+use tollbook_state::{CommandResult, State as ClusterState, UserKey, server_tokens};
+
+use super::api::{self, Owner, OwnerRemoved, UserChanged, UserRename, UserSummary};
+use super::credentials::{all, shown};
+use super::guard::Actor;
+use super::operations::roles;
+use super::problem::{self, AdminRefusal};
+use super::respond::JsonBody;
+use super::submit::{self, check_version};
+use super::{Plane, grants, respond};
+
+pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+    let users = respond::blocking(move || plane.replica.read(summaries)).await?;
+    respond::object(StatusCode::OK, &users, None)
+}
+
+fn summaries(state: &ClusterState) -> Vec<UserSummary> {
+    // Two SSO accounts from an early release may differ only in letter case.
+    let mut users = BTreeMap::<_, UserSummary>::new();
+    let mut count = |name: &str, add: &dyn Fn(&mut UserSummary)| {
+        let account = state.person(name).map(|person| person.owner.as_str());
+        let new = || UserSummary {
+            name: account.unwrap_or(name).to_owned(),
+            ..UserSummary::default()
+        };
+        add(users
+            .entry((UserKey::of(name), account))
+            .or_insert_with(new));
+    };
+    for person in state.people() {
+        count(&person.owner, &|user| {
+            (user.sso, user.removed) = (person.subject.is_some(), person.removed);
+        });
+    }
+    for staff in state.staff() {
+        count(&staff.person, &|user| user.role = Some(staff.role));
+    }
+    for owner in state.grants_after("").filter_map(|one| one.owner.as_ref()) {
+        count(owner, &|user| user.grants += 1);
+    }
+    for owner in all(state).filter_map(|one| one.owner.as_ref()) {
+        count(owner, &|user| user.credentials += 1);
+    }
+    users.into_values().collect()
+}
+
+pub(super) async fn rename(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    Path(from): Path<String>,
+    JsonBody(UserRename { name }): JsonBody<UserRename>,
+) -> Result<Response, AdminRefusal> {
+    check_version(&plane, CHANGE_SETS)?;
+    respond::catch_up(&plane).await?;
+    let unknown = || AdminRefusal::OwnerUnknown { name: from.clone() };
+    let taken = || AdminRefusal::UserNameTaken { name: name.clone() };
+    plane.replica.read(|state| {
+        roles::check_name(state, &name)?;
+        if !state.knows_user(&from) {
+            Err(unknown())
+        } else if state.knows_user(&name) && !state.is_same_user(&from, &name) {
+            Err(taken())
+        } else {
+            Ok(())
+        }
+    })?;
+    let rename = AdminCommand::UserRename {
+        actor: admin.0.clone(),
+        from: from.clone(),
+        to: name.clone(),
+    };
+    let title = format!("rename user {from} to {name}");
+    let result = submit::commit(&plane, &admin, title, &rename.into()).await?;
+    if result == CommandResult::NotFound {
+        return Err(unknown());
+    } else if matches!(result, CommandResult::Conflict { .. }) {
+        return Err(taken());
+    }
+    let record = problem::recorded(result)?;
+    plane.probe.wait_until_applied().await;
+    respond::object(StatusCode::OK, &UserChanged { name, record }, None)
+}
+
+/// A user's grants and credentials.
+pub(super) async fn show(
+    State(plane): State<Arc<Plane>>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminRefusal> {
+    let now = respond::now(&plane);
+    let owner = plane.replica.read(|state| {
+        let theirs = |owner: Option<&str>| state.is_owned_by(owner, &name);
+        let grants = state
+            .grants()
+            .filter(|grant| theirs(grant.owner.as_deref()));
+        let grants = grants.map(|grant| grants::shown(&plane, state, grant));
+        let credentials = all(state);
+        let credentials = credentials.filter(|one| theirs(one.owner.as_deref()));
+        Owner {
+            name: name.clone(),
+            grants: grants.collect(),
+            seen: seen(state, state.account_named(&name).as_ref(), now),
+            role: state.staff_member(&name).map(|staff| staff.role),
+            credentials: credentials.map(shown).collect(),
+            account: state.person(&name).map(|person| account(state, person)),
+        }
+    });
+    if owner.grants.is_empty()
+        && owner.credentials.is_empty()
+        && owner.account.is_none()
+        && owner.seen.is_empty()
+        && owner.role.is_none()
+    {
+        return Err(AdminRefusal::OwnerUnknown { name });
+    }
+    respond::object(StatusCode::OK, &owner, None)
+}
+
+/// Offboards a user. After the record that it responds with, no call of theirs is admitted.
+pub(super) async fn remove(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminRefusal> {
+    check_version(&plane, VAULT)?;
+    respond::catch_up(&plane).await?;
+    let count = |state: &ClusterState| {
+        let theirs = |owner: Option<&str>| state.is_owned_by(owner, &name);
+        let live = state.grants().filter(|grant| grant.revoked_at.is_none());
+        let grants = live.filter(|grant| theirs(grant.owner.as_deref())).count();
+        let credentials = all(state);
+        (
+            grants,
+            credentials
+                .filter(|one| theirs(one.owner.as_deref()))
+                .count(),
+        )
+    };
+    let (grants, credentials) = plane.replica.read(count);
+    let has_account = plane.replica.read(|state| {
+        state.person(&name).is_some_and(|known| !known.removed)
+            || state.staff_member(&name).is_some()
+    });
+    if grants + credentials == 0 && !has_account {
+        return Err(AdminRefusal::OwnerUnknown { name });
+    }
+    let tokens = plane.broker.tokens_of_owner(&name);
+    let remove = Command::Vault(VaultCommand::OwnerRemove {
+        actor: admin.0,
+        owner: name.clone(),
+    });
+    // One entry ends all but the grants of somebody who has thousands.
+    let mut record = problem::recorded(plane.replica.commit(&remove).await?)?;
+    while plane.replica.read(count).0 > 0 {
+        record = problem::recorded(plane.replica.commit(&remove).await?)?;
+    }
+    let not_yet = plane.probe.wait_until_applied().await;
+    let removed = OwnerRemoved {
+        name,
+        grants,
+        credentials,
+        record,
+        not_yet,
+        not_revoked: plane.broker.revoke(tokens).await,
+    };
+    respond::object(StatusCode::OK, &removed, None)
+}
+
+fn account(state: &ClusterState, person: &Person) -> api::OwnerAccount {
+    let servers = state.connectors().map(|connector| connector.server);
+    let theirs = servers.filter(|server| {
+        state
+            .credential(Some(&person.owner), &server_tokens(server))
+            .is_some()
+    });
+    api::OwnerAccount {
+        subject: person.subject.as_ref().map(|subject| subject.id.clone()),
+        groups: person.groups.clone(),
+        removed: person.removed,
+        connected: theirs
+            .filter_map(|id| Some(state.server(&id)?.name.clone()))
+            .collect(),
+    }
+}
+
+/// What an owner has received, by label.
+pub(super) fn seen(
+    state: &ClusterState,
+    account: Option<&Account>,
+    now: Micros,
+) -> BTreeMap<String, u64> {
+    let sums = account
+        .into_iter()
+        .flat_map(|account| state.seen_by(account, now));
+    sums.map(|(label, bytes)| (label.to_owned(), bytes))
+        .collect()
+}

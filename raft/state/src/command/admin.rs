@@ -1,0 +1,93 @@
+//! Commands for change sets, role assignments, pinned tool hashes and renaming users.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ServerId, Staff, TokenHash};
+
+/// The hashes of the accepted definitions of each tool.
+pub type ToolHashes = BTreeMap<String, BTreeSet<[u8; 32]>>;
+
+/// New variants go at the end: the order is part of the format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AdminCommand {
+    /// Assigns a role, or changes a user's role.
+    RoleAssign {
+        /// Who assigns it.
+        actor: String,
+        /// The role.
+        role: ScopedRole,
+        /// The user's current token; none for a user without a role.
+        replaces: Option<TokenHash>,
+    },
+    /// Sets the role that the SSO rules give a user. An assigned role is left as it is.
+    SsoRole {
+        /// The user.
+        user: String,
+        /// The revision of the rules that were evaluated.
+        rules: u64,
+        /// None ends the role. A user who already has the role keeps its token.
+        role: Option<ScopedRole>,
+    },
+    /// Moves a user's grants, credentials, role, account and counters to another name.
+    UserRename {
+        /// Who renames the user.
+        actor: String,
+        /// The current name.
+        from: String,
+        /// The new name.
+        to: String,
+    },
+    /// Accepts exactly these tool definitions, now or when the server lists them.
+    ToolsPin {
+        /// Who accepts them.
+        actor: String,
+        /// The server.
+        server: ServerId,
+        /// The definitions.
+        hashes: ToolHashes,
+    },
+    /// Approves a call or a change, with a reason.
+    Approve {
+        /// The approver.
+        person: String,
+        /// The request's ID.
+        request: String,
+        /// For the audit log.
+        reason: String,
+    },
+}
+
+/// A role, and the servers that it is limited to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScopedRole {
+    /// The user and their role.
+    pub staff: Staff,
+    /// The names of the only servers whose calls an approver decides on; empty for no limit.
+    pub servers: Vec<String>,
+}
+
+/// Commands that are applied together or not at all, and that one approval covers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeSet {
+    /// The author.
+    pub actor: String,
+    /// One line that says what it does.
+    pub title: String,
+    /// Set if it applies configuration files.
+    pub plan: Option<PlanOrigin>,
+    /// Encoded, so that decoding a command never recurses. Emptied once the set is decided.
+    pub commands: Vec<Vec<u8>>,
+}
+
+/// What a change set was planned from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlanOrigin {
+    /// [`crate::State::configuration_digest`] at that time. The set applies to no other.
+    pub basis: [u8; 32],
+    /// Where the files came from, such as a git commit; may be empty.
+    pub source: String,
+}

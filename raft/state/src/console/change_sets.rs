@@ -1,0 +1,184 @@
+//! Applies a change set as a whole or not at all.
+
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+
+use sha2::{Digest as _, Sha256};
+
+use crate::applying::{Applying, DONE, applied, within};
+use crate::audit_log::{BatchProposer, Entry};
+use crate::codec::{CodecError, decode, encode};
+use crate::command::{
+    AdminCommand, ChangeSet, Command, ConsoleCommand, Micros, PlanOrigin, ProposedChange,
+    ToolCommand, VaultCommand,
+};
+use crate::effects::{CommandResult, Rejection};
+use crate::users::may_be_same_user;
+use crate::{State, describe, limits};
+
+/// No command of a change set looks at its proposer.
+const NO_PROPOSER: BatchProposer = BatchProposer { node: 0, boot: 0 };
+
+impl ChangeSet {
+    /// A set of these commands, in this order.
+    #[must_use]
+    pub fn new(actor: String, title: String, plan: Option<PlanOrigin>, all: &[Command]) -> Self {
+        Self {
+            actor,
+            title,
+            plan,
+            commands: all.iter().map(encode).collect(),
+        }
+    }
+
+    /// The commands, decoded.
+    pub fn commands(&self) -> Result<Vec<Command>, CodecError> {
+        self.commands.iter().map(|bytes| decode(bytes)).collect()
+    }
+
+    /// Whether it gives this user a grant, a credential or a role.
+    pub(super) fn benefits(&self, user: &str) -> bool {
+        let is_theirs = |one: &Command| {
+            one.recipient()
+                .is_some_and(|name| may_be_same_user(name, user))
+        };
+        self.commands().is_ok_and(|all| all.iter().any(is_theirs))
+    }
+}
+
+impl State {
+    /// A digest of all that configuration files can describe. It does not change with calls,
+    /// sign-ins or new tokens.
+    #[must_use]
+    pub fn configuration_digest(&self) -> [u8; 32] {
+        let servers = self.servers().map(|server| {
+            let inventory = self.inventory(server.id);
+            encode(&("server", server.id, server.revision, inventory.decisions))
+        });
+        let policies = self.policies();
+        let policies = policies.map(|one| encode(&("policy", &one.name, one.digest)));
+        let grants = self.grants_after("").filter(|one| !one.is_of_sign_ins());
+        let grants = grants.map(|one| {
+            let expires = one.expires.map(|time| time.0);
+            encode(&("grant", one.id, &one.owner, &one.policy, expires))
+        });
+        let roles = self.staff().filter(|one| !self.is_sso_role(&one.person));
+        let roles = roles.map(|one| {
+            let servers = self.role_servers(&one.person);
+            encode(&("role", &one.person, one.role, one.expires.0, servers))
+        });
+        let rules = self.sign_in_rules().map(|rules| rules.revision);
+        let settings = encode(&(rules, self.second_person(), self.capture()));
+        let all = servers.chain(policies).chain(grants).chain(roles);
+        let hash = all
+            .chain([settings])
+            .fold(Sha256::new(), Sha256::chain_update);
+        hash.finalize().into()
+    }
+
+    /// The set's commands, if it is within its limits and fits the current configuration.
+    pub(super) fn checked_commands(&self, set: &ChangeSet) -> Result<Vec<Command>, CommandResult> {
+        within("actor", set.actor.len(), limits::NAME_BYTES)?;
+        within("title", set.title.len(), limits::TITLE_BYTES)?;
+        within("changes", set.commands.len(), limits::SET_COMMANDS)?;
+        let bytes = set.commands.iter().map(Vec::len).sum();
+        within("bytes of changes", bytes, limits::SET_BYTES)?;
+        if let Some(plan) = &set.plan {
+            within("source", plan.source.len(), limits::REASON_BYTES)?;
+            if plan.basis != self.configuration_digest() {
+                return Err(CommandResult::Stale);
+            }
+        }
+        // A command that an older member cannot decode has the same result on every member.
+        let fits = |one: &Command| one.version() <= self.version() && one.fits_in_a_set();
+        let commands = set.commands().ok().filter(|all| all.iter().all(fits));
+        commands.ok_or(CommandResult::Rejected(Rejection::ChangeSet))
+    }
+
+    /// `waited_us` is the time since the set was proposed.
+    pub(super) fn apply_set(
+        &mut self,
+        entry: &mut Entry,
+        set: &ChangeSet,
+        waited_us: u64,
+    ) -> Applying {
+        let commands = self.checked_commands(set)?;
+        // A single command changes nothing unless it succeeds.
+        let saved = (commands.len() > 1).then(|| (self.clone(), entry.clone()));
+        for mut command in commands {
+            postpone(&mut command, waited_us);
+            if let Err(failure) = self.apply_step(entry, command) {
+                if let Some(saved) = saved {
+                    (*self, *entry) = saved;
+                }
+                return Err(failure);
+            }
+        }
+        if let Some(plan) = &set.plan {
+            let changes = describe::single("changes", set.commands.len().to_string());
+            let (action, fields) = ((&*set.actor, "apply"), (Vec::new(), changes));
+            self.described_record(entry, action, ("configuration", &plan.source), &fields);
+        }
+        self.void_outdated_requests(entry, None);
+        Ok(DONE)
+    }
+
+    fn apply_step(&mut self, entry: &mut Entry, command: Command) -> Applying {
+        if let Command::Console(inner) = &command
+            && let ConsoleCommand::Propose(_, change, _) = &**inner
+        {
+            self.check_enough_approvers(change)?;
+            return self.make_change(entry, change.clone(), 0);
+        }
+        applied(self.command(entry, NO_PROPOSER, command))
+    }
+}
+
+impl Command {
+    fn recipient(&self) -> Option<&str> {
+        if let Self::GrantPut(put) = self {
+            put.owner.as_deref()
+        } else if let Self::Vault(VaultCommand::CredentialPut(put)) = self {
+            put.owner.as_deref()
+        } else if let Self::Tools(inner) = self
+            && let ToolCommand::RolePut { staff, .. } = &**inner
+        {
+            Some(&staff.person)
+        } else if let Self::Admin(inner) = self
+            && let AdminCommand::RoleAssign { role, .. } = &**inner
+        {
+            Some(&role.staff.person)
+        } else {
+            None
+        }
+    }
+
+    /// Whether it is an administrator's change, and none that contains or decides other changes.
+    fn fits_in_a_set(&self) -> bool {
+        if let Self::Console(inner) = self
+            && let ConsoleCommand::Propose(_, change, _) = &**inner
+        {
+            return matches!(
+                change,
+                ProposedChange::Policy(_) | ProposedChange::Setting(..)
+            );
+        }
+        !self.is_routine()
+    }
+}
+
+/// Short periods begin when a change is applied, and not when it is proposed.
+fn postpone(command: &mut Command, by_us: u64) {
+    let end: &mut Micros = if let Command::GrantRotate(rotate) = command {
+        &mut rotate.overlap_until
+    } else if let Command::JoinTokenPut(put) = command {
+        &mut put.expires
+    } else if let Command::Console(inner) = command
+        && let ConsoleCommand::TicketPut(ticket) = &mut **inner
+    {
+        &mut ticket.until
+    } else {
+        return;
+    };
+    end.0 = end.0.saturating_add(by_us);
+}

@@ -1,0 +1,243 @@
+//! Decides which commands need a second person.
+//!
+//! In the mode `everything`, a command waits unless it is named in this file. A new command
+//! therefore waits by default.
+
+use alloc::format;
+use alloc::string::String;
+
+use crate::State;
+use crate::command::{
+    AdminCommand, ChangeKind, Command, ConsoleCommand, CredentialPut, GrantId, OAuthCommand,
+    ProposedChange, SecondPerson, TicketHolder, ToolCommand, VaultCommand, generation_of,
+};
+use crate::rows::Grant;
+use crate::text;
+
+/// How the actor of a node's `admin.token` begins in the mode `everything`. No role makes a person
+/// of such a name.
+pub const TOKEN_ACTOR: &str = "admin.token ";
+
+/// The actor of what is done with the link for a grant. A link does not prove who has it.
+#[must_use]
+pub fn link_actor(grant: &GrantId) -> String {
+    format!("link for {}", text::grant(grant))
+}
+
+impl State {
+    /// The actor of what is done with the `admin.token` that has this ID.
+    #[must_use]
+    pub fn token_actor(&self, id: &str) -> String {
+        let is_marked = self.second_person() == SecondPerson::Everything;
+        format!("{}{id}", if is_marked { TOKEN_ACTOR } else { "" })
+    }
+
+    /// Whether the SSO rules give roles. They are stored as compact JSON.
+    #[must_use]
+    pub fn has_role_rules(&self) -> bool {
+        self.sign_in_rules()
+            .is_some_and(|rules| rules.text.contains(r#""roles":[{"#))
+    }
+
+    /// Whether this command must be approved before it is applied.
+    #[must_use]
+    pub fn needs_approval(&self, command: &Command) -> bool {
+        if let Command::Console(inner) = command
+            && let ConsoleCommand::Propose(_, change, kind) = &**inner
+        {
+            return self.change_waits(change, *kind);
+        }
+        if let Command::PolicyPut(put) = command {
+            return self.second_person() != SecondPerson::Never && !self.is_in_force(put);
+        }
+        self.second_person() == SecondPerson::Everything
+            && !command.is_routine()
+            && !self.only_restricts(command)
+            && !self.is_self_service(command)
+    }
+
+    /// Whether a command of a batch is refused because it comes without the approval that it needs.
+    pub(crate) fn lacks_approval(&self, command: &Command) -> bool {
+        let is_proposal = matches!(command, Command::Console(inner)
+            if matches!(**inner, ConsoleCommand::Propose(..)));
+        self.second_person() != SecondPerson::Never && !is_proposal && self.needs_approval(command)
+    }
+
+    pub(super) fn change_waits(&self, change: &ProposedChange, kind: ChangeKind) -> bool {
+        match change {
+            ProposedChange::Policy(put) => {
+                let revision = self.policy(&put.name).map_or(0, |policy| policy.revision);
+                let is_conflict = put.expected.is_some_and(|expected| expected != revision);
+                !self.is_in_force(put) && !is_conflict && self.needs_second_person(&put.name, kind)
+            }
+            ProposedChange::Setting(_, setting) => *setting < self.second_person(),
+            ProposedChange::Set(set) => set.commands().map_or(true, |commands| {
+                commands.iter().any(|one| self.needs_approval(one))
+            }),
+            ProposedChange::Action(..) => self.second_person() == SecondPerson::Everything,
+        }
+    }
+
+    /// How many approvers a change by this author needs. In the mode `everything`, a node's
+    /// `admin.token` and an author without a role count as no person.
+    #[must_use]
+    pub fn approvals_needed(&self, author: &str) -> u8 {
+        let is_person = self.staff_member(author).is_some() && !author.starts_with(TOKEN_ACTOR);
+        if is_person || self.second_person() != SecondPerson::Everything {
+            1
+        } else {
+            2
+        }
+    }
+
+    /// The short list of changes that can only take access away.
+    fn only_restricts(&self, command: &Command) -> bool {
+        use VaultCommand::{CredentialRemove, OwnerRemove};
+        if let Command::Tools(inner) = command {
+            // Without an assigned role, a user gets the one that the SSO rules give.
+            matches!(&**inner, ToolCommand::RoleRemove { person, .. }
+                if !self.has_role_rules() || self.is_sso_role(person))
+        } else if let Command::OAuth(inner) = command {
+            matches!(**inner, OAuthCommand::ConnectorRemove { .. })
+        } else {
+            matches!(
+                command,
+                Command::GrantRevoke { .. }
+                    | Command::PolicyRemove { .. }
+                    | Command::ServerRemove { .. }
+                    | Command::Vault(CredentialRemove { .. } | OwnerRemove { .. })
+            )
+        }
+    }
+
+    /// Whether users only replace a secret of their own.
+    fn is_self_service(&self, command: &Command) -> bool {
+        if let Command::GrantRotate(rotate) = command {
+            let grant = self.grant(&rotate.grant);
+            grant.is_some_and(|grant| self.holds(&rotate.actor, grant))
+        } else if let Command::Vault(VaultCommand::CredentialPut(put)) = command {
+            self.is_own_credential(put)
+        } else if let Command::Tools(inner) = command
+            && let ToolCommand::RolePut { actor, staff, .. } = &**inner
+        {
+            self.staff_member(actor).is_some_and(|old| {
+                (&old.person, old.role) == (&staff.person, staff.role)
+                    && staff.expires <= old.expires
+            })
+        } else {
+            false
+        }
+    }
+
+    fn holds(&self, actor: &str, grant: &Grant) -> bool {
+        self.is_owned_by(grant.owner.as_deref(), actor) || actor == link_actor(&grant.id)
+    }
+
+    fn is_own_credential(&self, put: &CredentialPut) -> bool {
+        put.owner.as_deref().is_some_and(|owner| {
+            let mut grants = self.grants_after("");
+            self.is_same_user(owner, &put.actor)
+                || grants.any(|grant| {
+                    self.is_owned_by(grant.owner.as_deref(), owner) && self.holds(&put.actor, grant)
+                })
+        })
+    }
+}
+
+impl Command {
+    /// Whether it is no administrator's change: calls, sign-ins, decisions on requests, and what
+    /// nodes do by themselves.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a new command must wait")]
+    pub(super) fn is_routine(&self) -> bool {
+        match self {
+            Self::Intent(_)
+            | Self::IntentClear { .. }
+            | Self::IntentFrom(_)
+            | Self::IntentSignedIn(..)
+            | Self::IntentControlled(..)
+            | Self::IntentWith(..)
+            | Self::Outcome(_)
+            | Self::OutcomeCause { .. }
+            | Self::OutcomeAsks { .. }
+            | Self::OutcomeSent { .. }
+            | Self::OutcomeInspected { .. }
+            | Self::OutcomeWith(..)
+            | Self::List(_)
+            | Self::Refused(_)
+            | Self::HandlesPut { .. }
+            | Self::DayKeyPut { .. }
+            | Self::ManifestPut { .. }
+            | Self::Access { .. }
+            | Self::Census
+            | Self::CensusOf { .. }
+            | Self::Baseline
+            | Self::Settle { .. }
+            | Self::Seal
+            | Self::Genesis(_)
+            | Self::NodeStart { .. }
+            | Self::NodeStop { .. }
+            | Self::Version { .. }
+            // Its token was approved.
+            | Self::Join(_)
+            // These two come only from a node's own machine.
+            | Self::ClockAccept { .. }
+            | Self::Recover { .. } => true,
+            Self::Vault(inner) => is_routine_in_vault(inner),
+            Self::OAuth(inner) => is_routine_in_oauth(inner),
+            Self::Tools(inner) => is_routine_in_tools(inner),
+            Self::Console(inner) => is_routine_in_console(inner),
+            Self::Admin(inner) => matches!(
+                **inner,
+                AdminCommand::SsoRole { .. } | AdminCommand::Approve { .. }
+            ),
+            _ => false,
+        }
+    }
+}
+
+/// A rotation begins on the nodes before its command exists, so it is approved as an action.
+fn is_routine_in_vault(command: &VaultCommand) -> bool {
+    use VaultCommand::{CredentialPut, Forget, KeyPut, Reseal};
+    if let CredentialPut(put) = command {
+        return put.owner.is_none() && generation_of(&put.name).is_some();
+    }
+    matches!(command, KeyPut(_) | Reseal { .. } | Forget)
+}
+
+const fn is_routine_in_oauth(command: &OAuthCommand) -> bool {
+    matches!(
+        command,
+        OAuthCommand::PersonPut(_)
+            | OAuthCommand::CodePut(_)
+            | OAuthCommand::Redeem { .. }
+            | OAuthCommand::Refresh { .. }
+            | OAuthCommand::End { .. }
+            | OAuthCommand::Connect { .. }
+            | OAuthCommand::Lease(_)
+            | OAuthCommand::Renewed { .. }
+            | OAuthCommand::RenewalFailed { .. }
+            | OAuthCommand::SignedOut(_)
+    )
+}
+
+const fn is_routine_in_tools(command: &ToolCommand) -> bool {
+    matches!(
+        command,
+        ToolCommand::Listed(_)
+            | ToolCommand::ListedTo(..)
+            | ToolCommand::TaskPut(..)
+            | ToolCommand::Seen { .. }
+            | ToolCommand::Decide { .. }
+            | ToolCommand::Reject { .. }
+    )
+}
+
+/// Break-glass is the one exception to two-person control, and is always recorded with its reason.
+const fn is_routine_in_console(command: &ConsoleCommand) -> bool {
+    match command {
+        ConsoleCommand::Decide { .. } | ConsoleCommand::TicketUse(..) => true,
+        ConsoleCommand::Force { reason, .. } => reason.is_some(),
+        ConsoleCommand::TicketPut(ticket) => matches!(ticket.holder, TicketHolder::Person(_)),
+        ConsoleCommand::Propose(..) => false,
+    }
+}

@@ -1,0 +1,61 @@
+//! Renames a user. Quotas and label counters move too, so that a new name resets nothing.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::UserKey;
+use crate::applying::{Applying, within};
+use crate::audit_log::Entry;
+use crate::command::Account;
+use crate::effects::CommandResult;
+use crate::rows::Grant;
+use crate::{State, describe, limits};
+
+impl State {
+    /// Whether an active grant, a credential, a role or an SSO account belongs to this user.
+    #[must_use]
+    pub fn knows_user(&self, name: &str) -> bool {
+        let is_theirs = |owner: &Option<String>| self.is_owned_by(owner.as_deref(), name);
+        self.person(name).is_some()
+            || self.staff_member(name).is_some()
+            || self.grants_after("").any(|one| is_theirs(&one.owner))
+            || self.credentials().any(|one| is_theirs(&one.owner))
+    }
+
+    /// `Conflict`: the new name is another user's. `NotFound`: the user is unknown, or was removed.
+    pub(crate) fn user_rename(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        (from, to): (&str, &str),
+    ) -> Applying {
+        within("user", to.len(), limits::NAME_BYTES)?;
+        if !self.knows_user(from) || self.person(from).is_some_and(|person| person.removed) {
+            return Err(CommandResult::NotFound);
+        }
+        if self.knows_user(to) && !self.is_same_user(from, to) {
+            return Err(CommandResult::Conflict { revision: 0 });
+        }
+        let grants = self.grants_after("");
+        let grants = grants.filter(|one| self.is_owned_by(one.owner.as_deref(), from));
+        let grants: Vec<Grant> = grants.cloned().collect();
+        within("grants", grants.len(), limits::OWNER_GRANTS)?;
+        // Whether two spellings are one user depends on the SSO account, so that moves last.
+        self.rename_credentials(entry, from, to);
+        self.rename_role(entry, actor, from, to);
+        self.rename_person(entry, from, to);
+        for mut grant in grants {
+            grant.owner = Some(to.into());
+            grant.revision = grant.revision.saturating_add(1);
+            self.grant_change(entry, actor, "grant_put", grant);
+        }
+        let [old, new] = [from, to].map(|name| Account::Owner(UserKey::of(name).into()));
+        let moved = |account: &Account| (*account == old && old != new).then(|| new.clone());
+        self.move_accounts(entry, &moved);
+        // Under the new name, the user could approve their own earlier requests.
+        self.void_changes_of(entry, from);
+        self.void_outdated_requests(entry, None);
+        let fields = (describe::single("name", from), describe::single("name", to));
+        Ok(self.described_record(entry, (actor, "owner_rename"), (from, to), &fields))
+    }
+}

@@ -1,0 +1,213 @@
+//! The two-person mode `everything`: what one administrator can do, and what an approval covers.
+
+use std::collections::BTreeSet;
+
+use serde::de::DeserializeOwned;
+
+use tollbook_state::command::{
+    AdminCommand, CHANGE_SETS, Command, ConsoleCommand, OAuthCommand, ProposedChange, SecondPerson,
+    StaffRole, ToolCommand, VaultCommand,
+};
+use tollbook_state::{ApprovalStatus, CommandResult, NotDecided};
+
+use crate::change_sets::{approve, assign, new_grant, propose, rename, role, set};
+use crate::golden::all_commands;
+use crate::world::{HOUR, World};
+
+/// Changes that only take access away.
+const RESTRICT: &str = "GrantRevoke PolicyRemove ServerRemove Tools.RoleRemove
+    OAuth.ConnectorRemove Vault.CredentialRemove Vault.OwnerRemove";
+/// Calls, sign-ins, decisions and the nodes' own work. A proposal waits once it is stored.
+const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentControlled IntentWith
+    Outcome OutcomeCause OutcomeAsks OutcomeSent OutcomeInspected OutcomeWith List Refused
+    HandlesPut DayKeyPut ManifestPut Access Census CensusOf Baseline Settle Seal Genesis NodeStart
+    NodeStop Version Join ClockAccept Recover Vault.KeyPut Vault.Reseal Vault.Forget
+    OAuth.PersonPut OAuth.CodePut OAuth.Redeem OAuth.Refresh OAuth.End OAuth.Connect OAuth.Lease
+    OAuth.Renewed OAuth.RenewalFailed OAuth.SignedOut Tools.Listed Tools.ListedTo Tools.TaskPut
+    Tools.Seen Tools.Decide Tools.Reject Console.Decide Console.TicketUse Console.Propose
+    Admin.SsoRole Admin.Approve";
+const BREAK_GLASS: &str = "Console.Force";
+const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
+    PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.PersonRestore
+    OAuth.OwnerAllow OAuth.ConnectorPut Tools.ServerPut Tools.Accept Tools.AcceptDefinitions
+    Tools.RolePut Tools.Review Tools.InventoryRestore Tools.SumsRestore Tools.VariantsRestore
+    Vault.RecoveryShown Console.TicketPut Admin.RoleAssign Admin.UserRename Admin.ToolsPin";
+const GROUPS: [&str; 5] = ["Admin", "Console", "OAuth", "Tools", "Vault"];
+
+/// The administrator `root`, and the approvers `bob` and `cat`.
+fn strict() -> World {
+    let mut world = World::of_version(CHANGE_SETS);
+    world.run(vec![
+        assign(role("root", StaffRole::Administrator, &[])),
+        assign(role("bob", StaffRole::Approver, &[])),
+        assign(role("cat", StaffRole::Approver, &[])),
+        propose(
+            "",
+            ProposedChange::Setting("root".into(), SecondPerson::Everything),
+        ),
+    ]);
+    assert_eq!(world.state.second_person(), SecondPerson::Everything);
+    world
+}
+
+/// Serde names all variants when it meets an unknown one.
+fn variants<T: DeserializeOwned>(prefix: &str) -> Vec<String> {
+    let error = serde_json::from_str::<T>(r#""?""#)
+        .err()
+        .unwrap()
+        .to_string();
+    let names = error.split('`').skip(3).step_by(2);
+    names.map(|name| format!("{prefix}{name}")).collect()
+}
+
+fn variant_of(command: &Command) -> String {
+    let text = format!("{command:?}");
+    let words = Vec::from_iter(text.split(|letter: char| !letter.is_alphanumeric()));
+    words[..=usize::from(GROUPS.contains(&words[0]))].join(".")
+}
+
+#[test]
+fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wait() {
+    let mut all = BTreeSet::from_iter(
+        [
+            variants::<Command>(""),
+            variants::<AdminCommand>("Admin."),
+            variants::<ConsoleCommand>("Console."),
+            variants::<OAuthCommand>("OAuth."),
+            variants::<ToolCommand>("Tools."),
+            variants::<VaultCommand>("Vault."),
+        ]
+        .concat(),
+    );
+    all.retain(|name| !GROUPS.contains(&&**name));
+    let classified = [RESTRICT, ROUTINE, BREAK_GLASS, WAIT].into_iter();
+    let classified = classified
+        .flat_map(str::split_whitespace)
+        .map(str::to_owned);
+    assert_eq!(all, classified.collect());
+    let mut tried = BTreeSet::new();
+    for (name, mut command) in all_commands() {
+        if let Command::PolicyPut(put) = &mut command {
+            put.digest.0[0] ^= 1;
+        }
+        let (mut world, variant) = (strict(), variant_of(&command));
+        let (before, records) = (world.state.configuration_digest(), world.of_kind("admin"));
+        let is_refused = world.one(command) == CommandResult::NotDecided(NotDecided::Alone);
+        let waits = WAIT.split_whitespace().any(|one| one == variant);
+        assert_eq!(is_refused, waits, "{name}");
+        if waits {
+            assert_eq!(world.of_kind("admin"), records, "{name}");
+        }
+        if !RESTRICT.contains(&variant) && variant != BREAK_GLASS {
+            assert_eq!(world.state.configuration_digest(), before, "{name}");
+        }
+        tried.insert(variant);
+    }
+    assert_eq!(tried, all, "each command needs an example");
+}
+
+fn decide(world: &mut World, person: &str, id: &str) -> Result<(), NotDecided> {
+    let result = world.one(approve(person, id));
+    if let CommandResult::NotDecided(why) = result {
+        return Err(why);
+    }
+    assert!(
+        matches!(result, CommandResult::Recorded { .. }),
+        "{result:?}"
+    );
+    Ok(())
+}
+
+#[test]
+fn one_approval_of_another_person_applies_a_set_once() {
+    let mut world = strict();
+    world.one(propose(
+        "a",
+        set("root", None, &[new_grant(1), new_grant(2)]),
+    ));
+    assert_eq!(decide(&mut world, "ROOT", "a"), Err(NotDecided::Author));
+    assert_eq!(decide(&mut world, "eve", "a"), Err(NotDecided::NoRole));
+    assert_eq!(world.state.grants().count(), 1);
+    assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
+    assert_eq!(world.state.grants().count(), 3);
+    assert_eq!(decide(&mut world, "cat", "a"), Err(NotDecided::Outdated));
+}
+
+#[test]
+fn admin_token_needs_two_different_approvers() {
+    let mut world = strict();
+    let author = world.state.token_actor("tokenid00001");
+    // A role under the same name does not make a person of `admin.token`.
+    let namesake = assign(role(&author, StaffRole::Administrator, &[]));
+    world.one(propose("n", set("root", None, &[namesake])));
+    assert_eq!(decide(&mut world, "bob", "n"), Ok(()));
+    world.one(propose("a", set(&author, None, &[new_grant(1)])));
+    assert_eq!(decide(&mut world, "root", "a"), Ok(()));
+    assert_eq!(decide(&mut world, "Root", "a"), Err(NotDecided::Twice));
+    assert_eq!(world.state.grants().count(), 1);
+    assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
+    assert_eq!(world.state.grants().count(), 2);
+}
+
+#[test]
+fn a_plan_is_void_once_the_configuration_has_changed() {
+    let mut world = strict();
+    let basis = Some(world.state.configuration_digest());
+    world.one(propose("a", set("root", basis, &[new_grant(1)])));
+    world.one(propose("b", set("cat", basis, &[new_grant(2)])));
+    assert_eq!(decide(&mut world, "bob", "b"), Ok(()));
+    assert_eq!(decide(&mut world, "bob", "a"), Err(NotDecided::Outdated));
+    assert!(world.state.grant_by_label("new-1").is_none());
+}
+
+#[test]
+fn a_new_name_does_not_make_an_author_a_second_person() {
+    let mut world = strict();
+    world.one(propose("a", set("root", None, &[new_grant(1)])));
+    world.one(propose("b", set("root", None, &[rename("root", "ruth")])));
+    assert_eq!(decide(&mut world, "bob", "b"), Ok(()));
+    assert_eq!(decide(&mut world, "ruth", "a"), Err(NotDecided::Outdated));
+}
+
+#[test]
+fn an_approved_action_can_be_done_once_within_a_day_by_its_author() {
+    let mut world = strict();
+    let action = |world: &mut World, id: &str, actor: &str| {
+        let change = ProposedChange::Action(actor.into(), "read the recovery key".into());
+        matches!(world.one(propose(id, change)), CommandResult::Put { .. })
+    };
+    assert!(!action(&mut world, "a", "root"));
+    assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
+    assert!(!action(&mut world, "b", "cat"));
+    assert!(action(&mut world, "c", "root"));
+    assert!(!action(&mut world, "d", "root"));
+    assert_eq!(decide(&mut world, "bob", "d"), Ok(()));
+    world.wait(25 * HOUR);
+    assert!(!action(&mut world, "e", "root"));
+    let mut all = world.state.change_requests();
+    assert!(all.all(|one| one.status == ApprovalStatus::Waiting));
+}
+
+#[test]
+fn an_approver_for_some_servers_approves_no_change() {
+    let mut world = strict();
+    let limited = assign(role("dan", StaffRole::Approver, &["chat"]));
+    world.one(propose("a", set("root", None, &[limited])));
+    assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
+    world.one(propose("b", set("root", None, &[new_grant(1)])));
+    assert_eq!(decide(&mut world, "dan", "b"), Err(NotDecided::Limited));
+}
+
+#[test]
+fn offboarding_ends_the_pending_changes_by_and_for_the_user() {
+    let mut world = strict();
+    world.one(propose("for", set("root", None, &[new_grant(1)])));
+    world.one(propose("by", set("cat", None, &[rename("bob", "rob")])));
+    for owner in ["Ann", "cat"] {
+        let (actor, owner) = ("root".into(), owner.into());
+        world.one(Command::Vault(VaultCommand::OwnerRemove { actor, owner }));
+    }
+    for id in ["for", "by"] {
+        assert_eq!(decide(&mut world, "bob", id), Err(NotDecided::Outdated));
+    }
+}

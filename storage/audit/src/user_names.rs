@@ -1,0 +1,16 @@
+//! The letter case of user names, which the cluster and the verifier must ignore in the same way.
+
+/// Folds only true pairs of letters. The lower case of the Kelvin sign is `k`, but an account that
+/// uses that sign is not `kim`.
+#[must_use]
+pub fn fold_letter(letter: char) -> char {
+    match letter {
+        _ if letter.is_ascii() => letter.to_ascii_lowercase(),
+        'ς' => 'σ',
+        _ => {
+            let lower = letter.to_lowercase().next();
+            let paired = lower.filter(|lower| lower.to_uppercase().eq([letter]));
+            paired.unwrap_or(letter)
+        }
+    }
+}
