@@ -1,7 +1,8 @@
-//! The modules of a crate import each other in one direction: whoever reads one need not read all.
+//! The modules of a crate, and those of each folder in it, import each other in one direction, so
+//! that each can be read without the others.
 //!
-//! What counts is a crate's top: the files and folders directly below `src/`. `lib.rs` and
-//! `main.rs` stand aside, since they name every module; what they hand on counts as its module's.
+//! A folder's parent file, such as `lib.rs` or `admin.rs`, is left out, because it names every
+//! module. What it re-exports counts as part of the module that defines it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,29 +14,57 @@ use crate::tree::{self, File};
 /// Which module imports which, and where it does so first.
 type Imports = BTreeMap<String, BTreeMap<String, String>>;
 
-/// One finding for each group of modules that import each other: the shortest way round in it.
+/// Folders that still have a cycle. The list may only get shorter.
+const TANGLED: &[&str] = &[
+    "loadtest/src/cluster",
+    "loadtest/src/speed",
+    "node/cli/src/commands",
+    "node/cli/src/load",
+    "node/control/src/config",
+    "node/control/src/vault",
+    "node/gate/src/forward",
+    "node/policy/src/detect",
+    "node/policy/src/goregex",
+    "node/upstream/src/pool",
+    "raft/consensus/src/quic",
+    "storage/audit/src/dir",
+    "storage/audit/src/evidence",
+    "storage/audit/src/read",
+];
+
+/// Each crate's `src`, and each folder below it.
+fn folders(files: &[File]) -> BTreeSet<&str> {
+    let sources = files.iter().filter(|(path, _)| path.contains("/src/"));
+    sources
+        .filter_map(|(path, _)| Some(path.rsplit_once('/')?.0))
+        .collect()
+}
+
 fn cycles(files: &[File]) -> Vec<String> {
-    let crates: BTreeSet<&str> = files
-        .iter()
-        .filter_map(|(path, _)| Some(path.split_once("/src/")?.0))
-        .collect();
-    let mut findings = Vec::new();
-    for name in crates {
-        let imports = imports_of(name, files);
-        let mut told = BTreeSet::new();
-        for module in imports.keys() {
-            if told.contains(module) {
-                continue;
-            }
-            let Some(round) = way(&imports, module, module) else {
-                continue;
-            };
-            findings.push(describe(&imports, &round));
-            let back = |other: &&String| {
-                way(&imports, module, other).is_some() && way(&imports, other, module).is_some()
-            };
-            told.extend(imports.keys().filter(back));
+    let checked = folders(files)
+        .into_iter()
+        .filter(|one| !TANGLED.contains(one));
+    checked
+        .flat_map(|folder| cycles_in(folder, files))
+        .collect()
+}
+
+/// One finding for each group of modules that import each other: the shortest cycle in it.
+fn cycles_in(folder: &str, files: &[File]) -> Vec<String> {
+    let imports = imports_of(folder, files);
+    let (mut findings, mut told) = (Vec::new(), BTreeSet::new());
+    for module in imports.keys() {
+        if told.contains(module) {
+            continue;
         }
+        let Some(round) = way(&imports, module, module) else {
+            continue;
+        };
+        findings.push(describe(&imports, &round));
+        let back = |other: &&String| {
+            way(&imports, module, other).is_some() && way(&imports, other, module).is_some()
+        };
+        told.extend(imports.keys().filter(back));
     }
     findings
 }
@@ -73,26 +102,33 @@ fn describe(imports: &Imports, round: &[String]) -> String {
     )
 }
 
-fn imports_of(name: &str, files: &[File]) -> Imports {
-    let inside = |path: &str| Some(path.strip_prefix(name)?.strip_prefix("/src/")?.to_owned());
-    let ours = files
+fn imports_of(folder: &str, files: &[File]) -> Imports {
+    let inside = |path: &str| Some(path.strip_prefix(folder)?.strip_prefix('/')?.to_owned());
+    let is_parent = |path: &str| {
+        let rest = path.strip_prefix(folder).unwrap_or_default();
+        ["/lib.rs", "/main.rs", "/mod.rs", ".rs"].contains(&rest)
+    };
+    let modules = files
         .iter()
+        .filter(|(path, _)| !is_parent(path) && !path.contains("/src/bin/"))
         .filter_map(|file| Some((inside(&file.0)?, file)))
-        .filter(|(path, _)| !path.starts_with("bin/") && !tokens::is_for_tests(path));
-    let (roots, modules): (Vec<_>, Vec<_>) =
-        ours.partition(|(path, _)| ["lib.rs", "main.rs"].contains(&&**path));
+        .filter(|(_, (path, _))| !tokens::is_for_tests(path));
+    let modules: Vec<_> = modules.collect();
     let names: BTreeSet<&str> = modules.iter().map(|(path, _)| module_of(path)).collect();
     let mut handed_on = BTreeMap::new();
-    for (_, root) in roots {
-        find_handed_on(&tokens::shipped(root), &names, &mut handed_on);
+    for parent in files.iter().filter(|(path, _)| is_parent(path)) {
+        find_handed_on(&tokens::shipped(parent), &names, &mut handed_on);
     }
-    let mut imports = Imports::new();
+    let (scope, mut imports) = (module_path(folder), Imports::new());
     for (path, file) in &modules {
         let from = module_of(path);
         let mut reached = Vec::new();
-        find_reached(&tokens::shipped(file), depth_of(path), &mut reached);
-        for (to, line) in reached {
-            let to = handed_on.get(&to).unwrap_or(&to);
+        find_reached(&tokens::shipped(file), &module_path(&file.0), &mut reached);
+        for (path, line) in reached {
+            let Some([to, ..]) = path.strip_prefix(&*scope) else {
+                continue;
+            };
+            let to = handed_on.get(to).unwrap_or(to);
             if names.contains(&**to) && to != from {
                 let places = imports.entry(from.to_owned()).or_default();
                 let place = || format!("{}:{line}", file.0);
@@ -103,7 +139,7 @@ fn imports_of(name: &str, files: &[File]) -> Imports {
     imports
 }
 
-/// The module at the crate's top that a path below `src/` belongs to.
+/// The module of a folder that a path inside the folder belongs to.
 fn module_of(path: &str) -> &str {
     path.split('/')
         .next()
@@ -111,12 +147,20 @@ fn module_of(path: &str) -> &str {
         .trim_end_matches(".rs")
 }
 
-/// How many modules deep the source at this path below `src/` is.
-fn depth_of(path: &str) -> usize {
-    path.trim_end_matches("/mod.rs").split('/').count()
+/// The path within its crate of a file's or folder's module.
+fn module_path(path: &str) -> Vec<String> {
+    let below = path.split_once("/src/").map_or("", |(_, below)| below);
+    let parts = below
+        .trim_end_matches("/mod.rs")
+        .trim_end_matches(".rs")
+        .split('/');
+    parts
+        .filter(|part| !part.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
-/// What `lib.rs` imports from its modules, by name: others find it there as `crate::Name`.
+/// What a parent file imports from its modules, by name: others find it there as `super::Name`.
 fn find_handed_on(
     root: &[TokenTree],
     modules: &BTreeSet<&str>,
@@ -154,53 +198,57 @@ fn find_words(tokens: &[TokenTree], words: &mut Vec<String>) {
     }
 }
 
-/// Every name directly below the crate that these tokens reach by `crate::` or `super::`, with its
-/// line. `depth`: how many modules deep they stand.
-fn find_reached(all: &[TokenTree], depth: usize, reached: &mut Vec<(String, usize)>) {
+/// Each path that these tokens of module `here` reach by `crate::` or `super::`, with its line.
+fn find_reached(all: &[TokenTree], here: &[String], reached: &mut Vec<(Vec<String>, usize)>) {
     for (at, token) in all.iter().enumerate() {
         if let TokenTree::Group(group) = token {
             let in_module = at >= 2 && tokens::is_word(all.get(at - 2), "mod");
+            let inner = in_module.then(|| all[at - 1].to_string());
+            let here: Vec<String> = here.iter().cloned().chain(inner).collect();
             let inside: Vec<TokenTree> = group.stream().into_iter().collect();
-            find_reached(&inside, depth + usize::from(in_module), reached);
+            find_reached(&inside, &here, reached);
         }
         // As serde is told of functions: `with = "crate::times::micros"`.
         if let TokenTree::Literal(text) = token
             && let Some(path) = text.to_string().strip_prefix("\"crate::")
         {
-            let name = path.split([':', '"']).next().unwrap_or(path);
-            reached.push((name.to_owned(), tokens::line(token)));
+            let path = path.trim_end_matches('"').split("::").map(str::to_owned);
+            reached.push((path.collect(), tokens::line(token)));
         }
-        let is_path =
-            |at: usize| tokens::is_mark(all.get(at), ':') && tokens::is_mark(all.get(at + 1), ':');
-        if !is_path(at + 1) || (at >= 2 && is_path(at - 2)) {
+        if !is_separator(all, at + 1) || (at >= 2 && is_separator(all, at - 2)) {
             continue;
         }
         if tokens::is_word(Some(token), "crate") {
-            follow(&all[at + 3..], 0, reached);
+            follow(&all[at + 3..], Vec::new(), reached);
         } else if tokens::is_word(Some(token), "super") {
-            follow(&all[at + 3..], depth.saturating_sub(1), reached);
+            follow(&all[at..], here.to_vec(), reached);
         }
     }
 }
 
-/// Goes on behind the `::` of a path that has come to a module `depth` deep.
-fn follow(rest: &[TokenTree], depth: usize, reached: &mut Vec<(String, usize)>) {
+fn is_separator(all: &[TokenTree], at: usize) -> bool {
+    tokens::is_mark(all.get(at), ':') && tokens::is_mark(all.get(at + 1), ':')
+}
+
+/// Reads the rest of a path that has come to the module `so_far`.
+fn follow(rest: &[TokenTree], mut so_far: Vec<String>, reached: &mut Vec<(Vec<String>, usize)>) {
     match rest.first() {
         Some(TokenTree::Group(group)) if group.delimiter() == Delimiter::Brace => {
             let inside: Vec<TokenTree> = group.stream().into_iter().collect();
             for part in inside.split(|token| tokens::is_mark(Some(token), ',')) {
-                follow(part, depth, reached);
+                follow(part, so_far.clone(), reached);
             }
         }
-        Some(TokenTree::Ident(ident)) if ident == "super" => {
-            follow(
-                rest.get(3..).unwrap_or_default(),
-                depth.saturating_sub(1),
-                reached,
-            );
-        }
-        Some(token @ TokenTree::Ident(ident)) if depth == 0 => {
-            reached.push((ident.to_string(), tokens::line(token)));
+        Some(token @ TokenTree::Ident(ident)) => {
+            if ident == "super" {
+                so_far.pop();
+            } else {
+                so_far.push(ident.to_string());
+                reached.push((so_far.clone(), tokens::line(token)));
+            }
+            if is_separator(rest, 1) {
+                follow(&rest[3..], so_far, reached);
+            }
         }
         Some(_) | None => {}
     }
@@ -209,6 +257,31 @@ fn follow(rest: &[TokenTree], depth: usize, reached: &mut Vec<(String, usize)>) 
 #[test]
 fn imports_within_a_crate_have_no_cycle() {
     tree::none(&cycles(&tree::sources()));
+}
+
+#[test]
+fn each_folder_on_the_list_of_exceptions_has_a_cycle() {
+    let files = tree::sources();
+    let is_clean = |folder: &&&str| cycles_in(folder, &files).is_empty();
+    let clean: Vec<_> = TANGLED.iter().filter(is_clean).collect();
+    assert!(clean.is_empty(), "remove from `TANGLED`: {clean:?}");
+}
+
+#[test]
+fn a_cycle_inside_a_folder_is_found() {
+    let files = [
+        ("a/src/lib.rs", "mod top;\n"),
+        ("a/src/top.rs", "mod one;\nmod two;\nuse self::two::Two;\n"),
+        ("a/src/top/one.rs", "use super::Two;\n"),
+        ("a/src/top/two.rs", "use crate::top::{one::One};\n"),
+    ];
+    let found = cycles(&files.map(|(path, text)| (path.to_owned(), text.to_owned())));
+    let wanted = "a/src/top/one.rs:1: `one` imports `two`,\n\
+                  a/src/top/two.rs:1: `two` imports `one`: this is a cycle";
+    assert!(
+        found.len() == 1 && found[0].starts_with(wanted),
+        "{found:?}"
+    );
 }
 
 #[test]
