@@ -1,4 +1,5 @@
-// A person at Chromium, who signs in as `pat` and agrees to every page. Prints where that ends.
+// A person at Chromium, who signs in as `pat` and agrees to every page. Prints where that ends,
+// or the code for `tollbook login --headless`.
 //   node browser.mjs ADDRESS
 import { chromium } from "playwright-core";
 
@@ -11,13 +12,14 @@ const browser = await chromium.launch({
 try {
   const page = await browser.newPage({ ignoreHTTPSErrors: true });
   await page.goto(process.argv[2]);
-  for (let seen = 0; !new URL(page.url()).pathname.endsWith("/callback"); seen++) {
+  for (let seen = 0; !/\/(callback|login-code)$/.test(new URL(page.url()).pathname); seen++) {
     const button = page.getByRole("button", { name: /Continue|Sign-in/ });
     if (seen === PAGES_MAX || !(await button.count())) throw new Error(await page.innerText("body"));
     for (const field of await page.locator("input[required]").all()) await field.fill("pat");
     await Promise.all([page.waitForEvent("load"), button.click()]);
   }
-  console.log(page.url());
+  const isCode = page.url().includes("/login-code");
+  console.log(isCode ? await page.locator("code").first().innerText() : page.url());
 } finally {
   await browser.close();
 }

@@ -2,7 +2,7 @@
 // takes only that provider's tokens, and a balancer that changes the node at each request.
 //   node company.mjs '{"provider":PORT,"notes":PORT,"shop":PORT,"balancer":PORT,"nodes":[PORT]}'
 // `cert.pem` and `key.pem` are in the working directory.
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { pipeline } from "node:stream";
@@ -12,6 +12,9 @@ const ports = JSON.parse(process.argv[2]);
 // Another site than the gate's, so that the browser's rules for cookies apply.
 const issuer = `http://localhost:${ports.provider}`;
 const resource = `http://127.0.0.1:${ports.notes}/mcp`;
+
+// A test changes the user's groups by writing this file.
+const groups = () => (existsSync("groups.json") ? JSON.parse(readFileSync("groups.json")) : ["support"]);
 
 const provider = new Provider(issuer, {
   clients: [{
@@ -24,7 +27,7 @@ const provider = new Provider(issuer, {
   claims: { email: ["email", "email_verified", "groups"] },
   findAccount: (_, sub) => ({
     accountId: sub,
-    claims: () => ({ sub, email: `${sub}@acme.example`, email_verified: true, groups: ["support"] }),
+    claims: () => ({ sub, email: `${sub}@acme.example`, email_verified: true, groups: groups() }),
   }),
   features: {
     registration: { enabled: true },

@@ -182,6 +182,44 @@ def apply_sso_rules() -> None:
     assert f"{GATE}/mcp/shop" in shell(example("sso.md", "sso apply"))
 
 
+def as_user(command: str, expected: int = 0) -> str:
+    """Runs a command that has only the saved login to go by."""
+    return shell(f"unset TOLLBOOK_DIR; s=0; tollbook {command} 2>&1 || s=$?; [ $s = {expected} ]")
+
+
+def set_groups(*groups: str) -> None:
+    Path("groups.json").write_text(json.dumps(groups))
+    # Longer than `account_check`.
+    time.sleep(1.5)
+
+
+def roles_follow_groups() -> None:
+    rules = json.loads(Path("sso.json").read_text())
+    rules.update(json.loads("{" + example("roles.md", '"groups"') + "}"))
+    Path("sso.json").write_text(json.dumps(rules))
+    shell("tollbook sso apply sso.json")
+    first, second = (wait_for(name, r"(?<= admin=)\S+") for name in "bc")
+    set_groups("support", "platform")
+    assert "administrator" in as_user(f"login --addr {first}")
+    as_user("grant create by-login --server shop")
+    set_groups("support")
+    as_user("grant revoke by-login", 5)
+    assert "by-login" in as_user("grant list")
+    set_groups("nothing")
+    as_user("grant list", 5)
+    assert json.loads(shell("tollbook role list --output json")) == []
+    set_groups("treasury")
+    headless = ["tollbook", "login", "--headless", "--addr", second]
+    with open("login.log", "wb") as log:
+        PROCESSES["login"] = subprocess.Popen(headless, stdin=subprocess.PIPE, stdout=log, stderr=log)
+    code = run("./browser", wait_for("login", r"https://\S+/authorize\?\S+"))
+    PROCESSES["login"].communicate(code.encode(), 60)
+    assert re.search(r"approver .* sso +shop", as_user("role list"))
+    as_user("logout")
+    as_user("role list", 2)
+    print("tollbook login works with a browser and with a pasted code, and roles follow groups")
+
+
 def main() -> None:
     start_company()
     start_nodes()
@@ -198,6 +236,7 @@ def main() -> None:
     assert json.loads(shell("tollbook sso list --output json")) == []
     wait_for("company", "revoked\nrevoked")
     print("the commands of the SSO and upstream OAuth guides work")
+    roles_follow_groups()
 
 
 with tempfile.TemporaryDirectory(prefix="tollbook-sign-in-") as work, contextlib.chdir(work):
