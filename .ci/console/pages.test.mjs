@@ -293,3 +293,14 @@ test("a broken stream says so, and continues where it stopped", async () => {
   await sees(page, "called_meanwhile");
   assert.equal(await rows.count(), 11);
 });
+
+test("under two-person approval of everything, a new grant waits and shows its plan", async () => {
+  await company.command("two-person everything");
+  await go(page, "grants");
+  await page.getByLabel("Name", { exact: true }).fill("waiting-bot");
+  await press(page, "Create grant");
+  await sees(page, "This change needs two-person approval");
+  assert.match(await page.innerText("pre"), /\/me\//);
+  await page.getByRole("link", { name: "View request" }).click();
+  await sees(page, "+ grant waiting-bot");
+});

@@ -115,7 +115,8 @@ function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
 /** @type {(own: Api["OwnGrant"], token?: string) => Child} */
 function card(own, token) {
   const { grant, limits } = own.usage;
-  const { "*": all = {}, ...named } = own.tools;
+  const rulesOf = /** @type {Record<string, Parameters<typeof allowance>[0]>} */ (own.tools);
+  const { "*": all = {}, ...named } = rulesOf;
   const tools = Object.entries(named).map(([name, rules]) => [
     foreign(name),
     allowance(rules) || "yes",

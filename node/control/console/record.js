@@ -10,7 +10,7 @@ export async function fetchRecord(index) {
   const { records } = await api(address("audit/pages", { from: index, before: +index + 1 }));
   if (!records.length)
     throw new Error("This record is not in the node's audit log. It may have been pruned.");
-  return records[0];
+  return /** @type {Fields} */ (records[0]);
 }
 
 /** What an intent says.
