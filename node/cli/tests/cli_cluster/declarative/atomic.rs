@@ -83,7 +83,7 @@ fn chaos_a_large_apply_fails_no_call() {
 #[test]
 fn chaos_an_apply_is_whole_or_absent_when_the_leader_is_killed() {
     let (mut office, _) = cluster();
-    let (whole, mut wait) = ([size(), size(), 50 * size()], Duration::from_millis(200));
+    let (whole, mut wait) = ([size(), size(), 50 * size()], Duration::from_millis(300));
     for round in 0..4 + size() / 8 {
         let prefix = format!("r{round}-");
         let file = large_file(&office, &prefix);
@@ -92,7 +92,7 @@ fn chaos_an_apply_is_whole_or_absent_when_the_leader_is_killed() {
         let mut command = crate::node::tollbook();
         command
             .args(["apply", &file, "--dir"])
-            .arg(&office.nodes[(leader + round) % 3].dir);
+            .arg(&office.nodes[(leader + round % 2) % 3].dir);
         let apply = thread::spawn(move || command.output().unwrap());
         thread::sleep(wait);
         office.nodes[leader].kill();
@@ -118,7 +118,9 @@ fn chaos_an_apply_is_whole_or_absent_when_the_leader_is_killed() {
             "{found:?}"
         );
         println!("killed after {wait:?}: applied {is_applied}, confirmed {is_confirmed}");
-        // The next kill comes closer to the commit.
-        wait = wait.mul_f64(if is_applied { 0.7 } else { 1.3 });
+        // The next kill comes closer to the commit. A follower would retry at the next leader.
+        if round % 2 == 0 {
+            wait = wait.mul_f64(if is_applied { 0.8 } else { 1.6 });
+        }
     }
 }
