@@ -254,13 +254,29 @@ struct Held {
     shut: std::sync::Mutex<bool>,
     opened: std::sync::Condvar,
     waiting: AtomicU64,
+    only_intents: bool,
 }
 
 impl Barrier {
+    /// One that lets the node's own entries pass, behind which an intent would never be proposed.
+    pub(crate) fn for_intents() -> Self {
+        Self(Arc::new(Held {
+            only_intents: true,
+            ..Held::default()
+        }))
+    }
+
     /// A start with this barrier in it.
     pub(crate) fn start(&self) -> StartOptions {
         let held = Arc::clone(&self.0);
-        let on_frames = move |_index: u64, _frames: &[tollbook_audit::Frame]| held.pass();
+        let on_frames = move |_index: u64, frames: &[tollbook_audit::Frame]| {
+            let mut texts = frames
+                .iter()
+                .map(|frame| String::from_utf8_lossy(&frame.bytes));
+            if !held.only_intents || texts.any(|text| text.contains(r#""k":"intent""#)) {
+                held.pass();
+            }
+        };
         StartOptions {
             clock: Clock::away_from_the_hour(),
             on_frames: Some(Arc::new(on_frames)),

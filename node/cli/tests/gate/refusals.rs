@@ -179,9 +179,9 @@ async fn without_a_book_nothing_passes() {
 /// `Refusal::PastAdmit`. The intent that commits too late is closed as not sent, and refunded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_intent_that_commits_too_late_is_never_forwarded_and_costs_nothing() {
-    let barrier = Barrier::default();
+    let barrier = Barrier::for_intents();
     let edit = |config: &mut tollbook_control::config::Config| {
-        config.deadlines.admit = Duration::from_millis(200);
+        config.deadlines.admit = Duration::from_secs(1);
     };
     let gate = Gate::open(edit, barrier.start()).await;
     let grant = gate.grant(ONCE).await;
