@@ -148,3 +148,20 @@ fn one_administrator_gets_no_lasting_token_from_a_login_and_no_other_role_from_t
     assert_eq!(run(&company, "ann", "role remove ann").0, 75);
     assert_eq!(run(&company, "ann", "user remove cat").0, 0);
 }
+
+#[test]
+fn an_export_has_the_sso_rules_but_no_role_or_grant_that_came_from_them() {
+    let (source, target) = (with_roles(1), Company::start(1, ""));
+    assert_eq!(login(&source, "ann", "").0, 0);
+    source.sign_in("ann", "shop");
+    let exported = source.admin(&["export"]);
+    assert!(
+        exported["roles"].is_null() && exported["grants"].is_null(),
+        "{exported}"
+    );
+    assert_eq!(exported["sso"]["roles"][0]["role"], "administrator");
+    let file = source.file(&exported);
+    source.admin(&["plan", &file, "--prune"]);
+    target.admin(&["apply", &file, "--prune"]);
+    assert_eq!(target.admin(&["export"]), exported);
+}
