@@ -101,10 +101,14 @@ fn remove(world: &mut World, node: u64) {
         .machines
         .iter()
         .any(|(other, machine)| machine.damaged && *other != node);
+    // As `cluster remove` does, it refuses to remove the last node that has all the data.
+    let has_all = |(_, machine): &(&u64, &Machine)| is_in(machine) && machine.has_all_data();
+    let mut complete = world.machines.iter().filter(has_all).map(|(id, _)| *id);
+    let is_last_copy = (complete.next(), complete.next()) == (Some(node), None);
     let Some(machine) = world.machines.get_mut(&node) else {
         return;
     };
-    if others_rot || staying <= KEEP || machine.standing != Standing::In {
+    if is_last_copy || others_rot || staying <= KEEP || machine.standing != Standing::In {
         return;
     }
     // The first node makes what the others work with; nobody would do it in its place.

@@ -466,16 +466,20 @@ impl Machine {
         Some(gateway.cluster.applied().borrow().index)
     }
 
-    fn serves(&self) -> bool {
-        let gateway = self
-            .process
-            .as_ref()
-            .and_then(|process| process.watch.gateway());
-        gateway.is_some_and(|gateway| {
-            gateway.cluster.reach().borrow().whole
-                && gateway.cluster.payloads().status().complete
-                && gateway.signatures.has_notes()
+    fn gateway(&self) -> Option<Gateway> {
+        self.process.as_ref()?.watch.gateway()
+    }
+
+    /// Whether it runs, and has the whole audit log and all payloads.
+    pub(crate) fn has_all_data(&self) -> bool {
+        self.gateway().is_some_and(|gateway| {
+            gateway.cluster.reach().borrow().whole && gateway.cluster.payloads().status().complete
         })
+    }
+
+    fn serves(&self) -> bool {
+        let has_notes = |gateway: Gateway| gateway.signatures.has_notes();
+        self.has_all_data() && self.gateway().is_some_and(has_notes)
     }
 }
 

@@ -10,7 +10,7 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_raft::{Member, MemberChange, MemberStatus, NodeId};
+use tollbook_raft::{ChangeError, Member, MemberChange, MemberStatus, NodeId};
 use tollbook_state::command::{Command, JoinTokenId, JoinTokenPut, Micros};
 
 use super::api::{self, ClusterNode, ClusterRole, ClusterStatus, JoinTokenMade, TransferTo};
@@ -106,6 +106,9 @@ async fn change(
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(plane).await?;
     let (node, member) = find(plane.members.status(), name)?;
+    if matches!(change(node), MemberChange::Remove { .. }) {
+        check_not_last_copy(plane, node, &member.peer.name).await?;
+    }
     submit::action(
         plane,
         admin,
@@ -127,6 +130,23 @@ async fn change(
         role,
     };
     respond::object(StatusCode::OK, &shown, None)
+}
+
+/// New members copy old records and payloads in the background. Until one of them has finished, the
+/// node that they copy from must stay.
+async fn check_not_last_copy(plane: &Plane, node: NodeId, name: &str) -> Result<(), AdminRefusal> {
+    let reports = plane.probe.ask_all().await;
+    let complete = reports
+        .iter()
+        .filter(|(_, report)| report.book.whole && !report.payloads_incomplete);
+    if reports.len() > 1 && complete.map(|(id, _)| *id).eq([node]) {
+        let reason = format!(
+            "node `{name}` is the only reachable node with the whole audit log and all payloads; \
+             wait until another node has copied them, or stop `{name}` first to give them up"
+        );
+        return Err(ChangeError::Impossible { reason }.into());
+    }
+    Ok(())
 }
 
 /// Hands leadership over, and returns when the other leads.

@@ -117,6 +117,9 @@ pub(crate) struct NodeReport {
     /// Payloads that are missing or damaged on it, and that no other node has supplied.
     #[serde(default)]
     pub(crate) payloads_lacking: u64,
+    /// It has not finished checking and copying payloads.
+    #[serde(default)]
+    pub(crate) payloads_incomplete: bool,
 }
 
 /// Answers other nodes' questions.
@@ -136,6 +139,7 @@ impl Probe {
             .iter()
             .filter_map(|(id, member)| Some((*id, member.matched?)));
         let reach = *self.cluster.reach().borrow();
+        let payloads = self.cluster.payloads().status();
         NodeReport {
             v: VERSION,
             applied: status.applied.unwrap_or(0),
@@ -154,7 +158,8 @@ impl Probe {
             disk_free: *self.identity.disk_free.lock(),
             settings: shared_settings(&self.identity.active.lock().config),
             last_backup_us: self.identity.last_backup.lock().map(|time| time.0),
-            payloads_lacking: self.cluster.payloads().status().lacking,
+            payloads_lacking: payloads.lacking,
+            payloads_incomplete: !payloads.complete,
             not_ready: self
                 .gate
                 .health
