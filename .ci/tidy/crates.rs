@@ -7,7 +7,7 @@ use crate::tree::{self, File};
 
 /// Our crates that ship, and whom each may use. A crate exists because of something that it must
 /// not know, so a new edge is a change of the design.
-const EDGES: [(&str, &[&str]); 12] = [
+const EDGES: [(&str, &[&str]); 13] = [
     (
         "tollbook",
         &[
@@ -15,6 +15,7 @@ const EDGES: [(&str, &[&str]); 12] = [
             "tollbook-clients",
             "tollbook-control",
             "tollbook-evidence",
+            "tollbook-export",
             "tollbook-gate",
             "tollbook-mcp",
             "tollbook-policy",
@@ -30,6 +31,7 @@ const EDGES: [(&str, &[&str]); 12] = [
             "tollbook-audit",
             "tollbook-clients",
             "tollbook-evidence",
+            "tollbook-export",
             "tollbook-gate",
             "tollbook-policy",
             "tollbook-raft",
@@ -42,6 +44,7 @@ const EDGES: [(&str, &[&str]); 12] = [
         "tollbook-gate",
         &[
             "tollbook-audit",
+            "tollbook-export",
             "tollbook-mcp",
             "tollbook-policy",
             "tollbook-raft",
@@ -52,6 +55,10 @@ const EDGES: [(&str, &[&str]); 12] = [
     (
         "tollbook-upstream",
         &["tollbook-audit", "tollbook-mcp", "tollbook-state"],
+    ),
+    (
+        "tollbook-export",
+        &["tollbook-audit", "tollbook-state", "tollbook-upstream"],
     ),
     ("tollbook-audit", &[]),
     ("tollbook-clients", &["tollbook-policy"]),

@@ -24,6 +24,7 @@ mod connect;
 mod console;
 mod credential;
 mod declarative;
+mod destination;
 mod doctor;
 mod failure;
 mod findings;
@@ -169,6 +170,9 @@ enum ProgramCommand {
     /// Search, verify and export the audit log
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    /// Send audit events to a SIEM, notifications to chat, and checkpoints to a witness
+    #[command(subcommand)]
+    Destination(destination::DestinationCommand),
     /// Manage cluster membership, leadership and certificates
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -300,6 +304,7 @@ fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failu
         ProgramCommand::Recover(recover) => recover::run(&recover),
         ProgramCommand::Policy(policy) => policy::run(policy, form, asked),
         ProgramCommand::Audit(audit) => audit::run(audit, form.plain()?),
+        ProgramCommand::Destination(command) => destination::run(command, form.plain()?),
         ProgramCommand::Connect(asked) => connect::run(&asked),
         ProgramCommand::Load(load) => load::run(load, form.plain()?),
         ProgramCommand::Completion(asked) => manual::completion(&asked, Cli::command()),

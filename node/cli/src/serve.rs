@@ -1,6 +1,7 @@
 //! `tollbook serve`: runs a node until a signal stops it.
 
-mod log;
+pub(crate) mod log;
+mod repeats;
 mod systemd;
 
 use std::fs::File;
@@ -13,6 +14,7 @@ use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tracing::Level;
 
 use tollbook_control::cluster::bootstrap::{self, BootstrapError};
 use tollbook_control::dir::{Dir, DirError};
@@ -20,7 +22,7 @@ use tollbook_control::node::{NodeError, Running, StartOptions};
 use tollbook_control::reload::Reloader;
 use tollbook_upstream::clock::Clock;
 
-use self::log::LogLevel;
+use self::log::{ProcessLog, say};
 
 /// What `tollbook serve` was asked for, beside the directory.
 #[derive(Clone, Debug, Default)]
@@ -73,7 +75,7 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
         Dir::open(dir.root())?;
         dir.config()?
     };
-    let log = LogLevel::start(&settings.log);
+    let log = ProcessLog::start(&settings.log);
     keep_memory_private();
     raise_descriptor_limit();
     let mut stop = StopSignal::new().map_err(ServeError::Signal)?;
@@ -109,19 +111,23 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
         node.admin_url(running.admin),
         running.peer
     );
-    say(&ready);
+    say(Level::INFO, &ready);
     systemd::ready(&ready);
     let stopping = &node.gate.health.stopping;
     tokio::select! {
-        () = stop.wait() => say("stopping: accepting no new calls; waiting for in-flight calls"),
+        () = stop.wait() => {
+            say(Level::INFO, "stopping: accepting no new calls; waiting for in-flight calls");
+        }
         // It failed, or consensus ended.
         () = stopping.cancelled() => {}
         () = node.cluster.ended() => {}
         () = others.handle(&node.reloader, &log) => {}
+        () = log.repeats.summarise_regularly() => {}
         () = systemd::feed_watchdog(&node) => {}
     }
     systemd::stopping();
     running.stop().await;
+    log.repeats.summarise();
     if node.gate.health.has_failed() {
         Err(ServeError::Failed)
     } else {
@@ -186,7 +192,7 @@ impl OtherSignals {
     }
 
     /// Reloads on SIGHUP, and follows the log level of every reload. Never returns.
-    async fn handle(self, reloader: &Arc<Reloader>, log: &LogLevel) {
+    async fn handle(self, reloader: &Arc<Reloader>, log: &ProcessLog) {
         let Self([mut hangup, mut one, mut two]) = self;
         let mut level = reloader.log_level();
         let ignored = |name| tracing::info!("{name} is ignored; send SIGTERM to stop the node");
@@ -250,12 +256,4 @@ fn keep_memory_private() {
     if limited.is_err() || hidden.is_err() {
         tracing::warn!("cannot disable core dumps");
     }
-}
-
-#[expect(
-    clippy::print_stderr,
-    reason = "what `serve` promises on stderr, log or no log"
-)]
-fn say(line: &str) {
-    eprintln!("{line}");
 }

@@ -29,6 +29,7 @@ use crate::cluster::status::Probe;
 use crate::counts::Counts;
 use crate::dir::{AdminHashes, DirError};
 use crate::identity::Identity;
+use crate::monitoring::Senders;
 use crate::oauth::broker::TokenBroker;
 use crate::reload::Reloader;
 use crate::replay::arguments::KeptArguments;
@@ -48,6 +49,7 @@ mod console;
 mod counts;
 mod credentials;
 mod declarative;
+mod destinations;
 mod drafts;
 mod evidence;
 mod grants;
@@ -63,6 +65,7 @@ mod operations;
 mod policies;
 mod problem;
 pub mod respond;
+mod retention;
 mod role_assignments;
 mod route;
 mod routes;
@@ -96,6 +99,7 @@ struct Plane {
     reloader: Arc<Reloader>,
     vault: Arc<Vault>,
     broker: Arc<TokenBroker>,
+    senders: Arc<Senders>,
     connecting: oauth::Connecting,
     admins: AdminHashes,
     readers: Arc<Semaphore>,
@@ -128,11 +132,7 @@ impl AdminService {
         probe: &Arc<Probe>,
         broker: &Arc<TokenBroker>,
         reloader: &Arc<Reloader>,
-        (counts, arguments, sessions): (
-            &Arc<Mutex<Counts>>,
-            &Arc<KeptArguments>,
-            &Arc<ConsoleSessions>,
-        ),
+        (senders, arguments, sessions): (&Arc<Senders>, &Arc<KeptArguments>, &Arc<ConsoleSessions>),
         is_dev: bool,
     ) -> Result<Self, DirError> {
         Ok(Self(Arc::new(Plane {
@@ -145,6 +145,7 @@ impl AdminService {
             reloader: Arc::clone(reloader),
             vault: Arc::clone(&broker.store.vault),
             broker: Arc::clone(broker),
+            senders: Arc::clone(senders),
             connecting: oauth::Connecting::default(),
             admins: book.identity.dir.admin_hashes()?,
             readers: Arc::new(Semaphore::new(READERS)),
@@ -152,7 +153,7 @@ impl AdminService {
             is_dev,
             console: ConsoleParts {
                 sessions: Arc::clone(sessions),
-                counts: Arc::clone(counts),
+                counts: Arc::clone(&senders.counts),
                 arguments: Arc::clone(arguments),
                 live_views: Arc::new(Semaphore::new(LIVE_VIEWS)),
                 rehearsals: Arc::new(Semaphore::new(1)),

@@ -3,6 +3,7 @@
 pub(crate) mod checkpoint;
 pub(crate) mod payload_expiry;
 pub(crate) mod pruning;
+pub(crate) mod retention;
 pub(crate) mod summaries;
 
 use std::sync::Arc;

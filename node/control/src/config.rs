@@ -17,6 +17,7 @@ mod former_names;
 mod keys;
 mod layers;
 mod log;
+mod monitoring;
 mod replay;
 mod sso;
 mod text_formats;
@@ -27,6 +28,7 @@ pub use former_names::current_name;
 pub use keys::{KEYS, Setting};
 pub use layers::ConfigLayers;
 pub use log::UnknownLevel;
+pub use monitoring::MonitoringSettings;
 pub use replay::RehearsalSettings;
 pub use sso::People;
 pub use text_formats::{is_log_origin, is_name};
@@ -62,6 +64,8 @@ pub struct Config {
     pub people: People,
     /// `[replay]`.
     pub rehearsal: RehearsalSettings,
+    /// `[export]`, `[archive]` and `[traces]`.
+    pub monitoring: MonitoringSettings,
     /// `[bootstrap]`.
     pub bootstrap: BootstrapSettings,
 }
@@ -322,6 +326,7 @@ impl Default for Config {
             seal: SealConfig::default(),
             people: People::default(),
             rehearsal: RehearsalSettings::default(),
+            monitoring: MonitoringSettings::default(),
             bootstrap: BootstrapSettings::default(),
         }
     }

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use tollbook_audit::dir::Records;
 use tollbook_audit::{Head, Micros};
+use tollbook_export::is_server_failure;
 
 use self::fields::CountedFields;
 use self::table::{CountKey, CountTable, CountedCall, KEPT_US};
@@ -47,11 +48,28 @@ pub(crate) struct Counts {
     /// Calls without an outcome, each with the index of its intent.
     open: HashMap<String, (CountKey, u64)>,
     origin: String,
+    /// The time of the last outcome `unknown`.
+    #[serde(default)]
+    pub(crate) last_unknown: Option<u64>,
+    /// The servers whose last calls all failed, by name.
+    #[serde(skip)]
+    pub(crate) failing: HashMap<String, FailureStreak>,
+}
+
+/// Failed calls to one server with no success in between.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FailureStreak {
+    pub(crate) calls: u64,
+    /// The time of the last one, and its cause.
+    pub(crate) last: (u64, String),
 }
 
 impl Counts {
     /// A denied call counts at its intent, another one at its outcome.
     fn add(&mut self, index: u64, record: CountedFields<'_>) {
+        if record.status.as_deref() == Some("unknown") {
+            self.last_unknown = Some(record.t);
+        }
         let (mut key, index) = if record.status.is_some() {
             let Some(open) = self.open.remove(&*record.call) else {
                 return;
@@ -81,10 +99,22 @@ impl Counts {
             key,
         };
         let cause = record.cause.map(Cow::into_owned);
+        self.follow_streak(&call, cause.as_deref());
         self.table.add(&call, record.duration_us, cause);
         self.calls += 1;
         self.recent.truncate(RECENT_MAX - 1);
         self.recent.push_front(call);
+    }
+
+    fn follow_streak(&mut self, call: &CountedCall, cause: Option<&str>) {
+        let (server, status) = (&call.key.server, &*call.key.outcome);
+        if is_server_failure(status, cause) {
+            let streak = self.failing.entry(server.clone()).or_default();
+            streak.calls += 1;
+            streak.last = (call.t, cause.unwrap_or(status).to_owned());
+        } else if !self.failing.is_empty() && matches!(status, "ok" | "rpc_error" | "tool_error") {
+            self.failing.remove(server);
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use tollbook_state::Micros;
 use tollbook_upstream::clock::Clock;
 
 use crate::config::{Config, ConfigLayers};
+use crate::deliveries::Deliveries;
 use crate::dir::Dir;
 
 /// See the module.
@@ -34,4 +35,7 @@ pub(crate) struct Identity {
     pub(crate) disk_free: Mutex<Option<u64>>,
     /// When a backup was last made from this node.
     pub(crate) last_backup: Mutex<Option<Micros>>,
+    pub(crate) deliveries: Deliveries,
+    /// When the node started.
+    pub(crate) started: Micros,
 }

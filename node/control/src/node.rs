@@ -27,7 +27,7 @@ use crate::admin::AdminService;
 use crate::admin::sessions::{Bearer, ConsoleSessions};
 use crate::audit_log::Book;
 use crate::audit_log::checkpoint;
-use crate::audit_log::{payload_expiry, pruning, summaries};
+use crate::audit_log::{payload_expiry, pruning, retention, summaries};
 use crate::certificates::Certificates;
 use crate::cluster::ca_rotation;
 use crate::cluster::joining::{self, Entrance};
@@ -35,9 +35,10 @@ use crate::cluster::membership;
 use crate::cluster::rpc::Asks;
 use crate::cluster::status::{self, Probe};
 use crate::config::Config;
-use crate::counts::{self, Counts};
+use crate::counts;
 use crate::dir::{Dir, DirError, Lock, ServingAddresses, read_token};
 use crate::identity::Identity;
+use crate::monitoring::{self, Senders};
 use crate::oauth::broker::TokenBroker;
 use crate::payload::setup::CaptureSetup;
 use crate::reload::Reloader;
@@ -52,7 +53,9 @@ mod sso;
 mod startup;
 
 pub use self::error::NodeError;
-use self::parts::{Listeners, bind_peers, check_plain, gate, identity, open_cluster, take_calls};
+use self::parts::{
+    Listeners, ReceiverParts, bind_peers, check_plain, gate, identity, open_cluster, take_calls,
+};
 pub(crate) use self::parts::{options, paths};
 use self::startup::Beginning;
 
@@ -75,7 +78,7 @@ pub struct Node {
     asks: Arc<Asks>,
     vault: Arc<Vault>,
     arguments: Arc<KeptArguments>,
-    counts: Arc<Mutex<Counts>>,
+    senders: Arc<Senders>,
     sessions: Arc<ConsoleSessions>,
 }
 
@@ -169,9 +172,15 @@ impl Running {
         let kept = (&*identity, &vault, people);
         let arguments = KeptArguments::new(Arc::clone(&identity));
         let keys = (door, session_key, &certificates);
-        let (gate, broker) = gate(&cluster, kept, &stamps, keys, own_ports);
+        let (gate, broker, receivers) = gate(&cluster, kept, &stamps, keys, own_ports);
         let reloader = Reloader::new(identity, gate, certificates, data_at);
-        let node = Node::new((cluster, vault), reloader, asks, signed, arguments);
+        let node = Node::new(
+            (cluster, vault),
+            reloader,
+            asks,
+            signed,
+            (arguments, receivers),
+        );
         let (node, background) = (Arc::new(node), TaskTracker::new());
         let (listeners, service) = node.listeners(data, of_people, &broker, &start)?;
         background.spawn(service.run(admin));
@@ -235,7 +244,7 @@ impl Node {
         reloader: Reloader,
         asks: Arc<Asks>,
         signed: u64,
-        arguments: Arc<KeptArguments>,
+        (arguments, (client, secrets)): (Arc<KeptArguments>, ReceiverParts),
     ) -> Self {
         let (gate, identity) = (Arc::clone(&reloader.gate), Arc::clone(&reloader.identity));
         let probe = Arc::new(Probe {
@@ -262,7 +271,16 @@ impl Node {
         let (replica, members) = (cluster.replica().clone(), cluster.members().clone());
         let entrance = Entrance::new(replica, members, Arc::clone(&identity));
         asks.bind_join(joining::hook(entrance));
+        let senders = Senders {
+            book: Arc::clone(&book),
+            counts: Arc::default(),
+            vault: Arc::clone(&vault),
+            client,
+            secrets,
+            attaching: Mutex::default(),
+        };
         Self {
+            senders: Arc::new(senders),
             sessions: Arc::new(ConsoleSessions::new(identity.clock)),
             cluster,
             gate,
@@ -273,7 +291,6 @@ impl Node {
             asks,
             vault,
             arguments,
-            counts: Arc::default(),
         }
     }
 
@@ -315,7 +332,7 @@ impl Node {
             &self.probe,
             broker,
             &self.reloader,
-            (&self.counts, &self.arguments, &self.sessions),
+            (&self.senders, &self.arguments, &self.sessions),
             start.is_dev,
         )?;
         let mut listeners = vec![(data, None)];
@@ -346,7 +363,12 @@ impl Node {
         background.spawn(summaries::keep_up(book()));
         let at_least = self.identity.config.rehearsal.keep.unwrap_or_default();
         background.spawn(payload_expiry::delete_expired(book(), at_least));
-        background.spawn(counts::keep_up(book(), Arc::clone(&self.counts)));
+        background.spawn(counts::keep_up(book(), Arc::clone(&self.senders.counts)));
+        background.spawn(retention::prune_daily(book()));
+        let senders = || Arc::clone(&self.senders);
+        background.spawn(monitoring::run_destinations(senders(), background.clone()));
+        background.spawn(monitoring::traces::run(senders()));
+        background.spawn(monitoring::peers::watch(gate()));
         background.spawn(Arc::clone(&self.arguments).expire(gate()));
         background.spawn(watchers::follow_clock(gate(), Arc::clone(stamps)));
         background.spawn(vault::watch(Arc::clone(&self.vault), gate()));

@@ -1,7 +1,5 @@
 //! The version and the commit of this build.
 
-use tollbook_gate::gate::Build;
-
 /// The semantic version, such as `0.2.0`.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The first 12 digits of the commit, or `unknown` for a build without git history.
@@ -21,8 +19,3 @@ pub const SOFTWARE: &str = concat!(
     env!("TOLLBOOK_BUILD_COMMIT"),
     ")"
 );
-/// The labels of the metric `tollbook_build_info`.
-pub(crate) const BUILD: Build = Build {
-    version: VERSION,
-    commit: COMMIT,
-};

@@ -92,7 +92,7 @@ pub(crate) async fn raise_version(gate: &Gate) {
     };
     match gate.replica.commit(&Command::Version { version }).await {
         Ok(CommandResult::Put { .. }) => tracing::info!(version, "raised the cluster version"),
-        Ok(other) => tracing::warn!(version, ?other, "cannot raise the cluster version"),
+        Ok(other) => tracing::warn!(version, result = %other, "cannot raise the cluster version"),
         Err(error) => tracing::warn!(version, %error, "cannot raise the cluster version"),
     }
 }

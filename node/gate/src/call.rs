@@ -203,6 +203,17 @@ impl Call {
         std::mem::take(&mut self.sender.headers)
     }
 
+    /// The client's valid `traceparent`: that of `_meta`, or else the header.
+    pub(crate) fn traceparent(&self) -> Option<&str> {
+        let header = || {
+            let text = self.sender.headers.get("traceparent")?.to_str().ok()?;
+            is_traceparent(text).then_some(text)
+        };
+        self.message()
+            .and_then(Message::traceparent)
+            .or_else(header)
+    }
+
     /// The call as its intent tells of it.
     pub(crate) fn element(
         &self,
@@ -213,14 +224,6 @@ impl Call {
             .message()
             .map(Message::argument_keys)
             .unwrap_or_default();
-        let header = || {
-            let text = self.sender.headers.get("traceparent")?.to_str().ok()?;
-            is_traceparent(text).then_some(text)
-        };
-        let traceparent = self
-            .message()
-            .and_then(Message::traceparent)
-            .or_else(header);
         let rpc_id = self.message().and_then(Message::id).map(|id| {
             let hash = Sha256::new()
                 .chain_update(b"tollbook json-rpc id v1\0")
@@ -236,7 +239,7 @@ impl Call {
             argument_keys: keys.named,
             argument_keys_more: keys.more,
             commitments,
-            traceparent: traceparent.map(str::to_owned),
+            traceparent: self.traceparent().map(str::to_owned),
             rpc_id,
         }
     }

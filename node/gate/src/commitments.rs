@@ -311,7 +311,7 @@ async fn make_day_key(
         }
         Ok(other) => {
             tracing::error!(
-                ?other,
+                result = %other,
                 "cannot create a grant's day key; its calls are rejected"
             );
             Err(Refusal::NoQuorum)

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 
+use tollbook_export::traces::TracedUpstream;
 use tollbook_mcp::methods::LISTEN;
 use tollbook_mcp::{Message, sse};
 use tollbook_state::command::Status;
@@ -39,6 +40,7 @@ use crate::call::Call;
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::inbound::SESSION_ID;
+use crate::metrics;
 use crate::record::ledger::{Admitted, Ended};
 use crate::sessions::resumable::Debt;
 use crate::sessions::session::{ID_BYTES_MAX, Session};
@@ -69,6 +71,23 @@ impl Forwarded {
     }
 }
 
+/// Counts an outcome for the metrics, and leaves it with the answer for the call's trace.
+fn count_outcome(
+    gate: &Gate,
+    grant: &Grant,
+    outcome: &Ended,
+    (answer, after_us): (&mut Answer, u64),
+) {
+    let (status, duration_us) = (outcome.status, outcome.duration_us);
+    gate.metrics
+        .ended(grant.server, status, outcome.cause.as_deref(), duration_us);
+    answer.upstream = Some(TracedUpstream {
+        after_us,
+        duration_us,
+        status: metrics::word(status),
+    });
+}
+
 /// Sends an admitted call once, and follows it to its end.
 pub(crate) async fn forward(
     gate: &Arc<Gate>,
@@ -78,7 +97,8 @@ pub(crate) async fn forward(
     answer: &mut Answer,
 ) -> Forwarded {
     let began = gate.clock.moment();
-    gate.metrics.admitted(began.micros_since(call.received()));
+    let after_us = began.micros_since(call.received());
+    gate.metrics.admitted(grant.server, after_us);
     let mut exchange = Exchange::new(gate, grant, &call).await;
     exchange.is_of_call = true;
     // An answer is inspected as it came, and gets its position and commitment after that.
@@ -129,7 +149,7 @@ pub(crate) async fn forward(
         evidence: judged.evidence,
         credentials: exchange.sent.credentials.lock().clone(),
     };
-    gate.metrics.ended(outcome.status, outcome.duration_us);
+    count_outcome(gate, grant, &outcome, (answer, after_us));
     let reply = judged.reply.map(|reply| typed(answer, reply));
     Forwarded {
         outcome,

@@ -10,7 +10,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio_util::task::TaskTracker;
 
-use tollbook_audit::Head;
+use tollbook_export::metrics::{Scrape, table};
+use tollbook_export::traces::TraceQueue;
 use tollbook_raft::{Members, Replica};
 use tollbook_upstream::clock::Clock;
 use tollbook_upstream::routes::Servers;
@@ -24,7 +25,6 @@ use crate::decide::policies::Policies;
 use crate::health::Health;
 use crate::ingress::Door;
 use crate::limits::{Deadlines, Limits, SharedDeadlines};
-pub use crate::metrics::Build;
 use crate::metrics::Metrics;
 use crate::readers::Readers;
 use crate::record::ledger::{Admitted, Ledger, Unadmitted};
@@ -83,8 +83,8 @@ pub struct Gate {
 /// What a gate is made of.
 #[derive(Debug)]
 pub struct GateParts {
-    /// Which binary runs.
-    pub build: Build,
+    /// Where traced calls go; none if traces are off.
+    pub traces: Option<TraceQueue>,
     /// The state and the log.
     pub replica: Replica,
     /// The other nodes.
@@ -166,7 +166,7 @@ impl Gate {
     /// `admit`: see the field.
     pub(crate) fn new(parts: GateParts, admit: Admit) -> Self {
         let GateParts {
-            build,
+            traces,
             replica,
             members,
             health,
@@ -189,7 +189,7 @@ impl Gate {
             ledger: Ledger::new(replica.clone(), clock, &limits, of_ledger, committers),
 
             readers: Readers::new(&limits),
-            metrics: Metrics::new(build),
+            metrics: Metrics::new(traces),
             places: CallSlots::new(limits.calls),
             replica,
             members,
@@ -255,6 +255,9 @@ impl Gate {
     /// Counts a refusal: in the metrics, against the grant's budget, and for the book.
     pub(crate) fn note_refusal(&self, grant: &Grant, refusal: &Refusal) {
         self.metrics.refused(refusal);
+        if refusal.is_denial() {
+            self.metrics.denied(grant.server);
+        }
         self.ledger.note_refusal(grant, refusal);
     }
 
@@ -262,11 +265,6 @@ impl Gate {
     pub(crate) fn note_stranger(&self, source: Option<IpAddr>, refusal: &Refusal) {
         self.metrics.refused(refusal);
         self.ledger.note_stranger(source, refusal);
-    }
-
-    /// Notes how many records the newest checkpoint covers.
-    pub fn note_signed(&self, records: u64) {
-        self.metrics.records_signed.set(records);
     }
 
     /// The labels that the policies in force give to results, but for the policy of this name.
@@ -279,17 +277,15 @@ impl Gate {
         self.policies.any_captures()
     }
 
-    /// The text of `/metrics`.
-    pub fn metrics_text(&self) -> String {
-        let calls = i64::try_from(self.calls()).unwrap_or(i64::MAX);
-        self.metrics.calls.set(calls);
-        let records = self
-            .replica
-            .read(|state| state.head().map_or(0, Head::size));
-        self.metrics.records.set(records);
-        let now = self.replica.now();
+    /// Traced calls that wait to be sent; none if traces are off.
+    pub fn traces(&self) -> Option<&TraceQueue> {
+        self.metrics.traces.as_ref()
+    }
+
+    /// Adds the metrics of calls.
+    pub fn scrape(&self, scrape: &mut Scrape) {
+        scrape.count(&table::CALLS, &[], self.calls() as u64);
         self.replica
-            .read(|state| self.metrics.count_waiting(state, now));
-        self.metrics.text()
+            .read(|state| self.metrics.scrape(state, scrape));
     }
 }

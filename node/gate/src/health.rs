@@ -142,6 +142,11 @@ impl Health {
         }
     }
 
+    /// Whether this node has heard from a quorum lately.
+    pub fn has_quorum(&self) -> bool {
+        self.check_quorum().is_ok()
+    }
+
     /// Refuses what passes unrecorded where this node has not heard from a quorum lately.
     pub(crate) fn check_quorum(&self) -> Result<(), Refusal> {
         let status = self.members.status();

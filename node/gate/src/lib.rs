@@ -30,4 +30,5 @@ pub mod sessions;
 mod tls;
 pub mod token;
 pub mod tool_poll;
+mod trace;
 pub mod units;

@@ -1,18 +1,18 @@
-//! Prometheus metrics. No label ever contains a token, an argument or any other client-chosen
-//! value.
+//! Counts calls for Prometheus. `tollbook_export::metrics::table` describes each metric.
 
-use std::sync::atomic::AtomicU64;
+use std::collections::BTreeMap;
 
+use parking_lot::RwLock;
 use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
-use prometheus_client::registry::Registry;
 
-use tollbook_state::command::{Removal, Status};
-use tollbook_state::{ApprovalStatus, Micros, State};
+use tollbook_export::is_server_failure;
+use tollbook_export::metrics::{Scrape, table};
+use tollbook_export::traces::TraceQueue;
+use tollbook_state::State;
+use tollbook_state::command::{Removal, ServerId, Status};
 
 use crate::answer::refusal::Refusal;
 
@@ -20,6 +20,12 @@ use crate::answer::refusal::Refusal;
 const BUCKETS: [f64; 12] = [
     0.000_5, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 1.0, 10.0, 300.0,
 ];
+/// Seconds, for the times that servers take.
+const SERVER_BUCKETS: [f64; 12] = [
+    0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0, 300.0,
+];
+/// Servers that have their own label.
+const LABELLED_SERVERS_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Reason {
@@ -31,126 +37,79 @@ struct StatusLabel {
     status: &'static str,
 }
 
-/// The version and the commit of the running binary: the labels of `tollbook_build_info`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct Build {
-    /// The semantic version.
-    pub version: &'static str,
-    /// The commit that was built.
-    pub commit: &'static str,
-}
-
 /// Everything that is counted.
 #[derive(Debug)]
 pub(crate) struct Metrics {
-    registry: Registry,
     refusals: Family<Reason, Counter>,
     outcomes: Family<StatusLabel, Counter>,
     admit_seconds: Histogram,
     call_seconds: Histogram,
-    tools: ToolMetrics,
-    /// Calls on their way.
-    pub(crate) calls: Gauge,
-    /// Connections refused at the limit.
-    pub(crate) connections_refused: Counter,
-    /// Records in the book.
-    pub(crate) records: Gauge<u64, AtomicU64>,
-    /// Records under the newest signed checkpoint.
-    pub(crate) records_signed: Gauge<u64, AtomicU64>,
-}
-
-#[derive(Debug, Default)]
-struct ToolMetrics {
-    held: Gauge<u64, AtomicU64>,
-    waiting: Gauge<u64, AtomicU64>,
-    broken_glass: Gauge<u64, AtomicU64>,
     redacted: Counter,
     withheld: Counter,
+    servers: RwLock<BTreeMap<ServerId, ServerMetrics>>,
+    other_servers: ServerMetrics,
+    /// Connections refused at the limit.
+    pub(crate) connections_refused: Counter,
+    /// Traced calls that wait to be sent; none if traces are off.
+    pub(crate) traces: Option<TraceQueue>,
 }
 
-impl ToolMetrics {
-    fn new(registry: &mut Registry) -> Self {
-        let all = Self::default();
-        registry.register(
-            "tools_held",
-            "Quarantined tools that are pending review",
-            all.held.clone(),
-        );
-        registry.register(
-            "approvals_waiting",
-            "Calls and changes pending approval",
-            all.waiting.clone(),
-        );
-        registry.register(
-            "break_glass_timestamp_seconds",
-            "Time of the last break-glass change to two-person approval",
-            all.broken_glass.clone(),
-        );
-        registry.register(
-            "results_redacted",
-            "Responses redacted by a rule",
-            all.redacted.clone(),
-        );
-        registry.register(
-            "results_withheld",
-            "Responses blocked by a rule",
-            all.withheld.clone(),
-        );
-        all
+#[derive(Debug)]
+struct ServerMetrics {
+    allowed: Counter,
+    denied: Counter,
+    errors: Counter,
+    seconds: Histogram,
+}
+
+impl ServerMetrics {
+    fn new() -> Self {
+        Self {
+            allowed: Counter::default(),
+            denied: Counter::default(),
+            errors: Counter::default(),
+            seconds: Histogram::new(SERVER_BUCKETS),
+        }
+    }
+
+    fn scrape(&self, name: &str, scrape: &mut Scrape) {
+        scrape.count(&table::DECISIONS, &[name, "allow"], self.allowed.get());
+        scrape.count(&table::DECISIONS, &[name, "deny"], self.denied.get());
+        scrape.count(&table::UPSTREAM_ERRORS, &[name], self.errors.get());
+        scrape.add(&table::UPSTREAM_SECONDS, &[name], self.seconds.clone());
     }
 }
 
 impl Metrics {
     /// All at zero.
-    pub(crate) fn new(build: Build) -> Self {
-        let mut registry = Registry::with_prefix("tollbook");
-        let builds: Family<Build, Gauge> = Family::default();
-        builds.get_or_create(&build).set(1);
-        registry.register("build_info", "Version and commit; always 1", builds);
-        let refusals = Family::default();
-        registry.register("refusals", "Rejected requests, by reason", refusals.clone());
-        let outcomes = Family::default();
-        registry.register("outcomes", "Forwarded calls, by outcome", outcomes.clone());
-        let admit_seconds = Histogram::new(BUCKETS);
-        registry.register(
-            "admit_seconds",
-            "Time from receiving the request headers until the intent is on disk on a quorum",
-            admit_seconds.clone(),
-        );
-        let call_seconds = Histogram::new(BUCKETS);
-        registry.register(
-            "call_seconds",
-            "Time from forwarding a call until the end of the response",
-            call_seconds.clone(),
-        );
-        let calls = Gauge::default();
-        registry.register("calls", "In-flight calls", calls.clone());
-        let connections_refused = Counter::default();
-        registry.register(
-            "connections_refused",
-            "Connections closed because limits.connections was reached",
-            connections_refused.clone(),
-        );
-        let records: Gauge<u64, AtomicU64> = Gauge::default();
-        registry.register("records", "Records in the audit log", records.clone());
-        let records_signed: Gauge<u64, AtomicU64> = Gauge::default();
-        registry.register(
-            "records_signed",
-            "Records covered by the latest signed checkpoint",
-            records_signed.clone(),
-        );
+    pub(crate) fn new(traces: Option<TraceQueue>) -> Self {
         Self {
-            tools: ToolMetrics::new(&mut registry),
-            registry,
-            refusals,
-            outcomes,
-            admit_seconds,
-            call_seconds,
-            calls,
-            connections_refused,
-            records,
-            records_signed,
+            traces,
+            refusals: Family::default(),
+            outcomes: Family::default(),
+            admit_seconds: Histogram::new(BUCKETS),
+            call_seconds: Histogram::new(BUCKETS),
+            redacted: Counter::default(),
+            withheld: Counter::default(),
+            servers: RwLock::default(),
+            other_servers: ServerMetrics::new(),
+            connections_refused: Counter::default(),
         }
+    }
+
+    fn of_server<T>(&self, id: ServerId, count: impl FnOnce(&ServerMetrics) -> T) -> T {
+        let servers = self.servers.read();
+        match servers.get(&id) {
+            Some(server) => return count(server),
+            None if servers.len() >= LABELLED_SERVERS_MAX => return count(&self.other_servers),
+            None => drop(servers),
+        }
+        count(
+            self.servers
+                .write()
+                .entry(id)
+                .or_insert_with(ServerMetrics::new),
+        )
     }
 
     /// Counts a refusal.
@@ -162,61 +121,67 @@ impl Metrics {
             .inc();
     }
 
+    /// Counts a call that the policy has denied.
+    pub(crate) fn denied(&self, server: ServerId) {
+        self.of_server(server, |server| server.denied.inc());
+    }
+
     /// Counts an intent that is on a quorum, `micros` after the request's head.
-    pub(crate) fn admitted(&self, micros: u64) {
+    pub(crate) fn admitted(&self, server: ServerId, micros: u64) {
         self.admit_seconds.observe(seconds(micros));
+        self.of_server(server, |server| server.allowed.inc());
     }
 
     /// Counts an answer that its client does not get whole.
     pub(crate) fn removed(&self, removal: Removal) {
         match removal {
-            Removal::Redacted => self.tools.redacted.inc(),
-            Removal::Withheld => self.tools.withheld.inc(),
+            Removal::Redacted => self.redacted.inc(),
+            Removal::Withheld => self.withheld.inc(),
         };
     }
 
-    /// Counts the tools and calls that wait for a person.
-    pub(crate) fn count_waiting(&self, state: &State, now: Micros) {
-        let tools = state.servers().flat_map(|server| state.tools_of(server.id));
-        let held = tools.filter(|tool| state.is_quarantined(tool));
-        self.tools.held.set(held.count() as u64);
-        let waiting = state
-            .requests()
-            .filter(|one| one.status == ApprovalStatus::Waiting && now < one.until);
-        let changes = state
-            .change_requests()
-            .filter(|one| one.status == ApprovalStatus::Waiting && now < one.until);
-        self.tools
-            .waiting
-            .set((waiting.count() + changes.count()) as u64);
-        self.tools.broken_glass.set(
-            state
-                .broken_glass()
-                .map_or(0, |broken| broken.time.0 / 1_000_000),
-        );
-    }
-
     /// Counts an outcome.
-    pub(crate) fn ended(&self, status: Status, micros: u64) {
-        self.outcomes
-            .get_or_create(&StatusLabel {
-                status: word(status),
-            })
-            .inc();
-        self.call_seconds.observe(seconds(micros));
+    pub(crate) fn ended(&self, server: ServerId, status: Status, cause: Option<&str>, micros: u64) {
+        let (status, seconds) = (word(status), seconds(micros));
+        self.outcomes.get_or_create(&StatusLabel { status }).inc();
+        self.call_seconds.observe(seconds);
+        self.of_server(server, |server| {
+            server.seconds.observe(seconds);
+            if is_server_failure(status, cause) {
+                server.errors.inc();
+            }
+        });
     }
 
-    /// The text of `/metrics`.
-    pub(crate) fn text(&self) -> String {
-        let mut text = String::new();
-        match encode(&mut text, &self.registry) {
-            Ok(()) => text,
-            Err(_cannot_format) => String::new(),
+    /// A server has its series from its first scrape on, so that its first error is an increase.
+    pub(crate) fn scrape(&self, state: &State, scrape: &mut Scrape) {
+        scrape.add(&table::REFUSALS, &[], self.refusals.clone());
+        scrape.add(&table::OUTCOMES, &[], self.outcomes.clone());
+        scrape.add(&table::ADMIT_SECONDS, &[], self.admit_seconds.clone());
+        scrape.add(&table::CALL_SECONDS, &[], self.call_seconds.clone());
+        scrape.count(
+            &table::CONNECTIONS_REFUSED,
+            &[],
+            self.connections_refused.get(),
+        );
+        scrape.count(&table::RESULTS_REDACTED, &[], self.redacted.get());
+        scrape.count(&table::RESULTS_WITHHELD, &[], self.withheld.get());
+        let mut servers = self.servers.write();
+        servers.retain(|id, _| state.server(id).is_some());
+        for server in state.servers() {
+            if servers.len() < LABELLED_SERVERS_MAX || servers.contains_key(&server.id) {
+                let metrics = servers.entry(server.id).or_insert_with(ServerMetrics::new);
+                metrics.scrape(&server.name, scrape);
+            }
+        }
+        if servers.len() >= LABELLED_SERVERS_MAX {
+            self.other_servers.scrape("(other)", scrape);
         }
     }
 }
 
-fn word(status: Status) -> &'static str {
+/// An outcome's status as records spell it.
+pub(crate) const fn word(status: Status) -> &'static str {
     match status {
         Status::Cancelled => "cancelled",
         Status::Detached => "detached",

@@ -113,10 +113,14 @@ pub async fn survey(gate: &Arc<Gate>, server: ServerId) -> Result<bool, &'static
     let compared = inventory::compare(gate, (server, None), definitions, extent).await;
     compared.map_err(|why| why.label())?;
     if !surveyor.left_out.is_empty() {
+        let quoted = surveyor
+            .left_out
+            .iter()
+            .map(|name| format!("`{}`", name.escape_debug()));
         fail(format!(
             "lists tools that are hidden from clients because they have no name, share a name, or \
-             are not strict JSON: {:?}",
-            surveyor.left_out
+             are not strict JSON: {}",
+            quoted.collect::<Vec<_>>().join(", ")
         ));
     }
     Ok(true)

@@ -490,5 +490,6 @@ const fn name_of(command: &Command) -> &'static str {
         Command::CensusOf { .. } => "census_of",
         Command::CapturePut { .. } => "capture_put",
         Command::Admin(_) => "admin",
+        Command::Export(_) => "export",
     }
 }

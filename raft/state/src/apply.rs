@@ -166,6 +166,7 @@ impl State {
             } => self.server_remove(entry, &actor, server, expected),
             Command::PolicyPut(put) => self.policy_put(entry, put),
             Command::Admin(command) => self.admin_command(entry, *command),
+            Command::Export(command) => self.export_command(entry, *command),
             Command::Console(command) => self.console_command(entry, *command),
             Command::GrantPut(put) => self.grant_put(entry, put),
             Command::GrantRevoke {
@@ -237,12 +238,18 @@ impl State {
             Command::Baseline => self.baseline_continue(entry),
             Command::Census => self.census(entry),
             Command::CensusOf { grants } => self.census_of(entry, &grants),
-            Command::Prune { actor, pruned } => self.prune(entry, &actor, pruned),
+            Command::Prune { actor, pruned } => match self.check_prunable(&pruned, None) {
+                Ok(()) => self.prune(entry, &actor, pruned),
+                Err(rejection) => rejection.into(),
+            },
             Command::PruneBefore {
                 actor,
                 pruned,
                 since,
-            } => self.prune_before(entry, &actor, pruned, since),
+            } => match self.check_prunable(&pruned, Some(since)) {
+                Ok(()) => self.prune_before(entry, &actor, pruned, since),
+                Err(rejection) => rejection.into(),
+            },
             Command::PolicyRemove {
                 actor,
                 name,

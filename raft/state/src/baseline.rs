@@ -131,6 +131,16 @@ impl State {
         let two_person = self.two_person_fields();
         self.describe(entry, ("two_person", "log", ""), 0, &two_person);
         self.describe(entry, ("capture", "capture", ""), 0, &self.capture_fields());
+        if self.retention_us().is_some() {
+            self.describe(entry, ("retention", "log", ""), 0, &self.retention_fields());
+        }
+        for name in self.destinations.keys() {
+            let fields = self.destination_fields(name);
+            self.describe(entry, ("destination", name, name), 0, &fields);
+        }
+        for name in self.legal_holds.keys() {
+            self.describe(entry, ("hold", name, name), 0, &self.hold_fields(name));
+        }
         if let Some(rules) = self.sign_in_rules() {
             let digest = Sha256::digest(&rules.text).into();
             let fields = describe::digest(Some(&digest));

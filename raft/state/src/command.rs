@@ -8,6 +8,7 @@ mod calls;
 mod capture;
 mod console;
 mod evidence;
+mod export;
 mod fields;
 mod grants;
 mod ids;
@@ -38,6 +39,10 @@ pub use capture::{
 };
 pub use console::{ChangeKind, ConsoleCommand, ProposedChange, SecondPerson, Ticket, TicketHolder};
 pub use evidence::Pruned;
+pub use export::{
+    DeliveryPosition, DestinationKind, DestinationSettings, EventFormat, ExportCommand, LegalHold,
+    NotificationKind,
+};
 pub use fields::{IntentField, OutcomeField};
 pub(crate) use fields::{IntentParts, OutcomeParts};
 pub use grants::{GrantPut, GrantRotate};
@@ -81,7 +86,9 @@ pub struct Batch {
 
 /// The highest version of commands that this program knows: what it says in its `NodeStart`. A
 /// state whose `version` is above it was changed in ways that this program cannot follow.
-pub const SPEAKS: u16 = 15;
+pub const SPEAKS: u16 = 16;
+/// From this cluster version on, there are destinations, a retention period and legal holds.
+pub const DESTINATIONS: u16 = 16;
 /// From this cluster version on, there are change sets, the two-person mode `everything`, roles
 /// from SSO, and all of [`AdminCommand`].
 pub const CHANGE_SETS: u16 = 15;
@@ -396,6 +403,14 @@ pub enum Command {
     },
     /// See [`AdminCommand`].
     Admin(Box<AdminCommand>),
+    /// See [`ExportCommand`].
+    Export(Box<ExportCommand>),
+}
+
+impl From<ExportCommand> for Command {
+    fn from(command: ExportCommand) -> Self {
+        Self::Export(Box::new(command))
+    }
 }
 
 impl From<AdminCommand> for Command {
@@ -468,6 +483,7 @@ impl Command {
             Self::OAuth(_) | Self::IntentSignedIn(..) => OAUTH,
             Self::Console(command) => command.version(),
             Self::Admin(_) => CHANGE_SETS,
+            Self::Export(_) => DESTINATIONS,
             Self::IntentControlled(..) | Self::OutcomeInspected { .. } => TOOL_CONTROL,
             Self::IntentWith(_, fields) => {
                 let versions = fields.iter().map(IntentField::version);

@@ -1,7 +1,7 @@
 //! Describes objects in audit records as short, readable fields, and records the full texts of
 //! policies, tool definitions and SSO rules. Nothing here writes a secret.
 
-mod redact;
+pub(crate) mod redact;
 
 use alloc::format;
 use alloc::string::{String, ToString as _};

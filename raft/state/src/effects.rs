@@ -152,6 +152,35 @@ pub enum CommandResult {
     Unauthorised(Unauthorised),
 }
 
+/// A few words for the process log, where a result was not the expected one.
+impl fmt::Display for CommandResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Full(bound) => return write!(f, "the limit of {bound} is reached"),
+            Self::NotDecided(why) => return why.fmt(f),
+            Self::Rejected(rejection) => return rejection.fmt(f),
+            Self::NotSpoken { node, speaks } => {
+                return write!(f, "node {node} supports only version {speaks}");
+            }
+            Self::Admitted(_) => "the call was allowed",
+            Self::Conflict { .. } | Self::Stale => "something has changed meanwhile",
+            Self::Denied(_) => "the call was denied",
+            Self::InUse { .. } => "a grant still uses it",
+            Self::JoinRefused(_) => "the node may not join",
+            Self::Joined { .. } => "the node has joined",
+            Self::LabelTaken { .. } | Self::NameTaken { .. } => "the name is taken",
+            Self::NotFound => "not found",
+            Self::NotOpen => "the call has already ended",
+            Self::NothingToSeal => "there is nothing to sign",
+            Self::Put { .. } | Self::Recorded { .. } | Self::Sealed(_) | Self::Settled { .. } => {
+                "it was applied"
+            }
+            Self::StartRefused { .. } => "the node's start was rejected",
+            Self::Unauthorised(_) => "the grant is not valid",
+        })
+    }
+}
+
 impl From<Rejection> for CommandResult {
     fn from(rejection: Rejection) -> Self {
         Self::Rejected(rejection)
@@ -330,6 +359,10 @@ pub enum Bound {
     CredentialsBytes,
     /// `limits::DAY_KEYS`.
     DayKeys,
+    /// `limits::DESTINATIONS`.
+    Destinations,
+    /// `limits::LEGAL_HOLDS`.
+    LegalHolds,
     /// `limits::GRANTS`.
     Grants,
     /// `limits::JOIN_TOKENS`.
@@ -382,6 +415,8 @@ impl Bound {
             Self::Credentials => (limits::CREDENTIALS, "credentials"),
             Self::CredentialsBytes => (limits::CREDENTIALS_BYTES, "bytes of encrypted credentials"),
             Self::DayKeys => (limits::DAY_KEYS, "day keys"),
+            Self::Destinations => (limits::DESTINATIONS, "destinations"),
+            Self::LegalHolds => (limits::LEGAL_HOLDS, "legal holds"),
             Self::Grants => (limits::GRANTS, "grants"),
             Self::JoinTokens => (limits::JOIN_TOKENS, "join tokens"),
             Self::Nodes => (limits::STARTS, "nodes"),
@@ -424,6 +459,12 @@ pub enum Rejection {
     /// The log has begun.
     #[error("the audit log is already initialized")]
     Genesis,
+    /// It would delete what a legal hold covers.
+    #[error("a legal hold covers these records; see `tollbook audit hold list`")]
+    Held,
+    /// It would delete records that an export still needs.
+    #[error("an export has not received these records yet; see `tollbook destination list`")]
+    NotExported,
     /// A text that must be one line is empty or holds a control character.
     #[error("a single-line text is empty or contains a control character")]
     Line,

@@ -10,7 +10,7 @@ use core::ops;
 use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{DayKey, GrantId, Micros, Pruned, ServerId};
-use crate::effects::{Bound, CommandResult};
+use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
 use crate::limits;
 use crate::rows::{CensusProgress, Row};
@@ -19,7 +19,7 @@ use tollbook_audit::tile::TILE_HASHES;
 use tollbook_audit::{Head, Record, hex, record};
 
 /// Microseconds of a day.
-const DAY_US: u64 = 86_400_000_000;
+pub(crate) const DAY_US: u64 = 86_400_000_000;
 
 impl State {
     /// The first key of a grant's day stays: calls may have been committed to with it. Where it was
@@ -56,6 +56,9 @@ impl State {
     ) -> CommandResult {
         if let Err(rejection) = too_large("actor", actor.len(), limits::NAME_BYTES) {
             return CommandResult::Rejected(rejection);
+        }
+        if self.hold_on(&grant, day).is_some() {
+            return Rejection::Held.into();
         }
         let key = self.day_keys.get_mut(&(grant, day));
         let had_key = key.and_then(Option::take).is_some();

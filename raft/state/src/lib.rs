@@ -20,6 +20,7 @@ pub mod command;
 mod console;
 mod dedup;
 mod describe;
+mod destinations;
 mod effects;
 mod evidence;
 mod gc;
@@ -38,6 +39,7 @@ mod payloads;
 pub mod planted;
 mod policies;
 mod quota;
+mod retention;
 mod rows;
 mod servers;
 mod text;
@@ -57,6 +59,7 @@ pub use audit_log::EntryMeta;
 pub use command::payload_secret;
 pub use command::{Account, Counter, CounterKey, Micros, Pruned};
 pub use console::{TOKEN_ACTOR, link_actor};
+pub use destinations::Destination;
 pub use effects::{
     AdmittedCall, Bound, Changed, CommandResult, Denial, DenialHint, DeniedBy, Effects,
     ElementResult, JoinRefusal, NotDecided, PayloadWrite, Receipts, Rejection, Sealed,
@@ -77,7 +80,7 @@ pub use tools::inventory::ToolState;
 pub use users::{NameCollision, USER_KEYS, UserKey};
 pub use vault::{SHARED, sealed_by};
 
-use command::{CallId, CaptureSetting, DayKey, GrantId, Handle, JoinTokenId, ServerId};
+use command::{CallId, CaptureSetting, DayKey, GrantId, Handle, JoinTokenId, LegalHold, ServerId};
 use rows::{AppliedSequences, CensusProgress, ClusterRow, InputRound, StateMeta, Sweep};
 use vault::CredentialTables;
 
@@ -141,6 +144,9 @@ pub struct State {
     /// None until the setting is first changed.
     capture: Option<CaptureSetting>,
     payload_file: Option<PayloadFile>,
+    destinations: BTreeMap<String, Destination>,
+    retention: Option<retention::RetentionRow>,
+    legal_holds: BTreeMap<String, LegalHold>,
     /// Digest of all that was written, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }
@@ -169,6 +175,8 @@ impl State {
             tools: self.tools.clone(),
             console: self.console.clone(),
             capture: self.capture,
+            destinations: self.destinations.clone(),
+            retention: self.retention,
             ..Self::default()
         }
     }
@@ -275,6 +283,15 @@ impl State {
     /// All grants, ordered by id.
     pub fn grants(&self) -> impl Iterator<Item = &Grant> {
         self.grants.values()
+    }
+
+    /// The grants that are not revoked and expire after the first time, up to the second one.
+    pub fn grants_expiring(&self, after: Micros, until: Micros) -> impl Iterator<Item = &Grant> {
+        let first = (Micros(after.0.saturating_add(1)), GrantId([0; 12]));
+        let ending = self.ended.range(first..);
+        let ending = ending.take_while(move |(end, _)| *end <= until);
+        let grants = ending.filter_map(|(_, id)| self.grants.get(id));
+        grants.filter(|grant| grant.revoked_at.is_none())
     }
 
     /// A server by id.

@@ -251,3 +251,12 @@ pub const TICKETS: usize = 262_144;
 
 /// Bytes of records after which a baseline continues in another Raft entry.
 pub const BASELINE_BYTES: usize = 256 << 10;
+
+/// Destinations for audit events, notifications and checkpoints.
+pub const DESTINATIONS: usize = 32;
+/// The settings of one destination.
+pub const DESTINATION_BYTES: usize = 2 * CA_BYTES;
+/// Legal holds.
+pub const LEGAL_HOLDS: usize = 256;
+/// The user names of one legal hold.
+pub const HOLD_USERS: usize = 64;

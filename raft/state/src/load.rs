@@ -10,15 +10,15 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
-use crate::State;
 use crate::codec::{self, CodecError};
-use crate::command::{Counter, GrantId, SIGNED_BACKUPS};
+use crate::command::{Counter, GrantId, LegalHold, SIGNED_BACKUPS};
 use crate::effects::Write;
 use crate::rows::{
     self, AppliedSequences, ClusterRow, Credential, DayKeyRow, Grant, GsRow, HandleRow, InputRound,
     JoinToken, ManifestRow, MetaRow, NodeBoot, OpenCall, Policy, Row, Server, SettledCall,
 };
 use crate::text;
+use crate::{Destination, State};
 use tollbook_audit::head::HeadError;
 use tollbook_audit::{Head, hex};
 
@@ -226,6 +226,9 @@ impl State {
             Row::Tools(row) => self.tools.value(row),
             Row::Console(row) => self.console.value(row),
             Row::Vault => encoded(self.vault.as_ref()),
+            Row::Destination(name) => encoded(self.destinations.get(name)),
+            Row::LegalHold(name) => encoded(self.legal_holds.get(name)),
+            Row::Retention => encoded(self.retention.as_ref()),
             Row::Written => encoded(self.written.as_ref()),
         }
     }
@@ -289,6 +292,9 @@ impl State {
             .chain(self.console.rows().map(Row::Console))
             .chain(self.capture.map(|_| Row::Capture))
             .chain(self.payload_file.map(|_| Row::PayloadFile))
+            .chain(self.destinations.keys().cloned().map(Row::Destination))
+            .chain(self.legal_holds.keys().cloned().map(Row::LegalHold))
+            .chain(self.retention.map(|_| Row::Retention))
             .chain(written)
     }
 
@@ -448,6 +454,22 @@ impl State {
             Some(rows::CAPTURE) => {
                 self.capture = Some(row.decode()?);
                 Row::Capture
+            }
+            Some(rows::DESTINATION) => {
+                let destination: Destination = row.decode()?;
+                let name = destination.name.clone();
+                self.destinations.insert(name.clone(), destination);
+                Row::Destination(name)
+            }
+            Some(rows::LEGAL_HOLD) => {
+                let hold: LegalHold = row.decode()?;
+                let name = hold.name.clone();
+                self.legal_holds.insert(name.clone(), hold);
+                Row::LegalHold(name)
+            }
+            Some(rows::RETENTION) => {
+                self.retention = Some(row.decode()?);
+                Row::Retention
             }
             Some(rows::BASELINE) => {
                 self.baseline = Some(row.decode()?);

@@ -50,6 +50,9 @@
 //! | `R` | [`SignInRules`] | |
 //! | `S` | [`SignIn`] | its id |
 //! | `T` | tool | server id, name |
+//! | `U` | [`Destination`](crate::Destination) | name |
+//! | `W` | legal hold | name |
+//! | `X` | retention setting | |
 
 pub(crate) mod console;
 pub(crate) mod oauth;
@@ -561,6 +564,9 @@ pub(crate) enum Row {
     Tools(tools::ToolRow),
     Console(console::ConsoleRow),
     Vault,
+    Destination(String),
+    LegalHold(String),
+    Retention,
     Written,
 }
 
@@ -590,6 +596,9 @@ pub(crate) const WRITTEN: u8 = b'w';
 pub(crate) const CREDENTIAL: u8 = b'x';
 pub(crate) const VAULT: u8 = b'y';
 pub(crate) const PAYLOAD_FILE: u8 = b'z';
+pub(crate) const DESTINATION: u8 = b'U';
+pub(crate) const LEGAL_HOLD: u8 = b'W';
+pub(crate) const RETENTION: u8 = b'X';
 pub(crate) const CAPTURE: u8 = b'Z';
 
 impl Row {
@@ -644,6 +653,9 @@ impl Row {
             Self::Tools(row) => row.key(),
             Self::Console(row) => row.key(),
             Self::Vault => joined(VAULT, &[]),
+            Self::Destination(name) => joined(DESTINATION, name.as_bytes()),
+            Self::LegalHold(name) => joined(LEGAL_HOLD, name.as_bytes()),
+            Self::Retention => joined(RETENTION, &[]),
             Self::Written => joined(WRITTEN, &[]),
         }
     }

@@ -29,8 +29,7 @@ use sha2::{Digest, Sha256};
 use crate::check::Check;
 use crate::frame::FRAME_BYTES_MAX;
 use crate::layout::{
-    CHECKPOINT, CHECKPOINTS, SEGMENTS, TILES, TRUST, note_name, parse_note_name,
-    parse_segment_name, segment_name,
+    CHECKPOINT, CHECKPOINTS, SEGMENTS, TILES, TRUST, note_name, parse_note_name, parse_segment_name,
 };
 use crate::limits::{NOTE_BYTES_MAX, TRUST_BYTES_MAX};
 use crate::note::NoteError;
@@ -58,7 +57,8 @@ pub use prune::{DeletedFiles, Edge, PruneError, begins_at, edge, prune, time_at}
 pub use records::{Records, RecordsError, segments};
 pub use tiles::TileWriter;
 pub use witness::{
-    WitnessError, attach, cosign, make_witness_key, read_cosigned, read_kept, read_request,
+    WitnessError, attach, attach_trusted, cosign, make_witness_key, read_cosigned, read_kept,
+    read_request,
 };
 
 /// Bytes that are read at once: more than the longest frame, so that each turn makes progress.
@@ -76,6 +76,8 @@ pub struct VerifyOptions {
     pub trust: Option<PathBuf>,
     /// A signed checkpoint that the auditor kept.
     pub known: Option<PathBuf>,
+    /// A folder with the segments that were pruned from the log. They are verified with it.
+    pub archive: Option<PathBuf>,
     /// How much is checked.
     pub depth: Depth,
     /// Threads that read; as many as there are cores where it is not said.
@@ -154,6 +156,8 @@ struct VerifyInputs {
     signed_to: u64,
     /// First indices of those to read.
     segments: Vec<u64>,
+    /// The archive, and the first segment that is not read from it.
+    archive: Option<(PathBuf, u64)>,
     /// Of the records before them.
     skipped: Option<Tree>,
     /// Of the log's signed notes, where records are skipped.
@@ -179,6 +183,10 @@ impl VerifyInputs {
             .max();
         let signed_to = sizes.last().copied().max(of_file).unwrap_or(0);
         let mut segments = names(&segments, parse_segment_name)?;
+        let archive = options.archive.as_deref();
+        let archive = archive
+            .map(|archive| add_archived(archive, &mut segments))
+            .transpose()?;
         let seen = options.seen.as_ref().map(|seen| seen.index);
         let pruned = segments
             .first()
@@ -229,6 +237,7 @@ impl VerifyInputs {
             sizes,
             signed_to,
             segments,
+            archive,
             skipped,
             origin,
             tiles: tiles.or(of_old),
@@ -245,6 +254,7 @@ impl VerifyInputs {
             sizes,
             signed_to,
             segments,
+            archive,
             skipped,
             origin,
             tiles,
@@ -264,17 +274,13 @@ impl VerifyInputs {
                 bytes,
             })
         });
-        let lengths = segments.iter().filter_map(|first_index| {
-            let path = log.join(SEGMENTS).join(segment_name(*first_index));
-            fs::metadata(path).ok()
-        });
-        let total = lengths.map(|segment| segment.len()).sum();
+        let source = SegmentSource::new(&log, archive, segments);
+        let total = source.bytes();
         let reading = ReadSettings {
             depth,
             jobs: options.threads(),
             progress: options.progress.map(|progress| (progress, total)),
         };
-        let source = SegmentSource::new(&log, segments);
         let mut report = match Verifier::new(&trust, depth, held, notes, signed_to) {
             Err(stop) => Report::of_stop(depth, stop),
             Ok(mut verifier) => {
@@ -295,6 +301,18 @@ impl VerifyInputs {
         report.trust = Some(trust_source);
         report
     }
+}
+
+/// Puts the archive's segments that are older than the log's first one before those of the log.
+/// Returns the archive's segment folder, and the log's first segment.
+fn add_archived(archive: &Path, segments: &mut Vec<u64>) -> Result<(PathBuf, u64), Stop> {
+    let (folder, first) = (archive.join(SEGMENTS), segments.first().copied());
+    // It has no segment folder until something is archived.
+    fs::read_dir(archive).map_err(|error| unreadable(archive, &error))?;
+    let mut archived = names(&folder, parse_segment_name)?;
+    archived.retain(|segment| Some(*segment) < first);
+    segments.splice(..0, archived);
+    Ok((folder, first.unwrap_or(0)))
 }
 
 /// The auditor's own checkpoint and the log's newest, as far as there are any.

@@ -12,11 +12,14 @@ use tollbook_audit::payload::verify_with_payloads;
 use tollbook_audit::report::{Report, Strictness};
 use tollbook_audit::verify::{ClientReceipt, Depth};
 
+use self::cursor::CursorFile;
 use super::{Exit, Failure, NodeArgs, Output, out};
 use crate::client::AdminClient;
 
 mod calls;
 mod capture;
+mod compare;
+mod cursor;
 mod disclosure;
 mod empty_search;
 mod evidence;
@@ -25,6 +28,7 @@ mod proof;
 mod prune;
 mod recheck;
 mod record;
+mod retention;
 mod witness;
 
 #[derive(Debug, Subcommand)]
@@ -61,7 +65,9 @@ pub(super) enum AuditCommand {
     #[command(after_help = "Example:\n  tollbook audit access --at 2026-04-01T12:00:00+02:00")]
     Access(history::AccessArgs),
     /// Print the newest audit records
-    #[command(after_help = "Example:\n  tollbook audit tail -n 50 --follow")]
+    #[command(after_help = "Examples:\n  \
+        tollbook audit tail -n 50 --follow\n  \
+        tollbook audit tail --from 0 --cursor-file audit.cursor --output jsonl >> audit.jsonl")]
     Tail(TailArgs),
     /// Print the audit records that match all filters
     ///
@@ -94,6 +100,14 @@ pub(super) enum AuditCommand {
     #[command(after_help = "Example:\n  \
         tollbook audit verify /var/lib/tollbook --trust trust.policy --known saved.checkpoint")]
     Verify(AuditVerifyArgs),
+    /// Find the records that a SIEM's copy lacks or has changed
+    ///
+    /// The copy must have the format `raw`. It can be in any order, with duplicates. This does not
+    /// verify the audit log itself. Exits with 0 if the copy matches, 3 if not, and 4 if it cannot
+    /// be compared.
+    #[command(after_help = "Example:\n  \
+        tollbook audit compare /var/lib/tollbook siem.log siem.log.1.gz")]
+    Compare(compare::CompareCopyArgs),
     /// Check offline that every allowed call complied with its policy
     ///
     /// Verifies an export, evaluates its calls again, and recomputes quotas, label counters and
@@ -154,6 +168,16 @@ pub(super) enum AuditCommand {
         tollbook audit capture\n  \
         tollbook audit capture all --limit 1MiB --retention 365d")]
     Capture(capture::CaptureArgs),
+    /// Show or set how long audit records are retained
+    ///
+    /// The leader prunes older records once a day, unless a legal hold or an export needs them.
+    #[command(after_help = "Examples:\n  \
+        tollbook audit retention\n  \
+        tollbook audit retention 2557d --yes")]
+    Retention(retention::RetentionArgs),
+    /// Place and release legal holds, which stop pruning and erasure
+    #[command(subcommand)]
+    Hold(retention::HoldCommand),
     /// Delete old audit records
     ///
     /// Every node deletes whole segments. The rest of the audit log still verifies, and records the
@@ -178,6 +202,13 @@ pub(super) struct TailArgs {
     /// Number of recent records to print
     #[arg(short = 'n', long = "lines", default_value_t = 10, value_name = "N")]
     lines: u64,
+    /// Start at the record with this index
+    #[arg(long, value_name = "INDEX", conflicts_with = "lines")]
+    from: Option<u64>,
+    /// Resume from the position in this file, and update it after each record; without a position
+    /// yet, start as `--from` or `--lines` says
+    #[arg(long, value_name = "FILE")]
+    cursor_file: Option<PathBuf>,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -239,6 +270,9 @@ pub(super) struct AuditVerifyArgs {
     /// Signed checkpoint that you saved earlier; the audit log must extend it
     #[arg(long, value_name = "CHECKPOINT")]
     known: Option<PathBuf>,
+    /// Archive of pruned segments, to verify together with the audit log
+    #[arg(long, value_name = "DIR")]
+    archive: Option<PathBuf>,
     /// Check only the hash chain; this is fast, but verifies no signatures
     #[arg(long)]
     chain: bool,
@@ -280,18 +314,27 @@ pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> 
         AuditCommand::Erase(erase) => disclosure::erase(erase, output),
         AuditCommand::Prove(prove) => proof::prove(prove),
         AuditCommand::Prune(prune) => prune::prune(prune, output),
-        AuditCommand::Tail(TailArgs {
-            follow,
-            lines,
-            node,
-        }) => {
-            let query = [("last", lines.to_string()), ("follow", follow.to_string())];
-            records(&node.client()?, &query, output).map(|_| Exit::Done)
-        }
+        AuditCommand::Compare(args) => compare::run(&args, output),
+        AuditCommand::Retention(args) => retention::retention(args, output),
+        AuditCommand::Hold(command) => retention::hold(command, output),
+        AuditCommand::Tail(args) => tail(args, output),
         AuditCommand::Search(search) => self::search(search, output),
         AuditCommand::Verify(verify) => self::verify(verify, output),
         AuditCommand::Witness(witness) => witness::run(witness),
     }
+}
+
+fn tail(args: TailArgs, output: Output) -> Result<Exit, Failure> {
+    let client = args.node.client()?;
+    let open = |path| CursorFile::open(path, &client.get(&["status"])?);
+    let cursor = args.cursor_file.as_deref().map(open).transpose()?;
+    let from = cursor.as_ref().and_then(|cursor| cursor.next).or(args.from);
+    let (start, index) = from.map_or(("last", args.lines), |from| ("from", from));
+    let query = [
+        (start, index.to_string()),
+        ("follow", args.follow.to_string()),
+    ];
+    records(&client, &query, output, cursor).map(|_| Exit::Done)
 }
 
 fn search(search: SearchArgs, output: Output) -> Result<Exit, Failure> {
@@ -319,7 +362,7 @@ fn search(search: SearchArgs, output: Output) -> Result<Exit, Failure> {
         .filter_map(|(name, value)| Some((name, value?)))
         .collect();
     let client = search.node.client()?;
-    if !records(&client, &query, output)? {
+    if !records(&client, &query, output, None)? {
         empty_search::explain(&client, &query);
     }
     Ok(Exit::Done)
@@ -330,6 +373,7 @@ fn records(
     client: &AdminClient,
     query: &[(&str, String)],
     output: Output,
+    mut cursor: Option<CursorFile>,
 ) -> Result<bool, Failure> {
     let mut first = true;
     if output == Output::Json {
@@ -347,7 +391,8 @@ fn records(
             Output::Json if comma => out::text(&format!(",\n{text}")),
             Output::Json => out::text(&text),
             Output::Table => out::line(&record::row(line)),
-        }
+        }?;
+        cursor.as_mut().map_or(Ok(()), |cursor| cursor.pass(line))
     })?;
     if output == Output::Json {
         out::text("]\n")?;
@@ -364,6 +409,7 @@ fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
     let options = VerifyOptions {
         trust: verify.trust,
         known: verify.known,
+        archive: verify.archive,
         depth,
         jobs: verify.jobs,
         from: verify.from,

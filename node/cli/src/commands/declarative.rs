@@ -59,7 +59,8 @@ pub(super) struct ApplyArgs {
 struct WantedArgs {
     /// YAML or JSON file, a directory of them, or `-` for stdin
     path: PathBuf,
-    /// Remove servers, policies, grants, roles and SSO rules that are not in the files
+    /// Remove the servers, policies, grants, roles, destinations and SSO rules that are not in the
+    /// files
     #[arg(long)]
     prune: bool,
     /// Allow --prune although the files have no objects, which removes everything

@@ -7,12 +7,14 @@ use std::process::ExitCode;
 
 use http::StatusCode;
 use thiserror::Error;
+use tracing::Level;
 
 use tollbook_control::config::ConfigError;
 use tollbook_control::dir::DirError;
 
 use super::out::message;
 use crate::client::ClientError;
+use crate::serve::log;
 
 /// What the program exits with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +60,7 @@ pub enum Failure {
     #[error(transparent)]
     Dir(#[from] DirError),
     /// A file that was named.
-    #[error("cannot read `{path}`; check that it exists and that this user may read it")]
+    #[error("cannot read `{path}`{}", advice(source))]
     File {
         /// Which.
         path: PathBuf,
@@ -138,18 +140,32 @@ impl From<Exit> for ExitCode {
     }
 }
 
+/// Nothing if the file could be opened, because the cause then says what is wrong with it.
+fn advice(cause: &io::Error) -> &'static str {
+    if matches!(
+        cause.kind(),
+        io::ErrorKind::Other | io::ErrorKind::UnexpectedEof
+    ) {
+        ""
+    } else {
+        "; check that it exists and that this user may read it"
+    }
+}
+
 impl Failure {
     /// Tells the person at the terminal, and says what to exit with.
     pub fn report(&self) -> ExitCode {
         if matches!(self, Self::Closed) {
             return Exit::Done.into();
         }
-        message(&format!("error[{}]: {self}", self.code()));
-        // A transparent error's own text stands above already.
-        let mut cause = self.cause();
-        while let Some(error) = cause {
-            message(&format!("  cause: {error}"));
-            cause = error.source();
+        // A transparent error's own text is in the first line already.
+        let causes = std::iter::successors(self.cause(), |error| (*error).source());
+        let mut lines = vec![format!("error[{}]: {self}", self.code())];
+        lines.extend(causes.map(|error| format!("  cause: {error}")));
+        if log::is_json() {
+            log::say(Level::ERROR, &lines.join(";"));
+        } else {
+            lines.iter().for_each(|line| message(line));
         }
         self.exit().into()
     }

@@ -225,7 +225,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
 }
 
 /// The certificates of a CA file, without any private key that the file also holds.
-fn read_ca(file: Option<&Path>) -> Result<Option<String>, ClientError> {
+pub(super) fn read_ca(file: Option<&Path>) -> Result<Option<String>, ClientError> {
     let ca = file.map(PrivateCa::read).transpose()?;
     Ok(ca.map(|ca| ca.pem().to_owned()))
 }

@@ -1,7 +1,11 @@
 //! The process log of `tollbook serve`: its format, and a level that a reload can change.
 
-use std::io::IsTerminal as _;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use serde_json::json;
+use tracing::Level;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -11,39 +15,76 @@ use tracing_subscriber::{EnvFilter, Layer as _, Registry, fmt, reload};
 use tollbook_control::config::{LogConfig, LogFormat};
 use tollbook_control::names::escape_line;
 use tollbook_control::process_log::RecentLog;
+use tollbook_control::times::time;
+use tollbook_upstream::clock::Clock;
 
-/// Changes the level of the process log.
+use super::repeats::RepeatFilter;
+
+/// Whether this process writes its log as JSON.
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+
+/// The process log, once it is started.
 #[derive(Debug)]
-pub(super) struct LogLevel(reload::Handle<EnvFilter, Registry>);
+pub(super) struct ProcessLog {
+    level: reload::Handle<EnvFilter, Registry>,
+    pub(super) repeats: RepeatFilter,
+}
 
-impl LogLevel {
+/// Whether [`say`] writes JSON.
+pub(crate) fn is_json() -> bool {
+    IS_JSON.load(Ordering::Relaxed)
+}
+
+/// Writes a line in the log's format, whatever the log's level is.
+pub(crate) fn say(level: Level, message: &str) {
+    let line = if is_json() {
+        let (timestamp, level) = (time(Clock::default().wall()), level.as_str());
+        let fields = json!({ "message": message });
+        json!({"timestamp": timestamp, "level": level, "fields": fields, "target": "tollbook"})
+            .to_string()
+    } else {
+        message.to_owned()
+    };
+    drop(io::stderr().write_all((line + "\n").as_bytes()));
+}
+
+impl ProcessLog {
     /// Starts the log: to stderr, and to the memory that support bundles read.
     pub(super) fn start(config: &LogConfig) -> Self {
-        if let Err(error) = config.check_level() {
-            super::say(&format!("warning: {error}"));
+        if config.format == LogFormat::Json {
+            IS_JSON.store(true, Ordering::Relaxed);
+            std::panic::set_hook(Box::new(|panic| say(Level::ERROR, &panic.to_string())));
         }
-        let (filter, handle) = reload::Layer::new(filter(&config.level));
+        if let Err(error) = config.check_level() {
+            say(Level::WARN, &format!("warning: {error}"));
+        }
+        let (filter, level) = reload::Layer::new(filter(&config.level));
         let stderr = fmt::layer()
-            .with_ansi(std::io::stderr().is_terminal())
-            .with_writer(std::io::stderr);
+            .with_ansi(io::stderr().is_terminal())
+            .with_writer(io::stderr);
         let stderr = match config.format {
             LogFormat::Json => stderr.json().boxed(),
             LogFormat::Text => stderr.fmt_fields(EscapedFields).boxed(),
         };
         let recent = fmt::layer().with_ansi(false).with_writer(|| RecentLog);
         let recent = recent.fmt_fields(EscapedFields);
+        let repeats = RepeatFilter::default();
         let all = tracing_subscriber::registry()
             .with(filter)
+            .with(repeats.clone())
             .with(stderr)
             .with(recent);
         if all.try_init().is_err() {
-            super::say("a log writer is already installed and stays in use");
+            say(
+                Level::WARN,
+                "a log writer is already installed and stays in use",
+            );
         }
-        Self(handle)
+        Self { level, repeats }
     }
 
     pub(super) fn set(&self, level: &str) {
-        if let Err(error) = self.0.reload(filter(level)) {
+        if let Err(error) = self.level.reload(filter(level)) {
             tracing::warn!(%error, "the log level was not changed");
         }
     }
@@ -61,8 +102,29 @@ impl<'w> FormatFields<'w> for EscapedFields {
 }
 
 fn filter(level: &str) -> EnvFilter {
-    EnvFilter::try_new(by_crate(&with_current_modules(level)))
-        .unwrap_or_else(|_| EnvFilter::new("info"))
+    EnvFilter::try_new(without_openraft(&by_crate(&with_current_modules(level))))
+        .unwrap_or_else(|_| EnvFilter::new(without_openraft("info")))
+}
+
+/// openraft logs each retry with a dump of its own types, and the node has its own lines for what
+/// matters. So openraft is off, unless the filter names it with `info` or a more detailed level.
+fn without_openraft(filter: &str) -> String {
+    let is_quiet = |part: &&str| {
+        let (module, level) = part.trim().split_once('=').unwrap_or_default();
+        module == "openraft"
+            && level
+                .parse()
+                .is_ok_and(|it: LevelFilter| it < LevelFilter::INFO)
+    };
+    let others = filter.split(',').filter(|part| !is_quiet(part));
+    let mut parts = Vec::from_iter(others);
+    if !parts
+        .iter()
+        .any(|part| part.trim().split('=').next() == Some("openraft"))
+    {
+        parts.push("openraft=off");
+    }
+    parts.join(",")
 }
 
 /// `tollbook_node` is the name by which settings may know what stands in four crates.
@@ -128,6 +190,13 @@ mod tests {
             ),
             "warn,tollbook_upstream::stdio::child=debug,tollbook_gate::ingress"
         );
+    }
+
+    #[test]
+    fn openraft_logs_only_when_it_is_asked_to() {
+        assert_eq!(without_openraft("debug"), "debug,openraft=off");
+        assert_eq!(without_openraft("info,openraft=warn"), "info,openraft=off");
+        assert_eq!(without_openraft("info,openraft=info"), "info,openraft=info");
     }
 
     #[test]

@@ -17,6 +17,8 @@ mod console;
 #[cfg(test)]
 mod declarative;
 #[cfg(test)]
+mod destinations;
+#[cfg(test)]
 mod grants;
 #[cfg(test)]
 mod help;
@@ -30,6 +32,8 @@ mod oauth;
 mod payload_files;
 #[cfg(test)]
 mod prune;
+#[cfg(test)]
+mod retention;
 #[cfg(test)]
 mod sessions;
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod cluster;
 mod configuration;
 mod console;
 mod credentials;
+mod destinations;
 mod oauth;
 mod operate;
 mod server;
@@ -40,6 +41,9 @@ pub use self::console::{
 };
 pub use self::credentials::{
     Credential, CredentialSet, CredentialValue, Owner, OwnerRemoved, RecoveryKey, SealStatus,
+};
+pub use self::destinations::{
+    DestinationConfig, DestinationStatus, HoldConfig, ObjectName, RetentionSetting,
 };
 pub use self::oauth::{
     BrowserAnswer, ConnectBegun, Disconnected, NotRevoked, OAuthConnection, OwnerAccount,
@@ -123,6 +127,9 @@ pub struct Pruning {
     pub before_us: u64,
     /// False for a dry run.
     pub sure: bool,
+    /// A reason to prune records although an export has not received them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skip_exports: Option<String>,
 }
 
 /// The records that were pruned, or would be.

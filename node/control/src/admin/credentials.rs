@@ -157,11 +157,12 @@ pub(super) async fn remove(
     respond::catch_up(&plane).await?;
     let credential = find(&plane, &name, &of)?;
     let remove = Command::Vault(VaultCommand::CredentialRemove {
-        actor: admin.0,
+        actor: admin.0.clone(),
         name: name.clone(),
         owner: of.owner,
     });
-    let removed = plane.replica.commit(&remove).await?;
+    let removed =
+        submit::commit(&plane, &admin, format!("remove credential {name}"), &remove).await?;
     if matches!(removed, CommandResult::NotFound) {
         return Err(unknown(name));
     }

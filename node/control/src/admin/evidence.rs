@@ -1,7 +1,6 @@
 //! The `/api/v1/audit/…` routes for commitment keys, erasure (crypto-shredding) and pruning.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{Extension, State};
 use axum::response::Response;
@@ -10,23 +9,19 @@ use jiff::civil::Date;
 use uuid::Uuid;
 
 use tollbook_audit::commitment::Openings;
-use tollbook_audit::dir::{self, ProveError};
 use tollbook_audit::{Micros, hex};
 use tollbook_gate::commitments::day_of;
-use tollbook_state::command::{CallId, Command, EVIDENCE, GrantId, LASTING};
-use tollbook_state::{CommandResult, Grant, Pruned, State as ClusterState};
+use tollbook_state::command::{CallId, Command, EVIDENCE, ExportCommand, GrantId, LASTING};
+use tollbook_state::{CommandResult, Grant, State as ClusterState};
 
 use super::api::{CommitmentOpening, Erased, Erasure, OpeningOf, Prunable, Pruning};
 use super::guard::Actor;
-use super::operations::grants;
+use super::operations::retention::check_prunable;
+use super::operations::{checks, grants};
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
 use super::{Plane, respond, submit};
-
-/// For tiles to be written up to the newest segment.
-const TILED_WITHIN: Duration = Duration::from_secs(5);
-/// Before they are looked for again.
-const TILED_AGAIN: Duration = Duration::from_millis(200);
+use crate::audit_log::retention;
 
 /// What opens one commitment of one call. On record before it is given out.
 pub(super) async fn open(
@@ -93,6 +88,17 @@ pub(super) async fn erase(
         meant.extend(forgotten(state, &grant, days));
         meant
     });
+    let hold = |state: &ClusterState| {
+        Some(
+            ids.iter()
+                .find_map(|id| state.hold_on(id, days))?
+                .name
+                .clone(),
+        )
+    };
+    if let Some(name) = plane.replica.read(hold) {
+        return Err(AdminRefusal::Held(name));
+    }
     let erasures = ids.into_iter().map(|grant| Command::Erase {
         actor: admin.0.clone(),
         grant,
@@ -126,62 +132,54 @@ pub(super) async fn erase(
 pub(super) async fn prune(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
-    JsonBody(Pruning { before_us, sure }): JsonBody<Pruning>,
+    JsonBody(asked): JsonBody<Pruning>,
 ) -> Result<Response, AdminRefusal> {
+    asked
+        .skip_exports
+        .as_deref()
+        .map_or(Ok(()), checks::reason)?;
     respond::catch_up(&plane).await?;
-    let (pruned, since) = prunable(&plane, Micros(before_us)).await?;
+    let found = retention::prunable(&plane.book, Micros(asked.before_us), u64::MAX).await;
+    let (pruned, since) = found.map_err(|error| {
+        tracing::error!(%error, "cannot read the audit log's segments or tiles");
+        AdminRefusal::Log
+    })?;
     let first_kept = pruned.before;
-    let is_more =
-        |state: &ClusterState| first_kept > state.pruned().map_or(0, |pruned| pruned.before);
-    if !plane.replica.read(is_more) {
-        return Err(AdminRefusal::NothingToPrune);
-    }
-    let record = if sure {
+    let (version, has_exports) = plane.replica.read(|state| {
+        if first_kept <= state.pruned().map_or(0, |pruned| pruned.before) {
+            return Err(AdminRefusal::NothingToPrune);
+        }
+        check_prunable(state, (first_kept, since), asked.skip_exports.is_some())?;
+        Ok((state.version(), state.slowest_export().is_some()))
+    })?;
+    let mut record = None;
+    if asked.sure {
+        retention::archive(&plane.book, first_kept)
+            .await
+            .map_err(AdminRefusal::Archive)?;
         let actor = admin.0.clone();
-        let prune = if plane.replica.read(ClusterState::version) >= LASTING {
-            Command::PruneBefore {
+        let prune = match asked.skip_exports.filter(|_| has_exports) {
+            Some(reason) => Command::from(ExportCommand::PruneUnexported {
                 actor,
                 pruned,
                 since,
-            }
-        } else {
-            Command::Prune { actor, pruned }
+                reason,
+            }),
+            None if version >= LASTING => Command::PruneBefore {
+                actor,
+                pruned,
+                since,
+            },
+            None => Command::Prune { actor, pruned },
         };
         let done = submit::commit(&plane, &admin, "prune the audit log".to_owned(), &prune).await?;
         // Another administrator was faster.
         if matches!(done, CommandResult::NotFound) {
             return Err(AdminRefusal::NothingToPrune);
         }
-        Some(problem::recorded(done)?)
-    } else {
-        None
-    };
-    respond::object(StatusCode::OK, &Prunable { first_kept, record }, None)
-}
-
-/// What is that old, with the edge of its tree, and the time of what stays. Tiles follow a
-/// checkpoint, which comes once a second.
-async fn prunable(plane: &Plane, time: Micros) -> Result<(Pruned, Micros), AdminRefusal> {
-    let mut tries = TILED_WITHIN.as_millis() / TILED_AGAIN.as_millis();
-    loop {
-        let log = plane.identity.dir.log();
-        let found = tokio::task::spawn_blocking(move || {
-            let before = dir::begins_at(&log, time).map_err(ProveError::Io)?;
-            let since = dir::time_at(&log, before).map_err(ProveError::Io)?;
-            let edge = dir::edge(&log, before)?;
-            Ok::<_, ProveError>((Pruned { before, edge }, since))
-        });
-        match found.await {
-            Ok(Ok(found)) => return Ok(found),
-            Ok(Err(_)) if tries > 0 => tokio::time::sleep(TILED_AGAIN).await,
-            Ok(Err(error)) => {
-                tracing::error!(%error, "cannot read the audit log's segments or tiles");
-                return Err(AdminRefusal::Log);
-            }
-            Err(_panicked) => return Err(AdminRefusal::Internal),
-        }
-        tries -= 1;
+        record = Some(problem::recorded(done)?);
     }
+    respond::object(StatusCode::OK, &Prunable { first_kept, record }, None)
 }
 
 /// Puts on record that somebody reads. An error: it is not, and nothing may be given out.

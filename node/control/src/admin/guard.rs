@@ -169,7 +169,9 @@ pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Admi
         .admin
         .host()
         .trim_matches(['[', ']']);
-    if !names.knows_name(&name) && !own.eq_ignore_ascii_case(&name) {
+    // Prometheus asks for a pod's address. No page can make an address stand for another machine.
+    let is_by_address = name.parse::<IpAddr>().is_ok() && headers.contains_key(AUTHORIZATION);
+    if !is_by_address && !names.knows_name(&name) && !own.eq_ignore_ascii_case(&name) {
         return Err(AdminRefusal::HostUnknown);
     }
     match once(headers, &ORIGIN) {

@@ -8,7 +8,7 @@ use http::StatusCode;
 
 use super::problem::AdminRefusal;
 use super::{Plane, api, respond};
-use crate::times;
+use crate::{monitoring, times};
 
 const PLAIN: &str = "text/plain; charset=utf-8";
 const METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -30,8 +30,9 @@ pub(super) async fn ready(State(plane): State<Arc<Plane>>) -> Result<Response, A
     respond::object(status, &api::Readiness { ready, reasons }, None)
 }
 
-pub(crate) async fn metrics(State(plane): State<Arc<Plane>>) -> Response {
-    respond::text(StatusCode::OK, METRICS, plane.gate.metrics_text())
+pub(crate) async fn metrics(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+    let text = respond::blocking(move || monitoring::metrics::text(&plane.senders)).await?;
+    Ok(respond::text(StatusCode::OK, METRICS, text))
 }
 
 pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {

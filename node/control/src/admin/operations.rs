@@ -5,8 +5,10 @@
 
 pub(super) mod capture;
 pub(super) mod checks;
+pub(super) mod destinations;
 pub(super) mod grants;
 pub(super) mod policies;
+pub(super) mod retention;
 pub(super) mod roles;
 pub(super) mod servers;
 pub(super) mod sso;

@@ -4,6 +4,8 @@ mod response;
 
 use thiserror::Error;
 
+use tollbook_export::archive::ArchiveError;
+use tollbook_export::delivery::DeliveryError;
 use tollbook_gate::token::TokenError;
 use tollbook_raft::{ChangeError, CommitError, NodeId};
 use tollbook_state::limits::SET_COMMANDS;
@@ -347,6 +349,30 @@ pub(super) enum AdminRefusal {
     NotReviewable(String),
     #[error("another user is named `{name}`; choose another name")]
     UserNameTaken { name: String },
+    #[error("the destination is invalid: {0}")]
+    Destination(String),
+    #[error("no destination is named `{0}`; see `tollbook destination list`")]
+    DestinationUnknown(String),
+    #[error("the test notification was not delivered")]
+    DestinationTest(#[source] DeliveryError),
+    #[error("the retention was not changed: {0}")]
+    Retention(&'static str),
+    #[error("the legal hold was not placed: {0}")]
+    Hold(String),
+    #[error("no legal hold is named `{0}`; see `tollbook audit hold list`")]
+    HoldUnknown(String),
+    #[error(
+        "nothing was deleted, because the legal hold `{0}` covers it; see `tollbook audit hold \
+         list`"
+    )]
+    Held(String),
+    #[error(
+        "nothing was pruned, because the export `{0}` has not received these records; see \
+         `tollbook destination list`, or give them up with `--skip-exports REASON`"
+    )]
+    NotExported(String),
+    #[error("nothing was pruned, because the records could not be archived")]
+    Archive(#[source] ArchiveError),
 }
 
 impl AdminRefusal {
@@ -417,7 +443,7 @@ pub(super) fn put(
         | CommandResult::StartRefused { .. }
         | CommandResult::Unauthorised(_)) => {
             tracing::error!(
-                ?other,
+                result = %other,
                 "the change returned the result of a different command; this is a bug"
             );
             Err(AdminRefusal::Internal)

@@ -37,6 +37,8 @@ fn all() -> Vec<AdminRoute> {
         access::configuration_routes(),
         records::search_routes(),
         records::evidence_routes(),
+        records::retention_routes(),
+        records::destination_routes(),
         records::backup_routes(),
     ];
     let own = get(

@@ -166,7 +166,6 @@ async fn tell_kept(book: Arc<Book>, mut kept: watch::Receiver<u64>) {
     loop {
         let size = *kept.borrow_and_update();
         book.signed.send_replace(size);
-        book.gate.note_signed(size);
         if kept.changed().await.is_err() {
             return;
         }
@@ -274,7 +273,7 @@ async fn seal(book: &Book) -> Option<u64> {
         Ok(CommandResult::NothingToSeal) => None,
         Ok(other) => {
             tracing::error!(
-                ?other,
+                result = %other,
                 "cannot create a checkpoint: the state machine returned the result of a different \
                  command"
             );

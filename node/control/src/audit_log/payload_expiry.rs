@@ -32,6 +32,8 @@ struct ExpiryInputs {
     size: u64,
     pruned: u64,
     retention: Duration,
+    /// A legal hold retains the payloads from this time on.
+    held_from: Option<Micros>,
     open: PayloadFile,
 }
 
@@ -43,6 +45,7 @@ impl ExpiryInputs {
             size: state.head().map_or(0, Head::size),
             pruned: state.pruned().map_or(0, |pruned| pruned.before),
             retention: Duration::from_micros(state.capture().retention_us).max(at_least),
+            held_from: state.earliest_hold().map(|(_, from)| from),
             open: state.payload_file()?,
         })
     }
@@ -59,7 +62,8 @@ pub(crate) async fn delete_expired(book: Arc<Book>, at_least: Duration) {
         let Some(inputs) = book.cluster.read(|state| ExpiryInputs::of(state, at_least)) else {
             continue;
         };
-        if log_time.0 != inputs.log_time {
+        // A node that is cut off is not idle: it may not have heard of a legal hold.
+        if log_time.0 != inputs.log_time || !book.gate.health.has_quorum() {
             log_time = (inputs.log_time, clock.moment());
         }
         let terms = (inputs.pruned, inputs.retention);
@@ -90,7 +94,8 @@ pub(crate) async fn delete_expired(book: Arc<Book>, at_least: Duration) {
 fn cutoff(inputs: &ExpiryInputs, idle: Duration, wall: Micros) -> Micros {
     let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     let now = inputs.log_time.0.saturating_add(micros(idle)).min(wall.0);
-    Micros(now.saturating_sub(micros(inputs.retention)))
+    let expired = Micros(now.saturating_sub(micros(inputs.retention)));
+    inputs.held_from.map_or(expired, |from| from.min(expired))
 }
 
 /// Marks and deletes. `known` is the result of the previous call, which can save a search.
@@ -136,6 +141,7 @@ mod tests {
             size: 1,
             pruned: 0,
             retention: Duration::from_micros(300),
+            held_from: None,
             open: PayloadFile {
                 file: 0,
                 bytes: 1,
@@ -146,5 +152,10 @@ mod tests {
         assert_eq!(cutoff(&inputs, idle, Micros(u64::MAX)), Micros(750));
         assert_eq!(cutoff(&inputs, idle, Micros(1020)), Micros(720));
         assert_eq!(cutoff(&inputs, idle, Micros(5)), Micros(0));
+        let held = ExpiryInputs {
+            held_from: Some(Micros(100)),
+            ..inputs
+        };
+        assert_eq!(cutoff(&held, idle, Micros(u64::MAX)), Micros(100));
     }
 }

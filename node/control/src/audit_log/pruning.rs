@@ -9,8 +9,9 @@ use tollbook_audit::Head;
 use tollbook_audit::dir::{self, DeletedFiles, PruneError};
 use tollbook_evidence::calls::remove_pruned_summaries;
 use tollbook_state::State;
+use tollbook_upstream::clock::Moment;
 
-use crate::audit_log::Book;
+use crate::audit_log::{Book, retention};
 
 /// How often it is looked whether something may go.
 const PRUNE_CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -23,7 +24,9 @@ const TILES_AT_ONCE: usize = 1000;
 pub(crate) async fn let_go(book: Arc<Book>) {
     let mut done = PruneProgress::default();
     for look in 0_u64.. {
-        if let Some(before) = allowed(&book, &mut done) {
+        if let Some(before) = allowed(&book, &mut done)
+            && is_archived(&book, before, &mut done).await
+        {
             prune(&book, before, &mut done).await;
         }
         if look.is_multiple_of(LOOKS_PER_THINNING) {
@@ -49,6 +52,8 @@ struct PruneProgress {
     warned: u64,
     /// Of the lowest tiles none is left but those that stand for what is gone.
     tiles: bool,
+    /// When to try again after archiving has failed.
+    archive_at: Option<Moment>,
 }
 
 /// Index of the first record that stays, if that is news, and a checkpoint that counts covers the
@@ -66,6 +71,26 @@ fn allowed(book: &Book, done: &mut PruneProgress) -> Option<u64> {
         done.told = (before, size);
     }
     (*book.signed.borrow() >= done.told.1).then_some(before)
+}
+
+/// A node with an archive deletes only segments that are in it.
+async fn is_archived(book: &Book, before: u64, done: &mut PruneProgress) -> bool {
+    let clock = book.identity.clock;
+    if done.archive_at.is_some_and(|at| clock.moment() < at) {
+        return false;
+    }
+    let Err(error) = retention::archive(book, before).await else {
+        return true;
+    };
+    done.archive_at = Some(clock.moment().after(retention::RETRY_PRUNING_AFTER));
+    if !book.gate.health.stopping.is_cancelled() {
+        let error = &error as &dyn std::error::Error;
+        tracing::warn!(
+            error,
+            "cannot archive pruned segments, so this node retains them"
+        );
+    }
+    false
 }
 
 async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {

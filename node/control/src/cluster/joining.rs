@@ -400,7 +400,7 @@ async fn commit(entrance: &Entrance, join: Join) -> Result<u32, String> {
     match entrance.replica.commit(&Command::Join(join)).await {
         Ok(CommandResult::Joined { node }) => Ok(node),
         Ok(CommandResult::JoinRefused(refusal)) => Err(refused(refusal).to_owned()),
-        Ok(other) => Err(format!("the request was not accepted: {other:?}")),
+        Ok(other) => Err(format!("the request was not accepted: {other}")),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -120,6 +120,9 @@ pub(crate) struct NodeReport {
     /// It has not finished checking and copying payloads.
     #[serde(default)]
     pub(crate) payloads_incomplete: bool,
+    /// The destinations that it fails to send to, and why.
+    #[serde(default)]
+    pub(crate) failing_destinations: BTreeMap<String, String>,
 }
 
 /// Answers other nodes' questions.
@@ -160,6 +163,7 @@ impl Probe {
             last_backup_us: self.identity.last_backup.lock().map(|time| time.0),
             payloads_lacking: payloads.lacking,
             payloads_incomplete: !payloads.complete,
+            failing_destinations: self.identity.deliveries.errors(),
             not_ready: self
                 .gate
                 .health

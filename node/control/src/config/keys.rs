@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::text_formats::{BOOTSTRAP_NODE, BOOTSTRAP_ORIGIN, PUBLIC_URL, SEAL_KEY, Words};
 use super::text_formats::{
-    FILE, HOST, LEVEL, LOG_ORIGIN, NAME, ORIGIN, PEOPLE_URL, PROGRAM, PROXY_CREDENTIALS,
+    COLLECTOR, COLLECTOR_HEADER, FILE, FOLDER, HOST, LEVEL, LOG_ORIGIN, NAME, ORIGIN, PEOPLE_URL,
+    PROGRAM, PROXY_CREDENTIALS,
 };
 use super::{Address, Config, GivenValue, LogFormat, ProgramMode, read_duration, read_size};
 use super::{write_duration, write_size};
@@ -327,6 +328,31 @@ pub const KEYS: &[Setting] = &[
         "replay",
         "bytes",
         SettingValue::Size(|c| &mut c.rehearsal.bytes),
+    ),
+    key(
+        "export",
+        "dir",
+        SettingValue::OptionText(|c| &mut c.monitoring.export_dir, FOLDER),
+    ),
+    key(
+        "archive",
+        "dir",
+        SettingValue::OptionText(|c| &mut c.monitoring.archive_dir, FOLDER),
+    ),
+    key(
+        "traces",
+        "endpoint",
+        SettingValue::OptionText(|c| &mut c.monitoring.traces_endpoint, COLLECTOR),
+    ),
+    key(
+        "traces",
+        "headers",
+        SettingValue::List(|c| &mut c.monitoring.traces_headers, COLLECTOR_HEADER),
+    ),
+    key(
+        "traces",
+        "sample_one_in",
+        SettingValue::Count32(|c| &mut c.monitoring.sample_one_in),
     ),
     key(
         "bootstrap",

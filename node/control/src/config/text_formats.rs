@@ -1,7 +1,7 @@
 //! Validators for string settings, each with the hint that is shown for an invalid value.
 
 use tollbook_upstream::Target;
-use tollbook_upstream::secret::Reference;
+use tollbook_upstream::secret::{FixedHeader, Reference};
 
 use super::Address;
 
@@ -15,6 +15,23 @@ pub(super) struct Words {
 pub(super) const FILE: Words = Words {
     good: |text| text.starts_with('/'),
     wanted: "an absolute path, such as `/etc/tollbook/tls.crt`",
+};
+pub(super) const FOLDER: Words = Words {
+    good: FILE.good,
+    wanted: "the absolute path of a folder, such as `/var/log/tollbook`",
+};
+pub(super) const COLLECTOR: Words = Words {
+    good: |text| Target::parse(text).is_ok() && !text.contains(['?', '{']),
+    wanted: "the URL of an OTLP/HTTP collector without a query, such as `http://127.0.0.1:4318`",
+};
+pub(super) const COLLECTOR_HEADER: Words = Words {
+    good: |text| {
+        let is_shared =
+            |one: &Reference| !matches!(one, Reference::Own(_) | Reference::Exchange(_));
+        FixedHeader::parse(text).is_ok_and(|header| header.value().references().all(is_shared))
+    },
+    wanted: "headers whose values are references, such as \
+             `[\"Authorization: Bearer {file:/etc/tollbook/otlp.token}\"]`",
 };
 pub(super) const BOOTSTRAP_NODE: Words = Words {
     good: |text| super::bootstrap::member(text).is_some(),

@@ -11,6 +11,8 @@ use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
 use tollbook_audit::layout;
+use tollbook_export::delivery::ReceiverClient;
+use tollbook_export::traces::TraceQueue;
 use tollbook_gate::commitments::Committers;
 use tollbook_gate::gate::{Gate, GateParts};
 use tollbook_gate::health::Health;
@@ -26,19 +28,19 @@ use tollbook_upstream::clock::{Clock, Stamps};
 use tollbook_upstream::routes::Servers;
 use tollbook_upstream::secret::{CredentialStore, Reference, Secrets};
 use tollbook_upstream::stdio::Means;
-use tollbook_upstream::{ConnectRules, Pool, PoolLimits, trust};
+use tollbook_upstream::{ConnectRules, Pool, PoolLimits, ServerTrust, trust};
 
 use super::{NodeError, StartOptions};
 use crate::certificates::Certificates;
 use crate::cluster::membership;
 use crate::config::{Config, People, SealConfig};
+use crate::deliveries::Deliveries;
 use crate::dir::{Dir, DirError};
 use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
 use crate::oauth::fetch::Fetcher;
 use crate::oauth::store::TokenStore;
 use crate::vault::{Vault, VaultSecrets};
-use crate::version::BUILD;
 
 /// Binds the address for peers. With port 0 it is another one at each start, and members are told.
 pub(super) async fn bind_peers(
@@ -160,6 +162,8 @@ pub(super) fn identity(
         clock,
         changes: Mutex::default(),
         disk_free: Mutex::default(),
+        deliveries: Deliveries::default(),
+        started: clock.wall(),
     })
 }
 
@@ -184,14 +188,17 @@ fn committers(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> Committ
     }
 }
 
-/// What judges and forwards calls, and what gets the tokens for them.
+/// The client for destinations and the trace collector, and the secrets of its headers.
+pub(super) type ReceiverParts = (ReceiverClient, Secrets);
+
+/// What judges and forwards calls, what gets the tokens for them, and what reaches receivers.
 pub(super) fn gate(
     cluster: &Cluster,
     (identity, vault, people): (&Identity, &Arc<Vault>, People),
     stamps: &Arc<Stamps>,
     (door, session_key, certificates): (Door, SessionKey, &Certificates),
     own_ports: Vec<u16>,
-) -> (Arc<Gate>, Arc<TokenBroker>) {
+) -> (Arc<Gate>, Arc<TokenBroker>, ReceiverParts) {
     let Identity {
         config, dir, clock, ..
     } = identity;
@@ -215,15 +222,20 @@ pub(super) fn gate(
     let fetcher = |trust| Fetcher::new(trust, limits.ways.clone(), *clock);
     let fetchers = (fetcher(&trust), fetcher(&provider_trust));
     let broker = TokenBroker::new(store, fetchers, people, secrets.clone(), tasks.clone());
+    let secrets = secrets.kept_by(Arc::clone(&broker) as Arc<dyn CredentialStore>);
+    let receivers = (
+        receiver_client(&limits.ways, &trust, *clock),
+        secrets.clone(),
+    );
     let means = Means {
-        secrets: secrets.kept_by(Arc::clone(&broker) as Arc<dyn CredentialStore>),
+        secrets,
         pool: Pool::new(limits, trust.config, tasks.clone(), *clock),
         clock: *clock,
         tasks: tasks.clone(),
     };
     let told = config.http.record_in_answers;
     let gate = request::gate(GateParts {
-        build: BUILD,
+        traces: trace_queue(config),
         sealer: Arc::clone(vault) as _,
         committers: committers(cluster, vault, config),
         replica,
@@ -244,7 +256,25 @@ pub(super) fn gate(
         tasks,
         told: told.then(|| config.cluster.origin.as_str().into()),
     });
-    (gate, broker)
+    (gate, broker, receivers)
+}
+
+fn trace_queue(config: &Config) -> Option<TraceQueue> {
+    let settings = &config.monitoring;
+    let endpoint = settings.traces_endpoint.as_ref();
+    endpoint.map(|_| TraceQueue::new(settings.sample_one_in))
+}
+
+fn receiver_client(ways: &ConnectRules, trust: &ServerTrust, clock: Clock) -> ReceiverClient {
+    let limits = PoolLimits {
+        ways: ways.clone(),
+        ..PoolLimits::default()
+    };
+    ReceiverClient {
+        pool: Pool::new(limits, Arc::clone(&trust.config), TaskTracker::new(), clock),
+        trust: Arc::clone(&trust.config),
+        clock,
+    }
 }
 
 /// Where calls come in.

@@ -112,7 +112,7 @@ impl Beginning<'_> {
                 Ok(CommandResult::Rejected(Rejection::Speaks { cluster })) => {
                     return Err(NodeError::Old { cluster });
                 }
-                Ok(other) => format!("{other:?}"),
+                Ok(other) => other.to_string(),
                 Err(error) => error.to_string(),
             };
             return Err(NodeError::Begin { reason });

@@ -10,8 +10,8 @@ use std::path::Path;
 use thiserror::Error;
 
 use tollbook_state::command::{
-    AdminCommand, Command, ConsoleCommand, Genesis, GrantId, GrantPut, GrantRotate, Micros,
-    OAuthCommand, PolicyPut, SPEAKS, ScopedRole, ServerPut, ToolCommand,
+    AdminCommand, Command, ConsoleCommand, ExportCommand, Genesis, GrantId, GrantPut, GrantRotate,
+    Micros, OAuthCommand, PolicyPut, SPEAKS, ScopedRole, ServerPut, ToolCommand,
 };
 use tollbook_state::{Account, CommandResult, Counter, Grant, RowKind, State, UserKey, limits};
 use tollbook_upstream::clock::Clock;
@@ -210,6 +210,8 @@ impl RestoreSource<'_> {
             RowKind::Role if self.grants == Grants::Keep => ("a role", roles(state)),
             RowKind::ChangeControl => ("the two-person setting", vec![second_person(state)]),
             RowKind::Capture => ("the capture setting", vec![capture(state)]),
+            RowKind::Destination => ("a destination", destinations(state)),
+            RowKind::Retention => ("the retention or a legal hold", retention(state)),
             RowKind::Credential => ("a credential", self.credentials.to_vec()),
             // With `--grants drop` no token of the lost cluster works.
             RowKind::Role
@@ -263,7 +265,7 @@ async fn put(alone: &Alone, what: &'static str, commands: &[Command]) -> Result<
             result,
             CommandResult::Put { .. } | CommandResult::Recorded { .. }
         ) {
-            let answer = format!("{result:?}");
+            let answer = result.to_string();
             return Err(RestoreError::Refused { what, answer });
         }
     }
@@ -418,4 +420,29 @@ fn capture(state: &State) -> Command {
         actor: ACTOR.to_owned(),
         setting: state.capture(),
     }
+}
+
+/// Exports begin again, with the first record of the new log.
+fn destinations(state: &State) -> Vec<Command> {
+    let puts = state
+        .destinations()
+        .map(|one| ExportCommand::DestinationPut {
+            actor: ACTOR.to_owned(),
+            name: one.name.clone(),
+            settings: one.settings.clone(),
+            skips_existing: false,
+        });
+    puts.map(Command::from).collect()
+}
+
+fn retention(state: &State) -> Vec<Command> {
+    let holds = state.legal_holds().map(|hold| ExportCommand::HoldPut {
+        actor: ACTOR.to_owned(),
+        hold: hold.clone(),
+    });
+    let setting = ExportCommand::RetentionPut {
+        actor: ACTOR.to_owned(),
+        retention_us: state.retention_us(),
+    };
+    holds.chain([setting]).map(Command::from).collect()
 }

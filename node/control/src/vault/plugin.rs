@@ -88,7 +88,7 @@ async fn answer(
     let status = child.wait().await.map_err(SealProgramError::Start)?;
     if !said.is_empty() {
         let said = String::from_utf8_lossy(&said);
-        tracing::warn!(said = ?said.trim(), "`[seal] program` wrote to stderr");
+        tracing::warn!(said = said.trim(), "`[seal] program` wrote to stderr");
     }
     if !status.success() {
         return Err(SealProgramError::Failed { status });

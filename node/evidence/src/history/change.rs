@@ -57,17 +57,20 @@ struct AdminFields {
 
 impl RecordedChange {
     /// The kinds of object that a change can be about.
-    pub const OBJECTS: [&'static str; 17] = [
+    pub const OBJECTS: [&'static str; 20] = [
         "capture",
         "cluster",
         "configuration",
         "credential",
+        "destination",
         "grant",
+        "hold",
         "label",
         "oauth",
         "pinning",
         "policy",
         "proposal",
+        "retention",
         "role",
         "server",
         "sign_in",
@@ -159,7 +162,10 @@ fn object_of(action: &str) -> &'static str {
         (_, "capture") => "capture",
         (_, "change") => "proposal",
         (_, "credential" | "vault" | "recovery") => "credential",
+        (_, "destination") => "destination",
         (_, "grant") => "grant",
+        (_, "hold") => "hold",
+        (_, "retention") => "retention",
         (_, "oauth") => "oauth",
         (_, "owner") => "user",
         (_, "policy") => "policy",

@@ -331,6 +331,14 @@ impl Refusal {
         }
     }
 
+    /// Whether the policy denied the call, so that its intent is in the audit log.
+    pub(crate) const fn is_denial(&self) -> bool {
+        matches!(
+            self,
+            Self::Denied { .. } | Self::Hidden { .. } | Self::MethodDenied { .. }
+        )
+    }
+
     /// The word for this refusal in metrics and in aggregated records.
     pub(crate) fn label(&self) -> &'static str {
         match self {

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep};
 
+use tollbook_export::traces::TracedUpstream;
 use tollbook_mcp::sse::frame;
 pub(crate) use tollbook_upstream::headers::JSON;
 use tollbook_upstream::headers::is_event_stream;
@@ -78,7 +79,11 @@ impl Reply {
 /// The call's end of an answer. The client reads at the other end and may be gone at any time,
 /// which stops nothing here. Few answers are streams, so only those have a channel for one.
 #[derive(Debug)]
-pub(crate) struct Answer(AnswerState);
+pub(crate) struct Answer {
+    state: AnswerState,
+    /// The request to the server that it answers, for the call's trace.
+    pub(crate) upstream: Option<TracedUpstream>,
+}
 
 #[derive(Debug)]
 enum AnswerState {
@@ -104,7 +109,10 @@ impl Answer {
     pub(crate) fn pair() -> (Self, Pending) {
         let (head, pending) = oneshot::channel();
         (
-            Self(AnswerState::Awaited(Mutex::new(head))),
+            Self {
+                state: AnswerState::Awaited(Mutex::new(head)),
+                upstream: None,
+            },
             Pending(pending),
         )
     }
@@ -116,7 +124,7 @@ impl Answer {
             return;
         }
         let (sender, chunks) = mpsc::channel(CHUNKS);
-        let before = std::mem::replace(&mut self.0, AnswerState::Begun(sender));
+        let before = std::mem::replace(&mut self.state, AnswerState::Begun(sender));
         if let AnswerState::Awaited(head) = before {
             // An error here says that the client is gone, which stops nothing.
             let chunks = Some(chunks);
@@ -126,7 +134,7 @@ impl Answer {
 
     /// Whether a streamed answer has begun.
     pub(crate) fn begun(&self) -> bool {
-        matches!(self.0, AnswerState::Begun(_))
+        matches!(self.state, AnswerState::Begun(_))
     }
 
     /// A reply as the end of this answer: an event, where a stream has begun.
@@ -141,7 +149,7 @@ impl Answer {
     /// Passes one chunk on, waiting for a slow client. False: the client is gone, or no stream has
     /// begun that it could be part of.
     pub(crate) async fn chunk(&self, bytes: Bytes) -> bool {
-        match &self.0 {
+        match &self.state {
             AnswerState::Awaited(_) => false,
             AnswerState::Begun(chunks) => chunks.send(bytes).await.is_ok(),
         }
@@ -149,7 +157,7 @@ impl Answer {
 
     /// Returns once the client is gone.
     pub(crate) async fn gone(&self) {
-        match &self.0 {
+        match &self.state {
             AnswerState::Awaited(head) => poll_fn(|context| head.lock().poll_closed(context)).await,
             AnswerState::Begun(chunks) => chunks.closed().await,
         }
@@ -157,7 +165,7 @@ impl Answer {
 
     /// Ends the answer.
     pub(crate) async fn finish(self, reply: Reply) {
-        match self.0 {
+        match self.state {
             AnswerState::Awaited(head) => {
                 let chunks = None;
                 drop(head.into_inner().send(ReplyStart { reply, chunks }));

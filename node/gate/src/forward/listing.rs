@@ -202,7 +202,7 @@ fn filter(
         ListReply::Tools(page) if !page.left_out.is_empty() => {
             let (tools, server) = (&page.left_out, exchange.server());
             tracing::warn!(
-                ?tools,
+                tools = tools.join(", "),
                 server,
                 "tools with ambiguous definitions are hidden"
             );

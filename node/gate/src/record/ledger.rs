@@ -269,7 +269,7 @@ impl Ledger {
             }
             Ok(other) => {
                 tracing::error!(
-                    ?other,
+                    result = %other,
                     "the state machine returned another command's result for an intent; this is a \
                      bug"
                 );

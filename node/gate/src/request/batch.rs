@@ -22,6 +22,7 @@ use crate::call::{Call, CallKind};
 use crate::decide::grants::Grant;
 use crate::gate::Gate;
 use crate::record::ledger::{Admitted, Unadmitted};
+use crate::trace::OpenTrace;
 
 /// Carries the messages out; the answer's end.
 pub(super) async fn respond(
@@ -90,6 +91,9 @@ fn denied(gate: &Gate, grant: &Grant, calls: &[Call], refusals: Vec<Refusal>) ->
         if asker.id.is_none() {
             continue;
         }
+        if let Some(trace) = OpenTrace::begin(gate, grant, call) {
+            trace.end(gate, None, Some(&refusal));
+        }
         gate.note_refusal(grant, &refusal);
         told.push(refusal.reply(&asker).body);
     }
@@ -110,11 +114,9 @@ async fn one(
     let carried_out = async {
         let reply = match admitted {
             Some(admitted) => {
+                let trace = OpenTrace::begin(gate, grant, &call);
                 let ran = super::run(gate, grant, admitted, call, &mut own).await;
-                ran.unwrap_or_else(|refusal| {
-                    gate.note_refusal(grant, &refusal);
-                    own.shape(refusal.reply(&asker))
-                })
+                enter::conclude(gate, grant, (&asker, trace), ran, &mut own)
             }
             None => enter::respond(gate, grant, call, &mut own).await,
         };

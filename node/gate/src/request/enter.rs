@@ -13,6 +13,7 @@ use crate::forward::opens_notices;
 use crate::gate::{Gate, GateParts};
 use crate::inbound::Inbound;
 use crate::record::ledger::{Admitted, Unadmitted};
+use crate::trace::OpenTrace;
 
 /// A gate whose calls take these steps.
 pub fn gate(parts: GateParts) -> Arc<Gate> {
@@ -45,11 +46,26 @@ pub(super) async fn respond(
     if call.kind() == CallKind::Listen && Box::pin(opens_notices(gate, grant, &call)).await {
         call.pass_unrecorded();
     }
+    let trace = OpenTrace::begin(gate, grant, &call);
     // On the heap: with all that a call may come to, it is large.
     let reply = Box::pin(carry_out(gate, grant, call, answer)).await;
+    conclude(gate, grant, (&asker, trace), reply, answer)
+}
+
+/// Ends a call's trace, counts a rejection, and turns it into the client's error.
+pub(super) fn conclude(
+    gate: &Gate,
+    grant: &Grant,
+    (asker, trace): (&Asker, Option<Box<OpenTrace>>),
+    reply: Result<Reply, Refusal>,
+    answer: &mut Answer,
+) -> Reply {
+    if let Some(trace) = trace {
+        trace.end(gate, answer.upstream, reply.as_ref().err());
+    }
     reply.unwrap_or_else(|refusal| {
         gate.note_refusal(grant, &refusal);
-        answer.shape(refusal.reply(&asker))
+        answer.shape(refusal.reply(asker))
     })
 }
 

@@ -86,7 +86,7 @@ impl Code {
         }
     }
 
-    const fn text(self) -> &'static str {
+    pub(super) const fn text(self) -> &'static str {
         match self {
             Self::Done => "it closed the connection",
             Self::Closing => "it is stopping",

@@ -103,7 +103,7 @@ async fn greet(
         Ok(Who::Joins) => join::answer(&shared, &connection).await,
         Err(code) => {
             close(&connection, code);
-            shared.refused(address.ip(), &format!("{code:?}"));
+            shared.refused(address.ip(), code.text());
         }
     }
 }

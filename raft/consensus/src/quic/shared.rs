@@ -140,7 +140,7 @@ impl QuicShared {
     pub(super) fn refused_stream(&self, code: Code) {
         add(&self.counts.streams_refused);
         warn!(
-            ?code,
+            reason = code.text(),
             "closed a peer's stream because of an invalid message or a limit"
         );
     }
@@ -186,14 +186,13 @@ pub(super) async fn guard(
         if !shared.current().still_trusts(&certificate, role) {
             warn!(
                 node,
-                ?role,
                 "closed a connection: its certificate has expired, or its CA is no longer trusted"
             );
             return close(&connection, Code::LapsedCertificate);
         }
         tokio::select! {
             reason = connection.closed() => {
-                info!(node, ?role, %reason, "a connection closed");
+                info!(node, %reason, "a connection to a member closed");
                 return;
             }
             () = unused(&mut users) => return close(&connection, Code::Done),

@@ -394,9 +394,7 @@ async fn write_all(
                 let (bytes, limit) = (message.len(), limit(urgency));
                 warn!(
                     bytes,
-                    limit,
-                    ?urgency,
-                    "a message is too long to send; closed its stream"
+                    limit, "a message is too long to send; closed its stream"
                 );
                 writer.reset(Code::TooLong);
                 return;

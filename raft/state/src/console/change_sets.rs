@@ -69,7 +69,11 @@ impl State {
         });
         let rules = self.sign_in_rules().map(|rules| rules.revision);
         let settings = encode(&(rules, self.second_person(), self.capture()));
+        let destinations = self.destinations();
+        let destinations = destinations.map(|one| encode(&("destination", one.revision)));
+        let retention = self.retention_us().map(|us| encode(&("retention", us)));
         let all = servers.chain(policies).chain(grants).chain(roles);
+        let all = all.chain(destinations).chain(retention);
         let hash = all
             .chain([settings])
             .fold(Sha256::new(), Sha256::chain_update);

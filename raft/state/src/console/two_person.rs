@@ -8,8 +8,9 @@ use alloc::string::String;
 
 use crate::State;
 use crate::command::{
-    AdminCommand, ChangeKind, Command, ConsoleCommand, CredentialPut, GrantId, OAuthCommand,
-    ProposedChange, SecondPerson, TicketHolder, ToolCommand, VaultCommand, generation_of,
+    AdminCommand, ChangeKind, Command, ConsoleCommand, CredentialPut, ExportCommand, GrantId,
+    OAuthCommand, ProposedChange, SecondPerson, TicketHolder, ToolCommand, VaultCommand,
+    generation_of,
 };
 use crate::rows::Grant;
 use crate::text;
@@ -99,13 +100,16 @@ impl State {
                 if !self.has_role_rules() || self.is_sso_role(person))
         } else if let Command::OAuth(inner) = command {
             matches!(**inner, OAuthCommand::ConnectorRemove { .. })
+        } else if let Command::Vault(CredentialRemove { name, owner, .. }) = command {
+            // Without its credential, an export or a webhook would stop.
+            owner.is_some() || !self.is_destination_credential(name)
         } else {
             matches!(
                 command,
                 Command::GrantRevoke { .. }
                     | Command::PolicyRemove { .. }
                     | Command::ServerRemove { .. }
-                    | Command::Vault(CredentialRemove { .. } | OwnerRemove { .. })
+                    | Command::Vault(OwnerRemove { .. })
             )
         }
     }
@@ -189,6 +193,10 @@ impl Command {
             Self::Admin(inner) => matches!(
                 **inner,
                 AdminCommand::SsoRole { .. } | AdminCommand::Approve { .. }
+            ),
+            Self::Export(inner) => matches!(
+                **inner,
+                ExportCommand::Delivered { .. } | ExportCommand::PruneExpired { .. }
             ),
             _ => false,
         }

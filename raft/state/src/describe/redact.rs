@@ -45,7 +45,7 @@ pub(super) fn references(value: &str) -> String {
 }
 
 /// A URL without its user, query and fragment, and without path segments that look random.
-pub(super) fn url(url: &str) -> String {
+pub(crate) fn url(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| is_name(scheme)) else {
         return HIDDEN.into();
     };

@@ -43,6 +43,10 @@ pub enum RowKind {
     Capture,
     /// A stored credential, or the keys that encrypt them.
     Credential,
+    /// A destination for audit events, notifications or checkpoints.
+    Destination,
+    /// The retention setting, or a legal hold.
+    Retention,
     /// A call that is open or was just settled, with its rounds, handles and tasks.
     Call,
     /// A call or a change that waits for approval.
@@ -94,6 +98,8 @@ const fn kind(row: &Row) -> RowKind {
         Row::Tools(ToolRow::Staff(_) | ToolRow::RoleTerms(_)) => RowKind::Role,
         Row::Console(ConsoleRow::Control) => RowKind::ChangeControl,
         Row::Capture => RowKind::Capture,
+        Row::Destination(_) => RowKind::Destination,
+        Row::LegalHold(_) | Row::Retention => RowKind::Retention,
         Row::Credential(_) | Row::Vault => RowKind::Credential,
         Row::Handle(..)
         | Row::Open(_)

@@ -44,6 +44,7 @@ impl State {
         self.rename_credentials(entry, from, to);
         self.rename_role(entry, actor, from, to);
         self.rename_person(entry, from, to);
+        self.rename_in_holds(entry, actor, from, to);
         for mut grant in grants {
             grant.owner = Some(to.into());
             grant.revision = grant.revision.saturating_add(1);

@@ -17,6 +17,8 @@ mod console;
 #[cfg(test)]
 mod described;
 #[cfg(test)]
+mod destinations;
+#[cfg(test)]
 mod evidence;
 #[cfg(test)]
 mod forgetting;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde::de::DeserializeOwned;
 
 use tollbook_state::command::{
-    AdminCommand, CHANGE_SETS, Command, ConsoleCommand, OAuthCommand, ProposedChange, SecondPerson,
-    StaffRole, ToolCommand, VaultCommand,
+    AdminCommand, Command, ConsoleCommand, DESTINATIONS, ExportCommand, OAuthCommand,
+    ProposedChange, SecondPerson, StaffRole, ToolCommand, VaultCommand,
 };
 use tollbook_state::{ApprovalStatus, CommandResult, NotDecided};
 
@@ -25,18 +25,20 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     OAuth.PersonPut OAuth.CodePut OAuth.Redeem OAuth.Refresh OAuth.End OAuth.Connect OAuth.Lease
     OAuth.Renewed OAuth.RenewalFailed OAuth.SignedOut Tools.Listed Tools.ListedTo Tools.TaskPut
     Tools.Seen Tools.Decide Tools.Reject Console.Decide Console.TicketUse Console.Propose
-    Admin.SsoRole Admin.Approve";
+    Admin.SsoRole Admin.Approve Export.Delivered Export.PruneExpired";
 const BREAK_GLASS: &str = "Console.Force";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
     PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.PersonRestore
     OAuth.OwnerAllow OAuth.ConnectorPut Tools.ServerPut Tools.Accept Tools.AcceptDefinitions
     Tools.RolePut Tools.Review Tools.InventoryRestore Tools.SumsRestore Tools.VariantsRestore
-    Vault.RecoveryShown Console.TicketPut Admin.RoleAssign Admin.UserRename Admin.ToolsPin";
-const GROUPS: [&str; 5] = ["Admin", "Console", "OAuth", "Tools", "Vault"];
+    Vault.RecoveryShown Console.TicketPut Admin.RoleAssign Admin.UserRename Admin.ToolsPin
+    Export.DestinationPut Export.DestinationRemove Export.RetentionPut Export.HoldPut
+    Export.HoldRemove Export.PruneUnexported";
+const GROUPS: [&str; 6] = ["Admin", "Console", "Export", "OAuth", "Tools", "Vault"];
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
 fn strict() -> World {
-    let mut world = World::of_version(CHANGE_SETS);
+    let mut world = World::of_version(DESTINATIONS);
     world.run(vec![
         assign(role("root", StaffRole::Administrator, &[])),
         assign(role("bob", StaffRole::Approver, &[])),
@@ -73,6 +75,7 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
             variants::<Command>(""),
             variants::<AdminCommand>("Admin."),
             variants::<ConsoleCommand>("Console."),
+            variants::<ExportCommand>("Export."),
             variants::<OAuthCommand>("OAuth."),
             variants::<ToolCommand>("Tools."),
             variants::<VaultCommand>("Vault."),

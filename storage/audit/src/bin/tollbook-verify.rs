@@ -42,6 +42,7 @@ Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--stri
   --trust FILE  the trusted keys (C2SP tlog-policy); default: DIR/trust.policy
   --known CHECKPOINT
                 a signed checkpoint that you saved earlier; the log must extend it
+  --archive DIR the archive of pruned segments, to verify together with the log
   --chain       check only the hash chain: fast, but does not tie the records to a signature
   --strict      also exit with 4 if the result is `exceptions` (valid, with warnings)
   --json        print one JSON object instead of text
@@ -437,6 +438,7 @@ fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
         match arg {
             Short('h') | Long("help") => return Ok(Task::Help),
             Short('V') | Long("version") => return Ok(Task::Version),
+            Long("archive") => once(&mut options.archive, args.value()?)?,
             Long("chain") => options.depth = Depth::Chain,
             Long("from") => options.from = Some(args.value()?.parse()?),
             Long("jobs") => options.jobs = Some(args.value()?.parse()?),

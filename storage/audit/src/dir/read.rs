@@ -21,6 +21,8 @@ use crate::verify::{Depth, NoteFile, Stop, Verifier};
 #[derive(Debug)]
 pub(super) struct SegmentSource {
     folder: PathBuf,
+    /// The folder with the segments below this one.
+    archive: Option<(PathBuf, u64)>,
     segments: vec::IntoIter<u64>,
     open: Option<File>,
     /// Read, and the beginning of a frame that is not whole yet.
@@ -44,14 +46,28 @@ struct PieceHeader {
 }
 
 impl SegmentSource {
-    pub(super) fn new(log: &Path, segments: Vec<u64>) -> Self {
+    pub(super) fn new(log: &Path, archive: Option<(PathBuf, u64)>, segments: Vec<u64>) -> Self {
         Self {
             folder: log.join(SEGMENTS),
+            archive,
             segments: segments.into_iter(),
             open: None,
             kept: Vec::new(),
             turn: 0,
         }
+    }
+
+    /// The size of the segments that are still to be read.
+    pub(super) fn bytes(&self) -> u64 {
+        let segments = self.segments.as_slice().iter();
+        let files = segments.filter_map(|segment| self.path(*segment).metadata().ok());
+        files.map(|file| file.len()).sum()
+    }
+
+    fn path(&self, segment: u64) -> PathBuf {
+        let archive = self.archive.as_ref().filter(|(_, end)| segment < *end);
+        let folder = archive.map_or(&self.folder, |(folder, _)| folder);
+        folder.join(segment_name(segment))
     }
 
     fn next(&mut self, buffer: &mut Vec<u8>) -> Option<PieceHeader> {
@@ -82,12 +98,12 @@ impl SegmentSource {
 
     /// Whether the segment has ended.
     fn read(&mut self, begins: Option<u64>, buffer: &mut Vec<u8>) -> Result<bool, Stop> {
-        let path = |first_index| self.folder.join(segment_name(first_index));
+        let path = begins.map(|first_index| self.path(first_index));
         let failed = |error: io::Error| {
-            unreadable(&begins.map_or_else(|| self.folder.clone(), path), &error)
+            unreadable(&path.clone().unwrap_or_else(|| self.folder.clone()), &error)
         };
         let mut file = match (self.open.take(), begins) {
-            (None, Some(first_index)) => open_file(&path(first_index)).map_err(failed)?,
+            (None, Some(first_index)) => open_file(&self.path(first_index)).map_err(failed)?,
             (Some(file), _) => file,
             (None, None) => return Ok(true),
         };

@@ -275,7 +275,11 @@ pub fn read_kept(kept: &Path, origin_hash: &str) -> Result<Option<String>, Witne
 /// An error where nothing is new and the last line is by none of them: what a witness was asked for
 /// ends with its own, and the others may all be those of the log's nodes.
 pub fn attach(log: &Path, cosigned: &str, trust: &Path) -> Result<u64, WitnessError> {
-    let trust = read_trust(trust)?;
+    attach_trusted(log, cosigned, &read_trust(trust)?)
+}
+
+/// As [`attach`], with a trust file that is already parsed.
+pub fn attach_trusted(log: &Path, cosigned: &str, trust: &Trust) -> Result<u64, WitnessError> {
     let text = cosigned;
     let cosigned = Note::parse(text.as_bytes()).map_err(WitnessError::Note)?;
     let checkpoint = trust.open(&cosigned).map_err(WitnessError::Note)?;

@@ -17,6 +17,9 @@ pub(in crate::commands) struct PruneArgs {
     /// Delete the records; without this flag, only show what would be deleted
     #[arg(long)]
     yes: bool,
+    /// Also delete records that an export has not received; the reason is recorded
+    #[arg(long, value_name = "REASON")]
+    skip_exports: Option<String>,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -26,6 +29,7 @@ pub(super) fn prune(prune: PruneArgs, output: Output) -> Result<Exit, Failure> {
     let asked = Pruning {
         before_us: before.begin.0,
         sure: prune.yes,
+        skip_exports: prune.skip_exports,
     };
     let client = prune.node.client()?;
     let done: Prunable = client.send(Method::POST, &["audit", "prunings"], &asked)?;

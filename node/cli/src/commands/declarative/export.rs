@@ -15,7 +15,7 @@ use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
 const MAIN_FILE: &str = "tollbook.yaml";
 const SCHEMA_FILE: &str = "tollbook.schema.json";
 
-/// Export servers, policies, grants, roles, SSO rules and settings as YAML
+/// Export servers, policies, grants, roles, destinations, SSO rules and settings as YAML
 ///
 /// The export has no tokens or credentials. `tollbook plan` and `tollbook apply` read it.
 #[derive(Args, Debug)]

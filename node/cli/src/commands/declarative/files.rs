@@ -195,6 +195,7 @@ impl ConfigFiles {
             self.merge("policies", &mut whole.policies, part.policies);
             self.merge("grants", &mut whole.grants, part.grants);
             self.merge("roles", &mut whole.roles, part.roles);
+            self.merge("destinations", &mut whole.destinations, part.destinations);
             self.set("sso", &mut whole.sso, part.sso);
             self.set("settings", &mut whole.settings, part.settings);
         }

@@ -25,7 +25,10 @@ PUT admins/cat {"role":"administrator"}; POST admins/cat/rotate {"token_hash":"H
 POST configuration/apply {"configuration":{"grants":{"h":{"server":"s"}}}}
 POST seal/rotate; POST seal/recovery-key; POST cluster/tokens; POST cluster/authority
 POST cluster/nodes/n1/promote; DELETE cluster/nodes/n1; PUT audit/capture {"level":"none"}
-DELETE seal/recovery-key; POST audit/erasures {"grant":"s","day":"DAY"}"#;
+DELETE seal/recovery-key; POST audit/erasures {"grant":"s","day":"DAY"}
+PUT destinations/d {"type":"http","url":"URL/other"}; DELETE destinations/d
+PUT audit/retention {"retention":"1d"}; POST audit/holds {"name":"n","reason":"r"}
+DELETE audit/holds/h"#;
 /// These wait too, but need an identity provider or an old audit log. Their commands are covered by
 /// the state machine's test of every command.
 const WAIT_UNTRIED: &str = "POST servers/s/oauth; PUT servers/s/oauth; PUT sign-in
@@ -37,7 +40,8 @@ DELETE session; DELETE login";
 const CHANGE_NO_ACCESS: &str = "POST policies/s/check; POST policies/s/rehearsal; POST audit/calls
 POST configuration/plan; POST audit/payloads; POST audit/openings; POST audit/census
 POST backup/completed; POST approvals/x/give; POST approvals/x/refuse; POST session; POST login
-POST session/links; POST me/token; POST config/reload; POST cluster/drain; POST cluster/transfer";
+POST session/links; POST me/token; POST config/reload; POST cluster/drain; POST cluster/transfer
+POST destinations/d/test";
 
 fn requests(list: &str) -> impl Iterator<Item = [&str; 3]> {
     list.lines().flat_map(|line| line.split("; ")).map(|one| {
@@ -88,6 +92,15 @@ fn submit(office: &Office, line: &str) -> (String, String) {
 
 #[test]
 fn one_administrator_changes_nothing_through_any_route() {
+    try_every_route(|_, own_token| own_token);
+}
+
+#[test]
+fn admin_token_changes_nothing_through_any_route() {
+    try_every_route(|office, _| office.token());
+}
+
+fn try_every_route(choose_token: fn(&Office, String) -> String) {
     let office = Office::of(2, "");
     let server = office.server("s", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
@@ -98,7 +111,20 @@ fn one_administrator_changes_nothing_through_any_route() {
     office.run("credential set c --from env:VALUE", 0);
     office.person("gone", "reader");
     office.run("user remove gone", 0);
+    let url = web::serve(|_| web::response(200, "", ""));
+    office.run(
+        &format!("destination add d --type http --url {url} --credential c"),
+        0,
+    );
+    office.run(
+        "audit hold add h --from 2001-01-01 --to 2001-01-02 --reason r",
+        0,
+    );
     let (_, token) = make_strict(&office);
+    assert_has(
+        &submit(&office, "credential remove c").0,
+        "two-person approval",
+    );
     let [url, hash, made] = [
         ("server show s", "url"),
         ("server tools s", "hash"),
@@ -110,12 +136,11 @@ fn one_administrator_changes_nothing_through_any_route() {
         .replace("HASH", &hash)
         .replace("DAY", made.get(..10).unwrap());
     let (before, records) = (office.run("export", 0), office.records("admin").len());
-    for token in [token, office.token()] {
-        for [method, path, body] in requests(&all) {
-            let answer = office.api(0, &token, &format!("{method} {path}"), body);
-            assert_eq!(answer.status(), 202, "{method} {path}: {answer:?}");
-            assert!(!answer.body.contains("tba_"), "{answer:?}");
-        }
+    let token = choose_token(&office, token);
+    for [method, path, body] in requests(&all) {
+        let answer = office.api(0, &token, &format!("{method} {path}"), body);
+        assert_eq!(answer.status(), 202, "{method} {path}: {answer:?}");
+        assert!(!answer.body.contains("tba_"), "{answer:?}");
     }
     for request in office.json("approval list").as_array().unwrap() {
         let id = request["id"].as_str().unwrap();

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::words::{OnChangeWord, RoleWord, SecondPersonWord};
-use super::{OnChange, SecondPerson, StaffRole, Transport};
+use super::{DestinationConfig, OnChange, SecondPerson, StaffRole, Transport};
 
 /// A cluster's configuration. Objects are identified by name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -29,6 +29,9 @@ pub struct Configuration {
     /// Assigned admin roles, by user name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub roles: BTreeMap<String, RoleConfig>,
+    /// Where audit events, notifications and checkpoints are sent.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub destinations: BTreeMap<String, DestinationConfig>,
     /// The SSO rules, as for `tollbook sso apply`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<BTreeMap<String, Value>>")]
@@ -138,6 +141,9 @@ pub struct SettingsConfig {
     /// Payload capture.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub capture: Option<CaptureConfig>,
+    /// How long audit records are retained: a duration such as `365d`, or `forever`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<String>,
 }
 
 /// Which payloads are captured, and for how long.

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
-use tollbook_state::command::{OnChange, SecondPerson, StaffRole};
+use tollbook_state::command::{
+    DestinationKind, EventFormat, NotificationKind, OnChange, SecondPerson, StaffRole,
+};
 
 macro_rules! schema_of_words {
     ($schema:ident, $words:ident) => {
@@ -22,6 +24,9 @@ macro_rules! schema_of_words {
     };
 }
 
+schema_of_words!(DestinationKindWord, DestinationKind);
+schema_of_words!(EventFormatWord, EventFormat);
+schema_of_words!(NotificationKindWord, NotificationKind);
 schema_of_words!(OnChangeWord, OnChange);
 schema_of_words!(RoleWord, StaffRole);
 schema_of_words!(SecondPersonWord, SecondPerson);

@@ -7,16 +7,16 @@ use serde_json::Value;
 
 use tollbook_audit::hex;
 use tollbook_state::command::{
-    AdminCommand, CaptureSetting, Command, ConsoleCommand, GrantId, GrantPut, Micros, OAuthCommand,
-    OnChange, PolicyPut, ProposedChange, ServerId, ServerPut, Staff, ToolCommand, ToolHashes,
-    Upstream, VaultCommand,
+    AdminCommand, CaptureSetting, Command, ConsoleCommand, ExportCommand, GrantId, GrantPut,
+    Micros, OAuthCommand, OnChange, PolicyPut, ProposedChange, ServerId, ServerPut, Staff,
+    ToolCommand, ToolHashes, Upstream, VaultCommand,
 };
 use tollbook_state::{Account, State};
 
 use super::{export, secrets};
 use crate::admin::api::PlanAction::{self, Add, Change, Remove};
 use crate::admin::api::{GrantConfig, PlanItem};
-use crate::admin::operations::{policies, roles, servers};
+use crate::admin::operations::{destinations, policies, retention, roles, servers};
 use crate::times::time;
 
 const DAY_US: u64 = 86_400_000_000;
@@ -62,6 +62,14 @@ fn item(action: PlanAction, kind: &str, name: &str, details: Vec<String>) -> Pla
         name: name.to_owned(),
         widens: action != Remove,
         details,
+    }
+}
+
+/// A change that weakens a control, with what follows from it.
+fn weakening(action: PlanAction, kind: &str, name: &str, result: &str) -> PlanItem {
+    PlanItem {
+        widens: true,
+        ..item(action, kind, name, vec![result.to_owned()])
     }
 }
 
@@ -170,6 +178,13 @@ impl Describer<'_> {
             Command::Tools(inner) => self.tools(inner),
             Command::OAuth(inner) => self.oauth(inner),
             Command::Admin(inner) => self.admin(inner),
+            Command::Export(inner) => self.export(inner),
+            Command::Vault(VaultCommand::CredentialRemove { name, .. }) => weakening(
+                Remove,
+                "credential",
+                name,
+                "a destination stops working without it",
+            ),
             _ => unknown(),
         })
     }
@@ -264,6 +279,63 @@ impl Describer<'_> {
                 item(Change, "user", from, vec![format!("name: {from} -> {to}")])
             }
             AdminCommand::ToolsPin { server, hashes, .. } => self.pinned(*server, hashes),
+            _ => unknown(),
+        }
+    }
+
+    fn export(&self, command: &ExportCommand) -> PlanItem {
+        match command {
+            ExportCommand::DestinationPut {
+                name,
+                settings,
+                skips_existing,
+                ..
+            } => {
+                let old = self.state.destination(name);
+                let old = old.map(|old| destinations::config(&old.settings));
+                let mut new = destinations::config(settings);
+                new.skip_existing = *skips_existing && old.is_none();
+                compared("destination", name, old.as_ref(), &new)
+            }
+            ExportCommand::DestinationRemove { name, .. } => {
+                weakening(Remove, "destination", name, "nothing more is sent to it")
+            }
+            ExportCommand::RetentionPut { retention_us, .. } => {
+                let [old, new] = [self.state.retention_us(), *retention_us];
+                let line = format!("{} -> {}", retention::written(old), retention::written(new));
+                let mut item = item(Change, "setting", "retention", vec![line]);
+                item.widens = new.unwrap_or(u64::MAX) < old.unwrap_or(u64::MAX);
+                let result = "older audit records are deleted permanently";
+                item.details.extend(item.widens.then(|| result.to_owned()));
+                item
+            }
+            ExportCommand::HoldPut { hold, .. } => {
+                let fields = serde_json::json!({
+                    "users": hold.users,
+                    "from": hold.from.map(time),
+                    "until": hold.until.map(time),
+                    "reason": hold.reason,
+                });
+                PlanItem {
+                    widens: false,
+                    ..compared("legal hold", &hold.name, None, &fields)
+                }
+            }
+            ExportCommand::HoldRemove { name, .. } => weakening(
+                Remove,
+                "legal hold",
+                name,
+                "what it covers can be deleted again",
+            ),
+            ExportCommand::PruneUnexported { pruned, reason, .. } => {
+                let result = format!("exports never get the records that they lack: {reason}");
+                weakening(
+                    Remove,
+                    "audit records before",
+                    &pruned.before.to_string(),
+                    &result,
+                )
+            }
             _ => unknown(),
         }
     }

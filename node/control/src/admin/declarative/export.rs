@@ -15,6 +15,7 @@ use crate::admin::api::{
     self, CaptureConfig, Configuration, ExportedConfiguration, GrantConfig, PolicyConfig,
     RoleConfig, ServerConfig, SettingsConfig,
 };
+use crate::admin::operations::{destinations, retention};
 use crate::times;
 
 /// Expired grants and roles are left out, because applying them would create nothing.
@@ -70,10 +71,15 @@ pub(super) fn configuration(state: &State, now: Micros) -> ExportedConfiguration
         policies: policies.collect(),
         grants: grants.collect(),
         roles: roles.collect(),
+        destinations: state
+            .destinations()
+            .map(|one| (one.name.clone(), destinations::config(&one.settings)))
+            .collect(),
         sso: sso.and_then(|rules| serde_json::from_str(&rules.text).ok()),
         settings: Some(SettingsConfig {
             two_person: Some(state.second_person()),
             capture: Some(capture(state.capture())),
+            retention: state.retention_us().map(|us| retention::written(Some(us))),
         }),
     };
     ExportedConfiguration {

@@ -2,6 +2,7 @@
 //! close the gap. It reports all errors at once, each with the place that it is about.
 
 mod access;
+mod monitoring;
 mod objects;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,6 +86,8 @@ pub(super) fn plan(
     planner.sso();
     planner.unlisted_objects();
     planner.capture();
+    planner.destinations();
+    planner.retention();
     planner.check_approvers();
     planner.two_person(|new, old| new > old);
     let (mut planned, count) = (planner.planned, planner.errors.len());

@@ -138,6 +138,14 @@ impl AdminRefusal {
             Self::LoginOver | Self::AccountClosed => ("TB-ADMIN-SESSION", S::UNAUTHORIZED),
             Self::NoSsoRole => ("TB-ADMIN-ROLE", S::FORBIDDEN),
             Self::UserNameTaken { .. } => ("TB-ADMIN-OWNER-TAKEN", S::CONFLICT),
+            Self::Destination(_) => ("TB-ADMIN-DESTINATION", S::BAD_REQUEST),
+            Self::DestinationUnknown(_) => ("TB-ADMIN-DESTINATION-UNKNOWN", S::NOT_FOUND),
+            Self::DestinationTest(_) => ("TB-ADMIN-DESTINATION-TEST", S::UNPROCESSABLE_ENTITY),
+            Self::Retention(_) | Self::Hold(_) => ("TB-ADMIN-RETENTION", S::BAD_REQUEST),
+            Self::HoldUnknown(_) => ("TB-ADMIN-HOLD-UNKNOWN", S::NOT_FOUND),
+            Self::Held(_) => ("TB-ADMIN-HELD", S::CONFLICT),
+            Self::NotExported(_) => ("TB-ADMIN-NOT-EXPORTED", S::CONFLICT),
+            Self::Archive(_) => ("TB-ADMIN-ARCHIVE", S::INSUFFICIENT_STORAGE),
             Self::Utf8 => ("TB-ADMIN-UTF8", S::BAD_REQUEST),
         }
     }

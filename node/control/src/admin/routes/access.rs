@@ -260,7 +260,8 @@ pub(super) fn credential_routes() -> Vec<AdminRoute> {
             credentials::remove,
             "Remove a credential",
         )
-        .returns::<api::Credential>(),
+        .returns::<api::Credential>()
+        .may_wait(),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! The routes for the audit log and backups.
+//! The routes for the audit log, its destinations and backups.
 
 use http::StatusCode;
 
@@ -7,8 +7,11 @@ use tollbook_state::command::Permission::{
     Administer, Approve, Backup, CopyLog, Read, ReadPayloads,
 };
 
-use crate::admin::route::{AdminRoute, BYTES, LINES, TEXT, get, post, put, schema_of};
-use crate::admin::{api, audit, audit_files, backup, calls, capture, census, counts, evidence};
+use crate::admin::route::{AdminRoute, BYTES, LINES, TEXT, delete, get, post, put, schema_of};
+use crate::admin::{
+    api, audit, audit_files, backup, calls, capture, census, counts, destinations, evidence,
+    retention,
+};
 
 pub(super) fn search_routes() -> Vec<AdminRoute> {
     vec![
@@ -133,6 +136,79 @@ pub(super) fn evidence_routes() -> Vec<AdminRoute> {
         )
         .returns::<api::Prunable>()
         .may_wait(),
+    ]
+}
+
+pub(super) fn retention_routes() -> Vec<AdminRoute> {
+    vec![
+        get(
+            "audit/retention",
+            Read,
+            retention::show,
+            "Get how long audit records are retained",
+        )
+        .returns::<api::RetentionSetting>(),
+        put(
+            "audit/retention",
+            Administer,
+            retention::change,
+            "Set how long audit records are retained",
+        )
+        .returns::<api::RetentionSetting>()
+        .may_wait(),
+        get("audit/holds", Read, retention::holds, "List legal holds")
+            .returns::<Vec<api::HoldConfig>>(),
+        post(
+            "audit/holds",
+            Administer,
+            retention::place_hold,
+            "Place a legal hold",
+        )
+        .creates::<api::HoldConfig>()
+        .may_wait(),
+        delete(
+            "audit/holds/{name}",
+            Administer,
+            retention::release_hold,
+            "Release a legal hold",
+        )
+        .returns::<api::ObjectName>()
+        .may_wait(),
+    ]
+}
+
+pub(super) fn destination_routes() -> Vec<AdminRoute> {
+    vec![
+        get(
+            "destinations",
+            Read,
+            destinations::list,
+            "List destinations, with their backlogs and errors",
+        )
+        .returns::<Vec<api::DestinationStatus>>(),
+        put(
+            "destinations/{name}",
+            Administer,
+            destinations::put,
+            "Add a destination, or replace its settings",
+        )
+        .returns::<api::DestinationStatus>()
+        .may_wait(),
+        delete(
+            "destinations/{name}",
+            Administer,
+            destinations::remove,
+            "Remove a destination",
+        )
+        .returns::<api::ObjectName>()
+        .may_wait(),
+        post(
+            "destinations/{name}/test",
+            Administer,
+            destinations::test,
+            "Send a test notification to a webhook",
+        )
+        .returns::<api::ObjectName>(),
     ]
 }
 

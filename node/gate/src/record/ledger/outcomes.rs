@@ -77,7 +77,7 @@ impl Ledger {
         match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { .. })) => Ok(()),
             Ok(Ok(other)) => {
-                tracing::warn!(?other, "an outcome was not recorded");
+                tracing::warn!(result = %other, "an outcome was not recorded");
                 Err(Refusal::Unsettled)
             }
             Ok(Err(error)) => {

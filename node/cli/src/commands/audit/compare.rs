@@ -1,0 +1,149 @@
+//! `tollbook audit compare`: finds the records that a SIEM's copy lacks or has changed.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, IsTerminal as _};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use flate2::bufread::MultiGzDecoder;
+
+use tollbook_audit::dir::log_dir;
+use tollbook_audit::layout::CHECKPOINT;
+use tollbook_export::compare::{CopyComparison, CopyReport, RecordSet};
+
+use crate::commands::{Exit, Failure, Output, note, out, warn};
+
+/// Runs of records that the table names.
+const RANGES_SHOWN: usize = 20;
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct CompareCopyArgs {
+    /// Data directory, backup or copy of the audit log
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    /// Files with the SIEM's events, one a line, plain or gzip; `-` for standard input
+    #[arg(value_name = "FILE", required = true)]
+    copies: Vec<PathBuf>,
+    /// Index of the first record that the copy must have [default: its first]
+    #[arg(long, value_name = "INDEX")]
+    from: Option<u64>,
+    /// Index of the last record that the copy must have [default: its last]
+    #[arg(long, value_name = "INDEX")]
+    to: Option<u64>,
+}
+
+pub(super) fn run(args: &CompareCopyArgs, output: Output) -> Result<Exit, Failure> {
+    if let Some(to) = args.to.filter(|to| Some(*to) < args.from) {
+        return Err(Failure::Argument {
+            name: "--to",
+            found: to.to_string(),
+            wanted: "an index that is not below `--from`",
+        });
+    }
+    let unreadable = |path: &Path| {
+        let path = path.to_owned();
+        move |source| Failure::File { path, source }
+    };
+    let progress = |path: &Path| {
+        if io::stderr().is_terminal() {
+            note(&format!("reading {}", path.display()));
+        }
+    };
+    let checkpoint = log_dir(&args.dir).join(CHECKPOINT);
+    let text = fs::read_to_string(&checkpoint).map_err(unreadable(&checkpoint))?;
+    let log = text.lines().next().unwrap_or_default().to_owned();
+    progress(&args.dir);
+    let comparison = CopyComparison::new(&args.dir, log, (args.from, args.to));
+    let mut comparison = comparison.map_err(unreadable(&args.dir))?;
+    for path in &args.copies {
+        progress(path);
+        open(path)
+            .and_then(|copy| comparison.read(copy))
+            .map_err(unreadable(path))?;
+    }
+    let (records, report) = (comparison.records(), comparison.finish());
+    let doubt = if report.compared.is_none() && report.foreign > 0 {
+        Some("the copy has only events of another audit log; check the directory")
+    } else if report.compared.is_none() {
+        Some(
+            "the copy has no event of these records; it must come from a destination with \
+              `--format raw`",
+        )
+    } else if report.unknown > 0 {
+        Some("the copy has records beyond the end of this audit log, which is out of date or cut")
+    } else if [args.from, args.to]
+        .into_iter()
+        .flatten()
+        .any(|it| !records.contains(&it))
+    {
+        Some("the audit log does not have all records from `--from` to `--to`")
+    } else {
+        None
+    };
+    doubt.inspect(|doubt| warn(doubt));
+    let exit = if report.missing.count + report.changed.count > 0 {
+        Exit::Negative
+    } else {
+        doubt.map_or(Exit::Done, |_| Exit::Inconclusive)
+    };
+    out::verdict(exit, out::object(output, &report, &rows(&report)))
+}
+
+fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
+    let mut copy: Box<dyn BufRead> = if path == Path::new("-") {
+        Box::new(io::stdin().lock())
+    } else {
+        Box::new(BufReader::new(File::open(path)?))
+    };
+    match copy.fill_buf()? {
+        [0x1f, 0x8b, ..] => Ok(Box::new(BufReader::new(MultiGzDecoder::new(copy)))),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => Err(io::Error::other(
+            "it is in UTF-16 or UTF-32; save it as UTF-8",
+        )),
+        _ => Ok(copy),
+    }
+}
+
+fn rows(report: &CopyReport) -> Vec<(&'static str, String)> {
+    let compared = report
+        .compared
+        .map(|(first, last)| format!("records {first} to {last}"));
+    let mut rows = vec![
+        ("compared", compared.unwrap_or_else(|| "nothing".to_owned())),
+        ("same", report.same.to_string()),
+        ("missing", listed(&report.missing)),
+        ("changed", listed(&report.changed)),
+    ];
+    let others = [
+        ("older records, not compared", report.older),
+        ("newer records, not compared", report.newer),
+        ("duplicate events", report.duplicates),
+        ("events of pruned records", report.pruned),
+        ("events beyond the log's end", report.unknown),
+        ("events of other logs", report.foreign),
+        ("other lines", report.other_lines),
+    ];
+    let others = others.into_iter().filter(|(_, count)| *count > 0);
+    rows.extend(others.map(|(name, count)| (name, count.to_string())));
+    rows
+}
+
+fn listed(records: &RecordSet) -> String {
+    let ranges = records.ranges.iter().take(RANGES_SHOWN);
+    let mut ranges: Vec<String> = ranges
+        .map(|(first, last)| {
+            if first == last {
+                first.to_string()
+            } else {
+                format!("{first}-{last}")
+            }
+        })
+        .collect();
+    if records.ranges.len() > RANGES_SHOWN {
+        ranges.push("…".to_owned());
+    }
+    match records.count {
+        0 => "0".to_owned(),
+        count => format!("{count} ({})", ranges.join(", ")),
+    }
+}

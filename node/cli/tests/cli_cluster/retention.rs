@@ -1,0 +1,157 @@
+//! Retention: daily pruning, the archive, legal holds, and exports that are behind.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde_json::{Value, json};
+
+use tollbook_audit::dir::segments;
+use tollbook_audit::payload::expired_before;
+
+use crate::destinations::{Receiver, wait_until_exported};
+use crate::tools::office::{Office, assert_has, eventually, tool};
+
+const PRUNE: &str = "audit prune --before 2100-01-01 --yes";
+
+/// Two nodes. Each change of members has begun a segment.
+fn with_archive(archive: &Path) -> Office {
+    Office::of(2, &format!("[archive]\ndir = \"{}\"\n", archive.display()))
+}
+
+fn wait_until_pruned(office: &Office) -> u64 {
+    let before = eventually(|| office.records("prune").pop()?["before"].as_u64());
+    for node in &office.nodes {
+        eventually(|| (segments(&node.dir).unwrap()[0] == before).then_some(()));
+    }
+    before
+}
+
+fn age(record: &Value) -> Duration {
+    let time = UNIX_EPOCH + Duration::from_micros(record["t"].as_u64().unwrap());
+    time.elapsed().unwrap_or_default()
+}
+
+fn verify(office: &Office, archive: &Path, code: i32) -> String {
+    office.run(
+        &format!("audit verify --json --archive {}", archive.display()),
+        code,
+    )
+}
+
+#[test]
+fn expired_records_are_archived_and_pruned_and_verify_with_the_rest() {
+    let folder = tempfile::tempdir().unwrap();
+    let (archive, office) = (folder.path(), with_archive(folder.path()));
+    assert_has(&office.run("audit retention 1s", 2), "--yes");
+    assert_has(
+        &office.run("audit retention 1y6m --yes", 2),
+        "`m` means minutes",
+    );
+    // A hold keeps the pruning of the day for later, when all old segments have expired.
+    office.run("audit hold add wait --reason Test", 0);
+    assert_eq!(
+        office.json("audit retention 1s --yes"),
+        json!({"retention": "1s"})
+    );
+    eventually(|| (age(&office.last("config")) > Duration::from_secs(3)).then_some(()));
+    assert!(office.records("prune").is_empty());
+    office.run("audit hold remove wait", 0);
+    wait_until_pruned(&office);
+    assert_eq!(office.last("prune")["actor"], "tollbook");
+    assert_has(&office.run("audit verify", 0), "records are gone");
+    let report: Value = serde_json::from_str(&verify(&office, archive, 0)).unwrap();
+    assert!(!report.to_string().contains("are gone"), "{report}");
+    assert_has(
+        &office.run(&format!("audit changes {}", archive.display()), 0),
+        "version",
+    );
+
+    let archived = segments(archive).unwrap();
+    let file = |at: usize| {
+        archive
+            .join("seg")
+            .join(tollbook_audit::layout::segment_name(archived[at]))
+    };
+    let mut bytes = fs::read(file(0)).unwrap();
+    bytes[200] ^= 1;
+    fs::write(file(0), &bytes).unwrap();
+    verify(&office, archive, 3);
+    bytes[200] ^= 1;
+    fs::write(file(0), &bytes).unwrap();
+    fs::remove_file(file(archived.len() - 1)).unwrap();
+    assert_has(&verify(&office, archive, 3), "tampered");
+}
+
+#[test]
+fn an_archive_that_cannot_take_a_segment_deletes_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = folder.path().join("mounted");
+    let office = with_archive(&archive);
+    assert_has(&office.run(PRUNE, 1), "is mounted and has room");
+    assert_has(&office.metrics(), "tollbook_archive_failing 1");
+    let first = archive
+        .join("seg")
+        .join(tollbook_audit::layout::segment_name(0));
+    fs::create_dir_all(archive.join("seg")).unwrap();
+    fs::write(&first, "another log").unwrap();
+    assert_has(&office.run(PRUNE, 1), "differs from this node's segment");
+    assert!(office.records("prune").is_empty());
+    fs::remove_file(first).unwrap();
+    office.run(PRUNE, 0);
+    wait_until_pruned(&office);
+    assert_has(&office.metrics(), "tollbook_archive_failing 0");
+}
+
+#[test]
+fn an_export_that_is_behind_stops_pruning_until_it_is_overridden() {
+    let (office, receiver) = (Office::of(2, ""), Receiver::new(503, 1 << 20));
+    office.run(
+        &format!("destination add siem --type http --url {}", receiver.url),
+        0,
+    );
+    office.run("audit retention 1s --yes", 0);
+    assert_has(&office.run(PRUNE, 6), "the export `siem` has not received");
+    office.run(&format!("{PRUNE} --skip-exports Retired"), 0);
+    let before = wait_until_pruned(&office);
+    assert_has(
+        &office.run("audit changes --object retention", 0),
+        "retention_override",
+    );
+    assert_eq!(office.json("destination list")[0]["next_record"], before);
+    *receiver.status.lock() = 200;
+    wait_until_exported(&office);
+}
+
+#[test]
+fn a_legal_hold_stops_pruning_erasure_and_payload_expiry() {
+    let office = Office::of(2, "");
+    office.server("s", &[json!([tool("a", "")])]);
+    office.agent("s", &json!({})).call("a", &json!({"x": 1}));
+    assert_has(
+        &office.run("audit hold add case --user anne --reason r", 2),
+        "no user is named",
+    );
+    office.run("audit hold add case --user Ann --reason Litigation", 0);
+    assert_has(
+        &office.run("audit hold add case --reason Narrower", 2),
+        "exists",
+    );
+    let at = tollbook_audit::Micros(office.last("intent")["t"].as_u64().unwrap());
+    let day = &tollbook_control::times::time(at)[..10];
+    let erase = format!("audit erase --grant s --day {day}");
+    for line in [PRUNE, &format!("{PRUNE} --skip-exports r"), &erase] {
+        assert_has(&office.run(line, 6), "the legal hold `case` covers it");
+    }
+    office.run("audit capture --retention 1s --yes", 0);
+    let is_expired = || expired_before(&office.nodes[0].dir.join("log")) > 0;
+    let changed = office.last("admin");
+    eventually(|| {
+        assert!(!is_expired());
+        (age(&changed) > Duration::from_secs(3)).then_some(())
+    });
+    office.run("audit hold remove case", 0);
+    eventually(|| is_expired().then_some(()));
+    office.run(&erase, 0);
+    office.run(PRUNE, 0);
+}

@@ -1,0 +1,43 @@
+//! Plans destinations and the audit log's retention.
+
+use tollbook_state::command::ExportCommand;
+
+use super::Planner;
+use crate::admin::operations::{destinations, retention};
+
+impl Planner<'_> {
+    pub(super) fn destinations(&mut self) {
+        for (name, wanted) in &self.wanted.destinations {
+            let put = destinations::put(self.state, &self.context.actor, name, wanted);
+            if let Some(Some(put)) = self.at(&["destinations", name], put) {
+                self.push(put);
+            }
+            if let Some(credential) = &wanted.credential
+                && crate::config::is_name(credential)
+                && self.state.credential(None, credential).is_none()
+            {
+                self.warn(format!(
+                    "destination `{name}` fails until its credential is stored; run `tollbook \
+                     credential set {credential}`"
+                ));
+            }
+        }
+        for stored in self.state.destinations() {
+            if !self.wanted.destinations.contains_key(&stored.name) {
+                let (actor, name) = (self.actor(), stored.name.clone());
+                let remove = ExportCommand::DestinationRemove { actor, name };
+                self.unlisted("destination", &stored.name, remove.into());
+            }
+        }
+    }
+
+    pub(super) fn retention(&mut self) {
+        let settings = self.wanted.settings.as_ref();
+        if let Some(wanted) = settings.and_then(|all| all.retention.as_deref()) {
+            let put = retention::put(self.state, &self.context.actor, wanted);
+            if let Some(Some(put)) = self.at(&["settings", "retention"], put) {
+                self.push(put);
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Decides which records can be pruned, archives them, and prunes expired ones once a day.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollbook_audit::Micros;
+use tollbook_audit::dir::{self, ProveError};
+use tollbook_export::archive::{self, ArchiveError};
+use tollbook_state::command::ExportCommand;
+use tollbook_state::{CommandResult, Pruned, State};
+use tollbook_upstream::with_causes;
+
+use crate::audit_log::Book;
+use crate::background;
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The time between two attempts, unless the retention, a hold or an export has changed.
+pub(super) const RETRY_PRUNING_AFTER: Duration = Duration::from_mins(1);
+/// Tiles follow a checkpoint, which comes once a second.
+const TILE_ATTEMPTS: u32 = 25;
+const TILE_PAUSE: Duration = Duration::from_millis(200);
+
+/// The whole segments that are older than `time` and end at or before the record `at_most`, and the
+/// time of the first record after them.
+pub(crate) async fn prunable(
+    book: &Book,
+    time: Micros,
+    at_most: u64,
+) -> Result<(Pruned, Micros), ProveError> {
+    let mut attempts = 1;
+    loop {
+        let log = book.identity.dir.log();
+        let found = tokio::task::spawn_blocking(move || {
+            let old = dir::begins_at(&log, time).map_err(ProveError::Io)?;
+            let segments = dir::segments(&log).map_err(ProveError::Io)?;
+            let before = segments
+                .into_iter()
+                .rfind(|it| *it <= old.min(at_most))
+                .unwrap_or(0);
+            let since = dir::time_at(&log, before).map_err(ProveError::Io)?;
+            let edge = dir::edge(&log, before)?;
+            Ok((Pruned { before, edge }, since))
+        });
+        match found
+            .await
+            .unwrap_or_else(|panicked| Err(ProveError::Io(panicked.into())))
+        {
+            Err(_) if attempts < TILE_ATTEMPTS => tokio::time::sleep(TILE_PAUSE).await,
+            found => return found,
+        }
+        attempts += 1;
+    }
+}
+
+/// Copies the segments below `before` to this node's archive, if it has one.
+pub(crate) async fn archive(book: &Book, before: u64) -> Result<(), ArchiveError> {
+    let Some(folder) = &book.identity.config.monitoring.archive_dir else {
+        return Ok(());
+    };
+    let (folder, data) = (PathBuf::from(folder), book.identity.dir.root().to_owned());
+    let result = if book.cluster.reach().borrow().whole {
+        let (stopping, archive) = (book.gate.health.stopping.clone(), folder.clone());
+        let copy = move || archive::archive(&data, &archive, before, || !stopping.is_cancelled());
+        let copied = background::run("archive", copy).await;
+        copied.unwrap_or_else(|error| Err(ArchiveError::Io(folder, error)))
+    } else {
+        let why = io::Error::other("this node does not have the whole audit log yet");
+        Err(ArchiveError::Io(folder, why))
+    };
+    book.identity
+        .deliveries
+        .set_archive_failing(result.is_err());
+    result
+}
+
+/// What limits automatic pruning: the time before which records may go, and the first record that
+/// an export needs. None if nothing is due.
+fn limits(state: &State, now: Micros) -> Option<(Micros, u64)> {
+    let expired = state.pruning_due(now)?;
+    let held = state
+        .earliest_hold()
+        .map(|(_, from)| Micros(from.0.saturating_sub(1)));
+    let needed = state.slowest_export().map(|one| one.position.oldest_needed);
+    Some((
+        held.map_or(expired, |held| held.min(expired)),
+        needed.unwrap_or(u64::MAX),
+    ))
+}
+
+/// On the leader, prunes expired records once a day. Runs until the node stops.
+pub(crate) async fn prune_daily(book: Arc<Book>) {
+    let (clock, mut last_attempt) = (book.identity.clock, None);
+    while !book.gate.health.stops_within(CHECK_EVERY).await {
+        let now = book.gate.replica.now();
+        let (due, terms) = book.cluster.read(|state| {
+            let hold = state.earliest_hold().map(|(_, from)| from);
+            (
+                limits(state, now),
+                (state.retention_us(), hold, state.destinations().count()),
+            )
+        });
+        let is_early =
+            last_attempt.is_some_and(|(next, then)| then == terms && clock.moment() < next);
+        let Some((time, at_most)) = due.filter(|_| book.cluster.status().leads && !is_early) else {
+            continue;
+        };
+        if let Err(error) = prune_expired(&book, time, at_most).await
+            && !book.gate.health.stopping.is_cancelled()
+        {
+            tracing::warn!(error, "expired audit records were not pruned; retrying");
+        }
+        last_attempt = Some((clock.moment().after(RETRY_PRUNING_AFTER), terms));
+    }
+}
+
+async fn prune_expired(book: &Book, time: Micros, at_most: u64) -> Result<(), String> {
+    let found = prunable(book, time, at_most).await;
+    let (pruned, since) = found.map_err(|error| with_causes(&error))?;
+    let before = pruned.before;
+    if book
+        .cluster
+        .read(|state| before <= state.pruned().map_or(0, |pruned| pruned.before))
+    {
+        return Ok(());
+    }
+    archive(book, before)
+        .await
+        .map_err(|error| with_causes(&error))?;
+    let command = ExportCommand::PruneExpired { pruned, since }.into();
+    let result = book.cluster.commit(&command).await;
+    // Any other result means that a hold, an export or the setting has changed meanwhile.
+    if let CommandResult::Recorded { .. } = result.map_err(|error| error.to_string())? {
+        tracing::info!(before, "pruned expired audit records");
+    }
+    Ok(())
+}

@@ -1,0 +1,79 @@
+//! How this node's last attempts to send to destinations, and to archive, have ended.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use tollbook_state::Micros;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Deliveries {
+    by_name: Mutex<BTreeMap<String, DeliveryHealth>>,
+    is_archive_failing: AtomicBool,
+}
+
+/// The state of one destination that this node sends to.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DeliveryHealth {
+    /// Why the last attempt failed.
+    pub(crate) error: Option<String>,
+    pub(crate) succeeded: Option<Micros>,
+}
+
+impl Deliveries {
+    pub(crate) fn all(&self) -> BTreeMap<String, DeliveryHealth> {
+        self.by_name.lock().clone()
+    }
+
+    /// The destinations that are failing, and why.
+    pub(crate) fn errors(&self) -> BTreeMap<String, String> {
+        let all = self.all().into_iter();
+        all.filter_map(|(name, health)| Some((name, health.error?)))
+            .collect()
+    }
+
+    pub(crate) fn start(&self, name: &str) {
+        self.by_name
+            .lock()
+            .insert(name.to_owned(), DeliveryHealth::default());
+    }
+
+    pub(crate) fn stop(&self, name: &str) {
+        self.by_name.lock().remove(name);
+    }
+
+    pub(crate) fn succeed(&self, destination: &str, now: Micros) {
+        if let Some(health) = self.by_name.lock().get_mut(destination) {
+            health.succeeded = Some(now);
+            if health.error.take().is_some() {
+                tracing::info!(destination, "a destination works again");
+            }
+        }
+    }
+
+    /// Forgets the last error, because what failed no longer has to be sent.
+    pub(crate) fn clear(&self, destination: &str) {
+        if let Some(health) = self.by_name.lock().get_mut(destination) {
+            health.error = None;
+        }
+    }
+
+    /// Logs the error, unless it is the same as the last one.
+    pub(crate) fn fail(&self, destination: &str, error: &str) {
+        if let Some(health) = self.by_name.lock().get_mut(destination)
+            && health.error.replace(error.to_owned()).as_deref() != Some(error)
+        {
+            tracing::warn!(destination, error, "cannot send to a destination; retrying");
+        }
+    }
+
+    pub(crate) fn is_archive_failing(&self) -> bool {
+        self.is_archive_failing.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_archive_failing(&self, is_failing: bool) {
+        self.is_archive_failing.store(is_failing, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,67 @@
+//! Runs what this node sends to other systems. `tollbook_export` has the formats and protocols.
+//!
+//! Each destination has one task. The leader runs those of exports and webhooks, and commits their
+//! positions, so that the next leader continues there. Every node asks the witnesses itself. No
+//! call ever waits for these tasks.
+
+mod exports;
+pub(crate) mod metrics;
+pub(crate) mod peers;
+mod sender;
+pub(crate) mod traces;
+mod webhooks;
+mod witnesses;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+
+use tollbook_state::Destination;
+
+pub(crate) use self::sender::Senders;
+
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// Starts and stops the tasks as destinations and leadership change, until the node stops.
+pub(crate) async fn run_destinations(senders: Arc<Senders>, tasks: TaskTracker) {
+    let (book, deliveries) = (&senders.book, &senders.book.identity.deliveries);
+    let mut running: BTreeMap<String, (u64, AbortOnDropHandle<()>)> = BTreeMap::new();
+    while !book.gate.health.stops_within(CHECK_EVERY).await {
+        let leads = book.cluster.status().leads;
+        let is_ours = |one: &&Destination| {
+            leads || !(one.settings.kind.is_export() || one.settings.kind.is_webhook())
+        };
+        let new: Vec<Destination> = book.cluster.read(|state| {
+            running.retain(|name, (revision, _)| {
+                let stored = state.destination(name).filter(is_ours);
+                let stays = stored.is_some_and(|one| one.revision == *revision);
+                if !stays {
+                    deliveries.stop(name);
+                }
+                stays
+            });
+            let ours = state.destinations().filter(is_ours);
+            ours.filter(|one| !running.contains_key(&one.name))
+                .cloned()
+                .collect()
+        });
+        for destination in new {
+            let (name, revision) = (destination.name.clone(), destination.revision);
+            deliveries.start(&name);
+            let task = tasks.spawn(serve(Arc::clone(&senders), destination));
+            running.insert(name, (revision, AbortOnDropHandle::new(task)));
+        }
+    }
+}
+
+async fn serve(senders: Arc<Senders>, destination: Destination) {
+    if destination.settings.kind.is_export() {
+        Box::pin(exports::run(&senders, &destination)).await;
+    } else if destination.settings.kind.is_webhook() {
+        Box::pin(webhooks::run(&senders, &destination)).await;
+    } else {
+        Box::pin(witnesses::run(&senders, &destination)).await;
+    }
+}

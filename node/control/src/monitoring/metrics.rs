@@ -1,0 +1,217 @@
+//! Collects a node's metrics. Only those of calls are counted as they happen; all others are read
+//! when Prometheus asks.
+
+use std::fs;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, UNIX_EPOCH};
+
+use rustix::process::{Resource, getrlimit};
+use rustix::time::{ClockId, clock_gettime};
+
+use tollbook_audit::dir::Records;
+use tollbook_audit::{Head, Micros, layout};
+use tollbook_export::events::time_of;
+use tollbook_export::metrics::{CountedHistogram, Scrape, table};
+use tollbook_export::notifications::expiring_tokens;
+use tollbook_raft::Stats;
+use tollbook_state::{ApprovalStatus, State};
+
+use super::{Senders, peers};
+use crate::audit_log::Book;
+use crate::version::{COMMIT, VERSION};
+
+/// Syncs faster than 2^7 µs share the first bucket.
+const SYNC_BUCKET_FIRST: usize = 7;
+
+/// The text of `/metrics`. Blocks.
+pub(crate) fn text(senders: &Senders) -> String {
+    let (book, mut scrape) = (&*senders.book, Scrape::default());
+    book.gate.scrape(&mut scrape);
+    let unknown = senders.counts.lock().last_unknown;
+    scrape.time(&table::UNKNOWN_OUTCOME, &[], unknown.map(Micros));
+    let now = book.gate.replica.now();
+    book.cluster
+        .read(|state| replicated_state(state, now, &mut scrape));
+    cluster(book, &mut scrape);
+    files(book, &mut scrape);
+    destinations(book, now, &mut scrape);
+    process(book, &mut scrape);
+    scrape.into_text()
+}
+
+fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
+    let tools = state.servers().flat_map(|server| state.tools_of(server.id));
+    let held = tools.filter(|tool| state.is_quarantined(tool));
+    scrape.count(&table::TOOLS_HELD, &[], held.count() as u64);
+    let calls = state.requests().map(|one| (one.status, one.until));
+    let all = calls.chain(state.change_requests().map(|one| (one.status, one.until)));
+    let waiting = all.filter(|(status, until)| *status == ApprovalStatus::Waiting && now < *until);
+    scrape.count(&table::APPROVALS_WAITING, &[], waiting.count() as u64);
+    scrape.time(
+        &table::BREAK_GLASS,
+        &[],
+        state.broken_glass().map(|it| it.time),
+    );
+    let [grants, roles] = expiring_tokens(state, Micros(0), now);
+    scrape.count(&table::TOKENS_EXPIRING, &["grant"], grants.len() as u64);
+    scrape.count(&table::TOKENS_EXPIRING, &["role"], roles.len() as u64);
+    scrape.count(&table::RECORDS, &[], state.head().map_or(0, Head::size));
+    scrape.time(
+        &table::LOG_START,
+        &[],
+        state.genesis().map(|log| log.created),
+    );
+    scrape.count(&table::LEGAL_HOLDS, &[], state.legal_holds().count() as u64);
+}
+
+fn cluster(book: &Book, scrape: &mut Scrape) {
+    let (status, reasons) = (book.cluster.status(), book.gate.health.unready());
+    scrape.flag(&table::READY, &[], reasons.is_empty());
+    for reason in &reasons {
+        scrape.flag(&table::NOT_READY, &[reason], true);
+    }
+    scrape.flag(&table::LEADER, &[], status.leads);
+    scrape.flag(&table::QUORUM, &[], !reasons.contains(&"no_quorum"));
+    scrape.count(&table::TERM, &[], status.term);
+    let voters = status.members.values().filter(|member| member.voter);
+    scrape.count(&table::VOTERS, &[], voters.count() as u64);
+    let others = status.members.iter().filter(|(id, _)| **id != status.node);
+    for (_, member) in others.filter(|_| status.leads) {
+        let peer = &[&*member.peer.name];
+        scrape.flag(&table::PEER_UP, peer, peers::is_up(member));
+        let lag = (status.last_log.unwrap_or(0)).saturating_sub(member.matched.unwrap_or(0));
+        scrape.count(&table::REPLICATION_LAG, peer, lag);
+        if let Some(heard) = member.heard.filter(|_| peers::is_up(member)) {
+            let offset = seconds(heard.ahead_us.unsigned_abs());
+            let offset = if heard.ahead_us < 0 { -offset } else { offset };
+            scrape.number(&table::CLOCK_OFFSET, peer, offset);
+        }
+    }
+    scrape.add(&table::SYNC_SECONDS, &[], sync_times(&book.cluster.stats()));
+    if let Some(tls) = book.gate.door.tls() {
+        scrape.count(&table::CERTIFICATE_EXPIRY, &["tls"], tls.validity().1);
+    }
+    scrape.time(
+        &table::CERTIFICATE_EXPIRY,
+        &["peer"],
+        Some(book.identity.quic.expires()),
+    );
+}
+
+fn sync_times(stats: &Stats) -> CountedHistogram {
+    let mut buckets: Vec<(f64, u64)> = Vec::new();
+    for (power, count) in stats.sync_micros.into_iter().enumerate() {
+        let is_last = power + 1 == stats.sync_micros.len();
+        let bound = if is_last {
+            f64::MAX
+        } else {
+            seconds(1 << power.max(SYNC_BUCKET_FIRST))
+        };
+        match buckets.last_mut().filter(|_| power <= SYNC_BUCKET_FIRST) {
+            Some((_, first)) => *first += count,
+            None => buckets.push((bound, count)),
+        }
+    }
+    let sum = seconds(stats.sync_micros_sum);
+    CountedHistogram { sum, buckets }
+}
+
+fn files(book: &Book, scrape: &mut Scrape) {
+    let identity = &book.identity;
+    scrape.count(&table::RECORDS_SIGNED, &[], *book.signed.borrow());
+    let checkpoint = fs::metadata(identity.dir.log().join(layout::CHECKPOINT)).ok();
+    let stored = checkpoint.and_then(|file| file.modified().ok()?.duration_since(UNIX_EPOCH).ok());
+    scrape.count(
+        &table::CHECKPOINT,
+        &[],
+        stored.map_or(0, |time| time.as_secs()),
+    );
+    scrape.time(&table::BACKUP, &[], *identity.last_backup.lock());
+    scrape.flag(
+        &table::ARCHIVE_FAILING,
+        &[],
+        identity.deliveries.is_archive_failing(),
+    );
+    if let Ok(disk) = rustix::fs::statvfs(identity.dir.root()) {
+        let [free, size] =
+            [disk.f_bavail, disk.f_blocks].map(|it| it.saturating_mul(disk.f_frsize));
+        scrape.count(&table::DISK_FREE, &[], free);
+        scrape.count(&table::DISK_SIZE, &[], size);
+        scrape.count(&table::DISK_RESERVE, &[], book.gate.limits.reserve_of(size));
+    }
+}
+
+fn destinations(book: &Book, now: Micros, scrape: &mut Scrape) {
+    let (size, all) = book.cluster.read(|state| {
+        let all = state.destinations();
+        let all = all.map(|one| (one.name.clone(), one.settings.kind, one.position.next));
+        (state.head().map_or(0, Head::size), Vec::from_iter(all))
+    });
+    let health = book.identity.deliveries.all();
+    for (name, kind, next) in &all {
+        if kind.is_export() {
+            scrape.count(&table::EXPORT_BACKLOG, &[name], size.saturating_sub(*next));
+            let oldest = if *next < size {
+                time_of_record(book, *next)
+            } else {
+                Some(now)
+            };
+            if let Some(oldest) = oldest {
+                scrape.number(
+                    &table::EXPORT_LAG,
+                    &[name],
+                    seconds(now.0.saturating_sub(oldest.0)),
+                );
+            }
+        }
+        if let Some(health) = health.get(name) {
+            let labels = &[name, kind.name()];
+            scrape.flag(&table::DESTINATION_FAILING, labels, health.error.is_some());
+            scrape.time(&table::DESTINATION_SUCCESS, labels, health.succeeded);
+        }
+    }
+    if let Some(traces) = book.gate.traces() {
+        for (result, calls) in [("sent", &traces.sent), ("dropped", &traces.dropped)] {
+            scrape.count(
+                &table::TRACED_CALLS,
+                &[result],
+                calls.load(Ordering::Relaxed),
+            );
+        }
+    }
+}
+
+/// None if this node does not have the record.
+fn time_of_record(book: &Book, index: u64) -> Option<Micros> {
+    let (found, record) = Records::open(&book.identity.dir.log(), index)
+        .ok()?
+        .next()?
+        .ok()?;
+    time_of(str::from_utf8(&record).ok()?).filter(|_| found == index)
+}
+
+fn process(book: &Book, scrape: &mut Scrape) {
+    scrape.flag(&table::BUILD_INFO, &[VERSION, COMMIT], true);
+    if let Ok(cpu) = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)) {
+        scrape.number(&table::CPU_SECONDS, &[], cpu.as_secs_f64());
+    }
+    let memory = fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    if let Some(Ok(pages)) = memory.split(' ').nth(1).map(str::parse::<u64>) {
+        scrape.count(
+            &table::RESIDENT_MEMORY,
+            &[],
+            pages * rustix::param::page_size() as u64,
+        );
+    }
+    if let Ok(files) = fs::read_dir("/proc/self/fd") {
+        scrape.count(&table::OPEN_FILES, &[], files.count() as u64);
+    }
+    if let Some(limit) = getrlimit(Resource::Nofile).current {
+        scrape.count(&table::MAX_FILES, &[], limit);
+    }
+    scrape.time(&table::START_TIME, &[], Some(book.identity.started));
+}
+
+fn seconds(micros: u64) -> f64 {
+    Duration::from_micros(micros).as_secs_f64()
+}

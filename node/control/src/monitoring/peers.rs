@@ -1,0 +1,56 @@
+//! Says in the process log when a member stops responding, and when it is back.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollbook_gate::gate::Gate;
+use tollbook_raft::{Member, NodeId};
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// A member that was not heard for so many checks is down. The leader hears each several times a
+/// second.
+const SILENT_CHECKS: u32 = 5;
+
+/// Whether the leader has heard this member recently.
+pub(super) fn is_up(member: &Member) -> bool {
+    member
+        .heard
+        .is_some_and(|heard| heard.ago < CHECK_EVERY * SILENT_CHECKS)
+}
+
+/// Runs until the node stops.
+pub(crate) async fn watch(gate: Arc<Gate>) {
+    // For how many checks each member has been silent. A new leader starts from zero.
+    let mut silent: BTreeMap<NodeId, u32> = BTreeMap::new();
+    let mut had_quorum = None;
+    while !gate.health.stops_within(CHECK_EVERY).await {
+        let status = gate.members.status();
+        silent.retain(|id, _| status.leads && status.members.contains_key(id));
+        let others = status.members.iter().filter(|(id, _)| **id != status.node);
+        for (id, member) in others.filter(|_| status.leads) {
+            let (checks, node) = (silent.entry(*id).or_default(), &*member.peer.name);
+            if member.heard.is_some_and(|heard| heard.ago < CHECK_EVERY) {
+                if std::mem::take(checks) >= SILENT_CHECKS {
+                    tracing::info!(node, "a member is responding again");
+                }
+                continue;
+            }
+            *checks = checks.saturating_add(1);
+            if *checks == SILENT_CHECKS {
+                let address = &*member.peer.peer_address;
+                tracing::warn!(
+                    node,
+                    address,
+                    "a member is not responding; see `tollbook status`"
+                );
+            }
+        }
+        let has_quorum = !gate.health.unready().contains(&"no_quorum");
+        match (had_quorum.replace(has_quorum), has_quorum) {
+            (Some(true), false) => tracing::warn!("this node has no quorum, and rejects calls"),
+            (Some(false), true) => tracing::info!("this node has a quorum again"),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! What the tasks of all destinations share: connections, credentials, positions and retries.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use tollbook_export::delivery::{DeliveryError, ReceiverClient};
+use tollbook_export::notifications::{Notification, Webhook};
+use tollbook_state::Destination;
+use tollbook_state::command::{DeliveryPosition, DestinationSettings, ExportCommand};
+use tollbook_upstream::secret::{Reference, SecretValue, Secrets};
+
+use crate::audit_log::Book;
+use crate::counts::Counts;
+use crate::vault::Vault;
+
+const RETRY_FIRST: Duration = Duration::from_millis(500);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// The handles that sending needs.
+#[derive(Debug)]
+pub(crate) struct Senders {
+    pub(crate) book: Arc<Book>,
+    pub(crate) counts: Arc<Mutex<Counts>>,
+    pub(crate) vault: Arc<Vault>,
+    pub(crate) client: ReceiverClient,
+    /// For the headers of the trace collector.
+    pub(crate) secrets: Secrets,
+    /// Held while a witness's signature is added to a checkpoint's file.
+    pub(crate) attaching: Mutex<()>,
+}
+
+/// The pauses between attempts, which double.
+#[derive(Debug, Default)]
+pub(super) struct RetryPauses(Duration);
+
+impl RetryPauses {
+    pub(super) async fn wait(&mut self, error: &DeliveryError) {
+        self.0 = (self.0 * 2).clamp(RETRY_FIRST, RETRY_MAX);
+        tokio::time::sleep(self.0.max(error.retry_after.unwrap_or_default())).await;
+    }
+}
+
+impl Senders {
+    pub(super) fn log_id(&self) -> &str {
+        &self.book.identity.config.cluster.origin
+    }
+
+    /// The current value of a destination's credential, if it has one.
+    pub(crate) fn credential(
+        &self,
+        settings: &DestinationSettings,
+    ) -> Result<Option<SecretValue>, DeliveryError> {
+        let Some(name) = &settings.credential else {
+            return Ok(None);
+        };
+        let reference = Reference::Stored(name.clone());
+        match self
+            .vault
+            .open(&reference, |state| state.credential(None, name))
+        {
+            Ok(Some((_, stored))) => Ok(Some(stored.value)),
+            Ok(None) => Err(DeliveryError::new(format!(
+                "no credential is named `{name}`; store it with `tollbook credential set {name}`"
+            ))),
+            Err(error) => Err(DeliveryError::caused("cannot read the credential", &error)),
+        }
+    }
+
+    pub(crate) async fn notify(
+        &self,
+        settings: &DestinationSettings,
+        notification: &Notification,
+    ) -> Result<(), DeliveryError> {
+        let (credential, log) = (self.credential(settings)?, self.log_id());
+        let credential = credential.as_ref().map_or(&[][..], SecretValue::as_bytes);
+        let webhook = Webhook { settings, log };
+        Box::pin(webhook.send(&self.client, credential, notification)).await
+    }
+
+    /// The replicated position.
+    pub(super) fn position(&self, destination: &Destination) -> DeliveryPosition {
+        let stored =
+            |state: &tollbook_state::State| Some(state.destination(&destination.name)?.position);
+        self.book
+            .cluster
+            .read(stored)
+            .unwrap_or(destination.position)
+    }
+
+    /// If the commit fails, the worst result is that something is sent twice.
+    pub(super) async fn commit(&self, destination: &Destination, position: DeliveryPosition) {
+        let command = ExportCommand::Delivered {
+            name: destination.name.clone(),
+            revision: destination.revision,
+            position,
+        };
+        if let Err(error) = self.book.cluster.commit(&command.into()).await {
+            tracing::debug!(%error, "a destination's position was not committed");
+        }
+    }
+
+    pub(super) fn succeed(&self, destination: &Destination) {
+        let identity = &self.book.identity;
+        identity
+            .deliveries
+            .succeed(&destination.name, identity.clock.wall());
+    }
+
+    /// Notes the error, and waits until the next attempt is due.
+    pub(super) async fn fail(
+        &self,
+        destination: &Destination,
+        error: &DeliveryError,
+        pauses: &mut RetryPauses,
+    ) {
+        self.book
+            .identity
+            .deliveries
+            .fail(&destination.name, &error.to_string());
+        pauses.wait(error).await;
+    }
+}
+
+/// Runs work that reads or writes files.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, DeliveryError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| DeliveryError::caused("a background task failed", &error))
+}

@@ -1,0 +1,102 @@
+//! Sends this node's traces to its OTLP collector.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::HeaderMap;
+
+use tollbook_export::delivery::{DeliveryError, confidential_target, receiver_target};
+use tollbook_export::traces::{SpanNames, TraceQueue, TracedCall, encode_spans};
+use tollbook_state::command::GrantId;
+use tollbook_upstream::secret::FixedHeader;
+
+use super::sender::{RetryPauses, Senders};
+
+const SEND_EVERY: Duration = Duration::from_millis(100);
+/// About 1 MB.
+const BATCH_CALLS: usize = 512;
+const ATTEMPTS_MAX: usize = 3;
+/// For the last traces when the node stops.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+const PATH: &str = "/v1/traces";
+
+/// Runs until the node has ended, if traces are on.
+pub(crate) async fn run(senders: Arc<Senders>) {
+    let Some(queue) = senders.book.gate.traces() else {
+        return;
+    };
+    let regularly = Box::pin(async {
+        loop {
+            tokio::time::sleep(SEND_EVERY).await;
+            send_all(&senders, queue).await;
+        }
+    });
+    senders.book.ended.run_until_cancelled(regularly).await;
+    drop(tokio::time::timeout(FLUSH_TIMEOUT, Box::pin(send_all(&senders, queue))).await);
+}
+
+/// After a batch has failed, the others that were taken with it are dropped too.
+async fn send_all(senders: &Senders, queue: &TraceQueue) {
+    let calls = queue.take();
+    let mut left = calls.len() as u64;
+    for batch in calls.chunks(BATCH_CALLS) {
+        if let Err(error) = send(senders, batch).await {
+            queue.dropped.fetch_add(left, Ordering::Relaxed);
+            return tracing::warn!(%error, "cannot send traces, so they are dropped");
+        }
+        queue.sent.fetch_add(batch.len() as u64, Ordering::Relaxed);
+        left -= batch.len() as u64;
+    }
+}
+
+async fn send(senders: &Senders, calls: &[TracedCall]) -> Result<(), DeliveryError> {
+    let names = senders
+        .book
+        .cluster
+        .read(|state| SpanNames::of(state, calls));
+    let body = encode_spans(&senders.book.identity.config.node.name, &names, calls);
+    let body = Bytes::from(body.map_err(|error| DeliveryError::caused("cannot encode", &error))?);
+    let (mut pauses, mut attempts) = (RetryPauses::default(), 1);
+    loop {
+        let Err(error) = post(senders, body.clone()).await else {
+            return Ok(());
+        };
+        // OTLP forbids retrying after any other status.
+        let is_temporary = error
+            .status
+            .is_none_or(|it| matches!(it.as_u16(), 429 | 502..=504));
+        if !is_temporary || attempts == ATTEMPTS_MAX {
+            return Err(error);
+        }
+        attempts += 1;
+        pauses.wait(&error).await;
+    }
+}
+
+async fn post(senders: &Senders, body: Bytes) -> Result<(), DeliveryError> {
+    let settings = &senders.book.identity.config.monitoring;
+    let base = settings.traces_endpoint.as_deref().unwrap_or_default();
+    let base = base.trim_end_matches('/').trim_end_matches(PATH);
+    let (url, mut headers) = (format!("{base}{PATH}"), HeaderMap::new());
+    let target = if settings.traces_headers.is_empty() {
+        receiver_target(&url, None)?
+    } else {
+        confidential_target(&url, None)?
+    };
+    for header in settings
+        .traces_headers
+        .iter()
+        .flat_map(|it| FixedHeader::parse(it))
+    {
+        let (no_grant, used) = (GrantId([0; 12]), (&mut Vec::new(), &mut Vec::new()));
+        let value = senders.secrets.fill(header.value(), &no_grant, used).await;
+        let value = value.map_err(|error| DeliveryError::caused("`traces.headers`", &error))?;
+        headers.append(header.name(), value);
+    }
+    let response = senders
+        .client
+        .post(&target, ("application/json", headers), body);
+    response.await?.accepted().map(drop)
+}

@@ -1,0 +1,117 @@
+//! Copies audit log segments to an archive folder before they are pruned.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader};
+use std::num::NonZero;
+use std::path::{Path, PathBuf};
+
+use tollbook_audit::check::Check;
+use tollbook_audit::dir::{self, VerifyOptions};
+use tollbook_audit::layout::{SEGMENTS, segment_name};
+
+/// Why a segment is not in the archive. Nothing may be pruned then.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    /// The archive has other bytes under a segment's name.
+    #[error(
+        "`{}` differs from this node's segment; if it is from another audit log, such as the one \
+         before a restore, set `archive.dir` to an empty folder", .0.display()
+    )]
+    Differs(PathBuf),
+    /// The archive is the log itself.
+    #[error("`archive.dir` must be outside the data directory")]
+    Inside,
+    /// A file or folder.
+    #[error("cannot write `{}`; check that the archive is mounted and has room", .0.display())]
+    Io(PathBuf, #[source] io::Error),
+    /// The node's own segment is damaged.
+    #[error("the segment that begins at record {0} does not verify; run `tollbook audit verify`")]
+    Unverified(u64),
+}
+
+/// Makes sure that the archive has every segment of a data directory below `before`. Each is
+/// verified, copied, synced, and read back. Several nodes can share one archive. `goes_on` is asked
+/// before each segment. Blocks.
+pub fn archive(
+    data: &Path,
+    archive: &Path,
+    before: u64,
+    goes_on: impl Fn() -> bool,
+) -> Result<(), ArchiveError> {
+    let failed = |path: &Path| {
+        let path = path.to_owned();
+        move |error| ArchiveError::Io(path, error)
+    };
+    // The archive itself is never created: a missing one may be a volume that is not mounted.
+    let real = archive.canonicalize().map_err(failed(archive))?;
+    if real.starts_with(data.canonicalize().map_err(failed(data))?) {
+        return Err(ArchiveError::Inside);
+    }
+    let folder = archive.join(SEGMENTS);
+    fs::create_dir_all(&folder).map_err(failed(&folder))?;
+    let segments = dir::segments(data).map_err(failed(data))?;
+    for &[first, next] in segments
+        .array_windows()
+        .filter(|[first, _]| *first < before)
+    {
+        let name = segment_name(first);
+        let (source, copy) = (
+            dir::log_dir(data).join(SEGMENTS).join(&name),
+            folder.join(name),
+        );
+        if !goes_on() {
+            return Err(failed(&copy)(io::ErrorKind::Interrupted.into()));
+        }
+        if !copy.try_exists().map_err(failed(&copy))? {
+            verify(data, first, next)?;
+            copy_whole(&source, &copy).map_err(failed(&copy))?;
+        }
+        // A crash here, or another node's, can leave a name that is not on disk yet.
+        dir::sync_parents(&copy).map_err(failed(&copy))?;
+        if !is_same(&source, &copy).map_err(failed(&copy))? {
+            return Err(ArchiveError::Differs(copy));
+        }
+    }
+    Ok(())
+}
+
+fn verify(data: &Path, first: u64, next: u64) -> Result<(), ArchiveError> {
+    let options = VerifyOptions {
+        from: Some(first),
+        to: Some(next - 1),
+        jobs: Some(NonZero::<usize>::MIN),
+        ..VerifyOptions::default()
+    };
+    match dir::verify(data, &options).finding.map(|it| it.check) {
+        // `Part` says that nothing was wrong in the segments that were read.
+        None | Some(Check::Part) => Ok(()),
+        Some(_) => Err(ArchiveError::Unverified(first)),
+    }
+}
+
+/// A failure leaves nothing. A crash leaves a hidden file, which no reader takes for a segment.
+fn copy_whole(source: &Path, copy: &Path) -> io::Result<()> {
+    let mut source = File::open(source)?;
+    let mut unfinished = tempfile::NamedTempFile::new_in(copy.parent().unwrap_or(copy))?;
+    io::copy(&mut source, unfinished.as_file_mut())?;
+    (unfinished.as_file()).set_permissions(source.metadata()?.permissions())?;
+    unfinished.as_file().sync_all()?;
+    match unfinished.persist_noclobber(copy) {
+        Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+fn is_same(one: &Path, other: &Path) -> io::Result<bool> {
+    let open = |path| File::open(path).map(|file| BufReader::with_capacity(1 << 20, file));
+    let (mut one, mut other) = (open(one)?, open(other)?);
+    loop {
+        let (ours, theirs) = (one.fill_buf()?, other.fill_buf()?);
+        let length = ours.len().min(theirs.len());
+        if length == 0 || ours.get(..length) != theirs.get(..length) {
+            return Ok(ours.is_empty() && theirs.is_empty());
+        }
+        one.consume(length);
+        other.consume(length);
+    }
+}

@@ -1,0 +1,233 @@
+//! The `flat` format: one JSON object with readable names for a whole call, or for another record.
+//! The OCSF and CEF formats are made from it.
+//!
+//! Values are copied as the record spells them, so control characters stay escaped.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+
+use tollbook_audit::Micros;
+use tollbook_audit::read::RecordKind;
+
+use crate::iso_time;
+
+/// The names of record kinds as events. Kinds of later releases keep their own name.
+const EVENT_NAMES: [(&str, &str); 11] = [
+    ("intent", "call"),
+    ("outcome", "call"),
+    ("access", "audit_access"),
+    ("admin", "change"),
+    ("config", "membership"),
+    ("deny_auth", "authentication_failure"),
+    ("genesis", "log_start"),
+    ("key", "key_change"),
+    ("list", "tool_list"),
+    ("manifest", "tool_change"),
+    ("refused", "rejected_request"),
+];
+
+/// One event.
+#[derive(Debug)]
+pub(super) struct FlatEvent<'a> {
+    pub(super) name: &'a str,
+    pub(super) time: Micros,
+    pub(super) index: u64,
+    /// Names, and values as JSON. It does not have `time`, `event` and `index`.
+    pub(super) fields: Vec<(&'a str, Cow<'a, str>)>,
+}
+
+/// Whether a record serves only verification, or repeats what other records say.
+pub(super) fn is_internal(record: &[u8]) -> bool {
+    use RecordKind::{Baseline, Census, Seal, State, Text};
+    let kinds = [Baseline, Census, Seal, State, Text];
+    kinds.iter().any(|kind| kind.is_of(record))
+}
+
+impl<'a> FlatEvent<'a> {
+    /// `log` is a JSON string. An outcome comes with its intent, if that is known.
+    pub(super) fn of(
+        log: &'a str,
+        (index, record): (u64, &'a str),
+        intent: Option<(u64, &'a [u8])>,
+    ) -> Option<Self> {
+        let mut event = Self {
+            name: "",
+            time: Micros(0),
+            index,
+            fields: Vec::with_capacity(32),
+        };
+        event.push("log", log);
+        let mut started = None;
+        if let Some((index, intent)) = intent {
+            event.add_record(str::from_utf8(intent).ok()?, &[])?;
+            started = Some((index, event.time));
+        }
+        let repeated: &[&str] = intent.map_or(&[], |_| &["call", "grant", "node"]);
+        event.add_record(record, repeated)?;
+        if let Some((index, time)) = started {
+            event.push("start_time", quoted(&iso_time(time)));
+            event.push("intent_index", index.to_string());
+        }
+        Some(event)
+    }
+
+    fn push(&mut self, name: &'a str, json: impl Into<Cow<'a, str>>) {
+        self.fields.push((name, json.into()));
+    }
+
+    fn add_record(&mut self, record: &'a str, skipped: &[&str]) -> Option<()> {
+        for (name, value) in members(record)? {
+            match name {
+                "k" => {
+                    let kind = unquoted(value);
+                    let renamed = EVENT_NAMES.iter().find(|(known, _)| *known == kind);
+                    self.name = renamed.map_or(kind, |(_, name)| name);
+                }
+                "t" => self.time = Micros(value.parse().ok()?),
+                "policy" => {
+                    let mut policy = members(value)?.into_iter();
+                    self.push("policy", policy.next()?.1);
+                    self.push("policy_revision", policy.next()?.1);
+                }
+                "duration_us" => {
+                    let micros: u64 = unquoted(value).parse().ok()?;
+                    let millis = format!("{}.{:03}", micros / 1000, micros % 1000);
+                    self.push("duration_ms", millis);
+                }
+                "fields" => self.push("changes", changes(value)?),
+                "day" => self.push("day", quoted(&iso_time(Micros(value.parse().ok()?)))),
+                _ if skipped.contains(&name) => {}
+                _ => self
+                    .fields
+                    .extend(flat_name(name).map(|name| (name, value.into()))),
+            }
+        }
+        Some(())
+    }
+
+    /// A field's value as JSON.
+    pub(super) fn json(&self, name: &str) -> Option<&str> {
+        let found = self.fields.iter().find(|(known, _)| *known == name);
+        found.map(|(_, value)| &**value)
+    }
+
+    /// The same without a string's quotes. Its escapes remain.
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        self.json(name).map(unquoted)
+    }
+
+    /// Whether something was refused, or a control was overridden.
+    pub(super) fn is_warning(&self) -> bool {
+        match self.name {
+            "call" => self.text("decision") == Some("deny"),
+            "change" => matches!(
+                self.text("action"),
+                Some("break_glass" | "retention_override")
+            ),
+            name => matches!(name, "authentication_failure" | "rejected_request"),
+        }
+    }
+
+    pub(super) fn write_json(&self, out: &mut Vec<u8>) {
+        let (time, index) = (iso_time(self.time), self.index.to_string());
+        let head = [
+            r#"{"time":""#,
+            &time,
+            r#"","event":""#,
+            self.name,
+            r#"","index":"#,
+            &index,
+        ];
+        head.iter().for_each(|part| out.extend(part.as_bytes()));
+        for (name, value) in &self.fields {
+            for part in [",\"", name, "\":", value] {
+                out.extend(part.as_bytes());
+            }
+        }
+        out.push(b'}');
+    }
+}
+
+/// An event's name for a record's field. Hashes and counters that only a verifier needs have none.
+fn flat_name(field: &str) -> Option<&str> {
+    Some(match field {
+        "argument_keys" => "argument_names",
+        "bytes" => "response_bytes",
+        "call" => "call_id",
+        "clear" => "clear_arguments",
+        "event" => "action",
+        "from" | "source" => "client_address",
+        "grant" => "grant_id",
+        "inspected" => "response_filter",
+        "label" => "grant",
+        "owner" => "user",
+        "person" => "actor",
+        "request" => "approval_request",
+        "server" => "server_id",
+        "server_name" => "server",
+        "status" => "outcome",
+        "verdict" => "decision",
+        "action" | "actor" | "cause" | "client" | "count" | "decision" | "findings" | "late"
+        | "members" | "message" | "method" | "name" | "node" | "offered" | "query" | "reason"
+        | "resumes" | "revision" | "rule" | "session" | "shown" | "software" | "state"
+        | "target" | "tool" | "traceparent" => field,
+        _ => return None,
+    })
+}
+
+/// The fields of an `admin` record that differ, as one JSON string.
+fn changes(fields: &str) -> Option<String> {
+    let fields: Vec<[&RawValue; 3]> = serde_json::from_str(fields).ok()?;
+    let changed =
+        fields
+            .into_iter()
+            .filter_map(|field| match field.map(|value| unquoted(value.get())) {
+                [_, before, after] if before == after => None,
+                [name, "", after] => Some(format!("{name}: {after}")),
+                [name, before, ""] => Some(format!("{name}: {before} -> (none)")),
+                [name, before, after] => Some(format!("{name}: {before} -> {after}")),
+            });
+    Some(quoted(&changed.collect::<Vec<_>>().join("; ")))
+}
+
+fn quoted(escaped: &str) -> String {
+    ["\"", escaped, "\""].concat()
+}
+
+fn unquoted(json: &str) -> &str {
+    let inner = json.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+    inner.unwrap_or(json)
+}
+
+/// The members of an object in their order, each with its value as JSON.
+fn members(object: &str) -> Option<Vec<(&str, &str)>> {
+    let members: ObjectMembers<'_> = serde_json::from_str(object).ok()?;
+    Some(members.0)
+}
+
+struct ObjectMembers<'a>(Vec<(&'a str, &'a str)>);
+
+impl<'de> Deserialize<'de> for ObjectMembers<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(Vec::with_capacity(32)))
+    }
+}
+
+impl<'de> Visitor<'de> for ObjectMembers<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((name, value)) = map.next_entry::<&str, &RawValue>()? {
+            self.0.push((name, value.get()));
+        }
+        Ok(self)
+    }
+}

@@ -1,0 +1,168 @@
+//! Reads the audit log that has every kind of record, and some calls that overlap.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use tollbook_audit::dir::Records;
+
+use super::*;
+
+const GOLDEN: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../storage/audit/tests/audit/golden"
+);
+
+fn reader(dir: &Path, format: EventFormat, framing: EventFraming) -> ExportReader {
+    let (log, node) = ("log".to_owned(), "n1".to_owned());
+    let encoding = EventEncoding {
+        format,
+        framing,
+        log,
+        node,
+    };
+    ExportReader::new(dir.to_owned(), encoding, DeliveryPosition::default())
+}
+
+fn golden_logs() -> Vec<PathBuf> {
+    let all = std::fs::read_dir(GOLDEN)
+        .unwrap()
+        .map(|log| log.unwrap().path());
+    let has_records = |dir: &PathBuf| {
+        Records::open(dir, 0).is_ok_and(|mut it| matches!(it.next(), Some(Ok((0, _)))))
+    };
+    let logs: Vec<_> = all.filter(has_records).collect();
+    assert!(!logs.is_empty());
+    logs
+}
+
+/// The events that these records make.
+fn events(format: EventFormat, framing: EventFraming, records: &[Value]) -> String {
+    let (mut reader, mut body) = (reader(Path::new(""), format, framing), Vec::new());
+    for (index, record) in (0..).zip(records) {
+        reader
+            .add(index, record.as_str().unwrap().into(), &mut body)
+            .unwrap();
+    }
+    String::from_utf8(body).unwrap()
+}
+
+const CALL: &str = "01a2b19d-c244-7238-a90d-ececb63f20d3";
+
+fn intent(tool: &str, verdict: &str) -> Value {
+    json!(format!(
+        "{{\"v\":2,\"k\":\"intent\",\"call\":\"{CALL}\",{}{}\"tool\":\"{tool}\",\
+         \"verdict\":\"{verdict}\",{}}}",
+        r#""t":1000000,"node":1,"gs":1,"grant":"G","label":"bot","owner":"ann","#,
+        r#""server_name":"shop","method":"tools/call","#,
+        r#""policy":{"name":"p","revision":3,"digest":"0b"},"from":"10.0.0.1""#,
+    ))
+}
+
+fn outcome(status: &str) -> Value {
+    json!(format!(
+        r#"{{"v":2,"k":"outcome","call":"{CALL}",{},"status":"{status}",{}}}"#,
+        r#""t":2500000,"node":2,"gs":2,"grant":"G""#, r#""bytes":9,"duration_us":7058"#,
+    ))
+}
+
+#[test]
+fn a_call_is_one_event_and_so_is_its_late_outcome() {
+    let records = [intent("pay", "allow"), outcome("unknown"), outcome("ok")];
+    let lines = events(EventFormat::Flat, EventFraming::Lines, &records);
+    let all: Vec<Value> = lines
+        .lines()
+        .map(|it| serde_json::from_str(it).unwrap())
+        .collect();
+    let expected = |index: u64, outcome: &str| {
+        json!({
+            "time": "1970-01-01T00:00:02.500000Z", "event": "call", "index": index, "log": "log",
+            "call_id": CALL, "node": 1, "grant_id": "G", "grant": "bot", "user": "ann",
+            "server": "shop", "method": "tools/call", "tool": "pay", "decision": "allow",
+            "policy": "p", "policy_revision": 3, "client_address": "10.0.0.1", "outcome": outcome,
+            "response_bytes": 9, "duration_ms": 7.058,
+            "start_time": "1970-01-01T00:00:01.000000Z", "intent_index": 0,
+        })
+    };
+    assert_eq!(all, [expected(1, "unknown"), expected(2, "ok")]);
+}
+
+#[test]
+fn a_tools_name_stays_text_in_cef_and_syslog() {
+    let name = r#"a\u000a|b=c\\ \"verdict\":\"allow\" é"#;
+    let message = events(
+        EventFormat::Cef,
+        EventFraming::Syslog,
+        &[intent(name, "deny")],
+    );
+    let (length, message) = message.split_once(' ').unwrap();
+    assert_eq!(length.parse(), Ok(message.len()));
+    let head = "<108>1 1970-01-01T00:00:01.000000Z n1 tollbook - call - CEF:0|Tollbook|Tollbook|";
+    assert!(
+        message.starts_with(head) && message.contains("|call:deny|call deny|6|"),
+        "{message}"
+    );
+    assert!(
+        message.contains(r#" cs2=a\\u000a|b\=c\\ "verdict":"allow" é cs2Label=tool "#),
+        "{message}"
+    );
+}
+
+#[test]
+fn a_call_that_may_have_run_is_no_failure_in_ocsf() {
+    for (status, id) in [
+        ("ok", 1),
+        ("tool_error", 2),
+        ("not_sent", 2),
+        ("timeout", 0),
+        ("unknown", 0),
+    ] {
+        let records = [intent("pay", "allow"), outcome(status)];
+        let line = events(EventFormat::Ocsf, EventFraming::Splunk, &records);
+        let event: Value = serde_json::from_str(&line).unwrap();
+        assert_eq!(
+            (&event["time"], &event["event"]["status_id"]),
+            (&json!(2.5), &json!(id))
+        );
+    }
+}
+
+#[test]
+fn a_reader_that_resumes_at_any_position_sends_the_same_events() {
+    for (dir, format) in golden_logs()
+        .iter()
+        .flat_map(|dir| EventFormat::ALL.map(|it| (dir, it)))
+    {
+        let mut whole = reader(dir, format, EventFraming::Lines);
+        let end = Records::open(dir, 0).unwrap().flatten().count() as u64;
+        let mut batches = Vec::new();
+        while whole.next_record() < end {
+            batches.push(whole.batch(end, 1).unwrap());
+        }
+        for (at, batch) in batches.iter().enumerate().take(200) {
+            let encoding = whole.encoding.clone();
+            let mut resumed = ExportReader::new(dir.clone(), encoding, batch.position);
+            let rest = batches[at + 1..]
+                .iter()
+                .flat_map(|batch| batch.body.clone());
+            let [rest, again] = [rest.collect(), resumed.batch(end, usize::MAX).unwrap().body];
+            // The intent of a late outcome is not read again.
+            let lines = |body: Vec<u8>| {
+                let text = String::from_utf8(body).unwrap();
+                let is_kept =
+                    |line: &&str| format == EventFormat::Raw || !line.contains(r#""late":true"#);
+                (
+                    text.lines().count(),
+                    text.lines().filter(is_kept).collect::<String>(),
+                )
+            };
+            let (rest, again) = (lines(rest), lines(again));
+            assert_eq!(rest.0, again.0, "{} at {at}", dir.display());
+            assert!(
+                format == EventFormat::Cef || rest.1 == again.1,
+                "{} at {at}",
+                dir.display()
+            );
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Everything that a node sends to other systems: metrics, traces, audit events, notifications,
+//! checkpoints and archived segments. This crate has the formats and the protocols. The control
+//! plane decides which node sends, and stores how far it has come.
+
+pub mod archive;
+pub mod compare;
+pub mod delivery;
+pub mod events;
+pub mod metrics;
+pub mod notifications;
+pub mod sinks;
+pub mod traces;
+pub mod witness;
+
+use jiff::Timestamp;
+
+use tollbook_audit::Micros;
+
+/// The version that events and spans name as their producer's.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// RFC 3339 in UTC, with six decimals.
+fn iso_time(time: Micros) -> String {
+    const PRINTER: jiff::fmt::temporal::DateTimePrinter =
+        jiff::fmt::temporal::DateTimePrinter::new().precision(Some(6));
+    let micros = i64::try_from(time.0).unwrap_or(i64::MAX);
+    PRINTER.timestamp_to_string(&Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX))
+}
+
+/// Whether a call's outcome shows that its server does not work. An error that the server itself
+/// returned for one call does not, and neither does anything that the client did.
+#[must_use]
+pub fn is_server_failure(status: &str, cause: Option<&str>) -> bool {
+    const CAUSES: [&str; 7] = [
+        "http_401",
+        "no_connection",
+        "no_credential",
+        "no_stream",
+        "program",
+        "redirected",
+        "reply_unreadable",
+    ];
+    matches!(status, "timeout" | "upstream_down")
+        || cause.is_some_and(|cause| cause.starts_with("http_5") || CAUSES.contains(&cause))
+}

@@ -1,0 +1,228 @@
+//! Finds what administrators should be told, in the replicated state.
+//!
+//! Each notification has a time on the audit log's clock. A webhook's position is a time too, so
+//! the next leader finds the same notifications that are still unsent. One that has become
+//! pointless, such as a request that was decided meanwhile, is never sent.
+
+mod webhook;
+
+use std::collections::BTreeMap;
+
+use tollbook_audit::Micros;
+use tollbook_state::command::{NotificationKind, ProposedChange};
+use tollbook_state::{ApprovalStatus, State};
+
+pub use self::webhook::{Webhook, signing_key};
+use crate::iso_time;
+
+/// How long before its expiry a token is announced.
+const EXPIRY_NOTICE_US: u64 = 7 * 86_400_000_000;
+/// Names that one notification lists.
+const NAMES_MAX: usize = 10;
+/// Characters of one value.
+const VALUE_CHARS_MAX: usize = 200;
+
+/// One message. It never has a call's arguments.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notification {
+    /// None for a test.
+    pub kind: Option<NotificationKind>,
+    /// When it happened.
+    pub time: Micros,
+    /// With the kind, it identifies the notification across retries and nodes.
+    pub key: String,
+    title: &'static str,
+    /// The console page that it links to.
+    page: &'static str,
+    fields: Vec<(&'static str, String)>,
+}
+
+impl Notification {
+    fn new(kind: NotificationKind, time: Micros, key: String) -> Self {
+        let (title, page) = match kind {
+            NotificationKind::ApprovalPending => ("A request needs approval", "approvals"),
+            NotificationKind::ToolQuarantined => ("Tools were quarantined", "servers"),
+            NotificationKind::BreakGlass => ("Two-person approval was overridden", "audit-log"),
+            NotificationKind::ServerFailing => ("Calls to a server are failing", "servers"),
+            NotificationKind::TokenExpiring => ("Tokens expire within 7 days", "grants"),
+        };
+        Self {
+            kind: Some(kind),
+            time,
+            key,
+            title,
+            page,
+            fields: Vec::new(),
+        }
+    }
+
+    /// The message of `tollbook destination test`.
+    #[must_use]
+    pub fn test(time: Micros, actor: &str) -> Self {
+        let test = Self {
+            kind: None,
+            time,
+            key: time.0.to_string(),
+            title: "This is a test notification",
+            page: "overview",
+            fields: Vec::new(),
+        };
+        test.with("user", actor)
+    }
+
+    /// One message in place of those for many requests.
+    #[must_use]
+    pub fn many_requests(count: usize, time: Micros) -> Self {
+        let all = Self {
+            title: "Several requests need approval",
+            ..Self::new(NotificationKind::ApprovalPending, time, time.0.to_string())
+        };
+        all.with("requests", &count.to_string())
+    }
+
+    /// A server that keeps failing is announced at most once in each hour of the clock.
+    #[must_use]
+    pub fn server_failing(server: &str, time: Micros, cause: &str) -> Self {
+        let key = format!("{server} {}", time.0 / 3_600_000_000);
+        let notification = Self::new(NotificationKind::ServerFailing, time, key);
+        notification.with("server", server).with("cause", cause)
+    }
+
+    /// Adds a field, unless it is empty.
+    fn with(mut self, name: &'static str, value: &str) -> Self {
+        if !value.is_empty() {
+            self.fields.push((name, printable(value)));
+        }
+        self
+    }
+
+    fn with_list(mut self, name: &'static str, all: &[&str]) -> Self {
+        let mut shown: Vec<String> = all.iter().take(NAMES_MAX).copied().map(printable).collect();
+        if all.len() > NAMES_MAX {
+            shown.push(format!("and {} more", all.len() - NAMES_MAX));
+        }
+        if !all.is_empty() {
+            self.fields.push((name, shown.join(", ")));
+        }
+        self
+    }
+}
+
+/// One short line, in which control and direction characters are visible.
+fn printable(text: &str) -> String {
+    let mut short: String = text.chars().take(VALUE_CHARS_MAX).collect();
+    if short.len() < text.len() {
+        short.push('…');
+    }
+    let escaped = short.escape_debug().to_string();
+    escaped.replace("\\'", "'").replace("\\\"", "\"")
+}
+
+/// The notifications with a time after `after`, up to `now`, oldest first.
+#[must_use]
+pub fn due(state: &State, after: Micros, now: Micros) -> Vec<Notification> {
+    let mut all = approvals(state, after, now);
+    all.extend(quarantines(state, after));
+    all.extend(expiries(state, after, now));
+    let broken = state.broken_glass().filter(|broken| after < broken.time);
+    all.extend(broken.map(|broken| {
+        let key = broken.time.0.to_string();
+        Notification::new(NotificationKind::BreakGlass, broken.time, key)
+            .with("reason", &broken.reason)
+            .with("two_person", state.second_person().name())
+    }));
+    all.sort_by_key(|one| one.time);
+    all
+}
+
+fn approvals(state: &State, after: Micros, now: Micros) -> Vec<Notification> {
+    let is_new =
+        |status, asked, until| status == ApprovalStatus::Waiting && after < asked && now < until;
+    let pending = |id: &str, asked: Micros, until| {
+        Notification::new(
+            NotificationKind::ApprovalPending,
+            asked,
+            format!("{id} {}", asked.0),
+        )
+        .with("request", id)
+        .with("expires", &iso_time(until))
+    };
+    let calls = state.requests();
+    let calls = calls.filter(|one| is_new(one.status, one.asked, one.until));
+    let calls = calls.filter_map(|request| {
+        let grant = state.grant(&request.grant)?;
+        let notification = pending(&request.id, request.asked, request.until)
+            .with("user", grant.owner.as_deref().unwrap_or_default())
+            .with("grant", &grant.label)
+            .with("server", &state.server(&grant.server)?.name);
+        Some(notification.with("tool", &request.tool))
+    });
+    let changes = state.change_requests();
+    let changes = changes.filter(|one| is_new(one.status, one.asked, one.until));
+    let changes = changes.map(|request| {
+        let (author, change) = match &request.change {
+            ProposedChange::Policy(put) => (&put.actor, format!("apply policy {}", put.name)),
+            ProposedChange::Setting(actor, mode) => {
+                (actor, format!("set two-person approval to {}", mode.name()))
+            }
+            ProposedChange::Set(set) => (&set.actor, set.title.clone()),
+            ProposedChange::Action(actor, action) => (actor, action.clone()),
+        };
+        pending(&request.id, request.asked, request.until)
+            .with("user", author)
+            .with("change", &change)
+    });
+    calls.chain(changes).collect()
+}
+
+/// One notification for each server, because one release can change all of its tools.
+fn quarantines(state: &State, after: Micros) -> impl Iterator<Item = Notification> {
+    state.servers().filter_map(move |server| {
+        let tools = state.tools_of(server.id);
+        let tools = tools.map(|tool| (tool.changed.unwrap_or(tool.first_seen), tool));
+        let tools = tools.filter(|(time, tool)| after < *time && state.is_quarantined(tool));
+        let (times, names): (Vec<Micros>, Vec<&str>) =
+            tools.map(|(time, tool)| (time, &*tool.name)).unzip();
+        let time = times.into_iter().max()?;
+        let key = format!("{} {}", server.name, time.0);
+        let notification = Notification::new(NotificationKind::ToolQuarantined, time, key);
+        Some(
+            notification
+                .with("server", &server.name)
+                .with_list("tools", &names),
+        )
+    })
+}
+
+/// The grants and the roles whose tokens expire within a week of `now`, but not within a week of
+/// `after`, each with its expiry. A grant that never had a week left does not count, and neither
+/// does access through SSO, which a sign-in renews.
+#[must_use]
+pub fn expiring_tokens(state: &State, after: Micros, now: Micros) -> [BTreeMap<&str, Micros>; 2] {
+    let [from, until] = [after, now].map(|time| Micros(time.0.saturating_add(EXPIRY_NOTICE_US)));
+    let from = from.max(now);
+    let grants = state.grants_expiring(from, until).filter_map(|grant| {
+        let expires = grant.expires?;
+        let had_time = grant.created.0.saturating_add(EXPIRY_NOTICE_US) < expires.0;
+        (had_time && !grant.is_of_sign_ins()).then_some((&*grant.label, expires))
+    });
+    let roles = state
+        .staff()
+        .filter(|role| !state.is_sso_role(&role.person));
+    let roles = roles.map(|role| (&*role.person, role.expires));
+    let roles = roles.filter(|(_, expires)| from < *expires && *expires <= until);
+    [grants.collect(), roles.collect()]
+}
+
+/// One notification for all tokens that are due.
+fn expiries(state: &State, after: Micros, now: Micros) -> Option<Notification> {
+    let [grants, roles] = expiring_tokens(state, after, now);
+    let ends = || grants.values().chain(roles.values()).copied();
+    let (first, last) = ends().min().zip(ends().max())?;
+    let time = Micros(last.0.saturating_sub(EXPIRY_NOTICE_US));
+    let [grants, roles] = [grants, roles].map(|all| Vec::from_iter(all.into_keys()));
+    let notification = Notification::new(NotificationKind::TokenExpiring, time, time.0.to_string())
+        .with_list("grants", &grants)
+        .with_list("roles", &roles);
+    Some(notification.with("first_expiry", &iso_time(first)))
+}

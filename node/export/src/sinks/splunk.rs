@@ -1,0 +1,155 @@
+//! Splunk's HTTP Event Collector. If its token has indexer acknowledgment enabled, a batch is
+//! confirmed once it is indexed. Otherwise the response confirms it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderValue};
+use serde::Deserialize;
+use serde_json::json;
+use url::Url;
+use uuid::Uuid;
+
+use tollbook_state::command::DeliveryPosition;
+use tollbook_upstream::Target;
+use tollbook_upstream::clock::Moment;
+
+use crate::delivery::{DeliveryError, ReceiverClient, confidential_target, secret_header};
+
+/// A batch that is not acknowledged by then is sent again.
+const ACK_TIMEOUT: Duration = Duration::from_mins(5);
+const ACK_POLL_EVERY: Duration = Duration::from_secs(1);
+/// Batches that may wait for their acknowledgment.
+const UNACKNOWLEDGED_MAX: usize = 4096;
+
+#[derive(Debug)]
+pub(super) struct SplunkSink {
+    events: Target,
+    acks: Target,
+    channel: HeaderValue,
+    /// Oldest first: the acknowledgment's ID, the position that it confirms, and its deadline.
+    pending: VecDeque<(u64, DeliveryPosition, Moment)>,
+    /// Splunk reports each acknowledgment only once.
+    acknowledged: BTreeMap<u64, bool>,
+    poll_at: Option<Moment>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct CollectorResponse {
+    code: Option<u64>,
+    #[serde(rename = "ackId", alias = "ackID")]
+    ack_id: Option<u64>,
+    acks: BTreeMap<u64, bool>,
+}
+
+impl SplunkSink {
+    /// `url` is the collector's base address, with or without `/services/collector`.
+    pub(super) fn new(url: &str, ca: Option<&str>) -> Result<Self, DeliveryError> {
+        confidential_target(url, ca)?;
+        let mut url = Url::parse(url).map_err(|error| DeliveryError::new(error.to_string()))?;
+        let base = url.path().split("/services/collector").next().unwrap_or("");
+        let base = base.trim_end_matches('/').to_owned();
+        let mut target = |endpoint: &str| {
+            url.set_path(&format!("{base}/services/collector/{endpoint}"));
+            confidential_target(url.as_str(), ca)
+        };
+        Ok(Self {
+            events: target("event")?,
+            acks: target("ack")?,
+            channel: secret_header(&[Uuid::new_v4().to_string().as_bytes()])?,
+            pending: VecDeque::new(),
+            acknowledged: BTreeMap::new(),
+            poll_at: None,
+        })
+    }
+
+    pub(super) async fn send(
+        &mut self,
+        client: &ReceiverClient,
+        token: &[u8],
+        body: Vec<u8>,
+        position: DeliveryPosition,
+    ) -> Result<Option<DeliveryPosition>, DeliveryError> {
+        let mut ack_id = None;
+        if !body.is_empty() {
+            let response = self.post(client, &self.events, token, body.into()).await?;
+            // A proxy or a sign-in page can respond with 200, too.
+            if response.code != Some(0) {
+                let message = "the response is not that of an HTTP Event Collector; check the URL";
+                return Err(DeliveryError::new(message));
+            }
+            ack_id = response.ack_id;
+        }
+        let now = client.clock.moment();
+        match (ack_id, self.pending.back_mut()) {
+            (Some(id), _) => self
+                .pending
+                .push_back((id, position, now.after(ACK_TIMEOUT))),
+            (None, Some((_, last, _))) => *last = position,
+            (None, None) => return Ok(Some(position)),
+        }
+        if Some(now) < self.poll_at {
+            return Ok(None);
+        }
+        self.poll_at = Some(now.after(ACK_POLL_EVERY));
+        self.poll(client, token).await
+    }
+
+    async fn poll(
+        &mut self,
+        client: &ReceiverClient,
+        token: &[u8],
+    ) -> Result<Option<DeliveryPosition>, DeliveryError> {
+        let ids = self.pending.iter().map(|(id, ..)| *id);
+        let ids: Vec<u64> = ids
+            .filter(|id| !self.acknowledged.contains_key(id))
+            .collect();
+        let request = json!({ "acks": ids }).to_string().into();
+        let mut acks = self.post(client, &self.acks, token, request).await?.acks;
+        acks.retain(|id, is_indexed| *is_indexed && ids.contains(id));
+        self.acknowledged.append(&mut acks);
+        let mut confirmed = None;
+        while let Some((id, position, deadline)) = self.pending.front().copied() {
+            if self.acknowledged.remove(&id).is_some() {
+                self.pending.pop_front();
+                confirmed = Some(position);
+            } else if confirmed.is_none()
+                && (deadline < client.clock.moment() || self.pending.len() > UNACKNOWLEDGED_MAX)
+            {
+                return Err(DeliveryError::new(
+                    "Splunk has not acknowledged the events in time; check its indexers, and that \
+                     a load balancer keeps each channel on one collector",
+                ));
+            } else {
+                break;
+            }
+        }
+        Ok(confirmed)
+    }
+
+    async fn post(
+        &self,
+        client: &ReceiverClient,
+        target: &Target,
+        token: &[u8],
+        body: Bytes,
+    ) -> Result<CollectorResponse, DeliveryError> {
+        let token = token.strip_prefix(b"Splunk ").unwrap_or(token);
+        let mut headers = HeaderMap::new();
+        headers.insert(AUTHORIZATION, secret_header(&[b"Splunk ", token])?);
+        headers.insert("x-splunk-request-channel", self.channel.clone());
+        let response = client.post(target, ("application/json", headers), body);
+        let response = response.await?;
+        let parsed: CollectorResponse = serde_json::from_slice(&response.body).unwrap_or_default();
+        let advice = match parsed.code.filter(|_| !response.status.is_success()) {
+            Some(1) => "the token is disabled in Splunk",
+            Some(2..=4) => "Splunk does not accept the token; check the credential",
+            Some(7) => "the token has no usable index; set its default index in Splunk",
+            Some(_) | None => return response.accepted().and(Ok(parsed)),
+        };
+        Err(response.refusal(advice))
+    }
+}

@@ -1,0 +1,182 @@
+//! Syslog over TLS (RFC 5425).
+//!
+//! The protocol has no acknowledgments, and a receiver that crashes loses what it has buffered. So
+//! the sink changes connections every few seconds, and opens the next one before it closes the
+//! last. A receiver that closes a connection in turn has read everything on it. That is confirmed
+//! one connection later, when the same receiver process has had those seconds to store it.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::ClientConfig;
+use rustls_pki_types::ServerName;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use url::{Host, Url};
+
+use tollbook_state::command::DeliveryPosition;
+use tollbook_upstream::clock::{Clock, Moment};
+
+use crate::delivery::{
+    DELIVERY_TIMEOUT, DeliveryError, ReceiverClient, handshake_failed, private_ca,
+};
+
+const DEFAULT_PORT: u16 = 6514;
+/// A receiver that limits its rate needs minutes to read what the sockets have buffered.
+const STALLED_AFTER: Duration = Duration::from_mins(5);
+const PIECE_BYTES: usize = 64 << 10;
+const CONNECTION_LIFETIME: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(super) struct SyslogSink {
+    address: (String, u16),
+    tls: Arc<ClientConfig>,
+    clock: Clock,
+    /// None while everything that was sent is confirmed.
+    connection: Option<SyslogConnection>,
+    /// The position at the end of the previous connection.
+    read_by_receiver: Option<DeliveryPosition>,
+}
+
+#[derive(Debug)]
+struct SyslogConnection {
+    stream: TlsStream<TcpStream>,
+    close_at: Moment,
+    has_events: bool,
+}
+
+/// The host and port of `tls://HOST[:PORT]`.
+pub fn syslog_address(url: &str) -> Result<(String, u16), DeliveryError> {
+    let url = Url::parse(url).ok().filter(|url| {
+        let is_bare = url.username().is_empty() && url.password().is_none();
+        let has_rest = url.path().len() > 1 || url.query().is_some() || url.fragment().is_some();
+        url.scheme() == "tls" && is_bare && !has_rest && url.port() != Some(0)
+    });
+    let address = url.and_then(|url| {
+        let host = match url.host()? {
+            Host::Ipv6(address) => address.to_string(),
+            host @ (Host::Domain(_) | Host::Ipv4(_)) => host.to_string(),
+        };
+        ServerName::try_from(&*host).ok()?;
+        Some((host, url.port().unwrap_or(DEFAULT_PORT)))
+    });
+    address.ok_or_else(|| DeliveryError::new("a syslog URL has the form `tls://HOST:6514`"))
+}
+
+impl SyslogSink {
+    pub(super) fn new(
+        client: &ReceiverClient,
+        url: &str,
+        ca: Option<&str>,
+    ) -> Result<Self, DeliveryError> {
+        let ca = private_ca(ca)?;
+        let mut tls = ClientConfig::clone(ca.as_ref().map_or(&client.trust, |ca| ca.config()));
+        tls.alpn_protocols.clear();
+        Ok(Self {
+            address: syslog_address(url)?,
+            tls: Arc::new(tls),
+            clock: client.clock,
+            connection: None,
+            read_by_receiver: None,
+        })
+    }
+
+    pub(super) async fn send(
+        &mut self,
+        messages: &[u8],
+        position: DeliveryPosition,
+    ) -> Result<Option<DeliveryPosition>, DeliveryError> {
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None if messages.is_empty() => return Ok(Some(position)),
+            None => self.connect().await?,
+        };
+        for piece in messages.chunks(PIECE_BYTES) {
+            patiently(connection.write(piece)).await?;
+        }
+        if self.clock.moment() < connection.close_at {
+            self.connection = Some(connection);
+            return Ok(None);
+        }
+        if connection.has_events {
+            self.connection = Some(self.connect().await?);
+        }
+        patiently(connection.close()).await?;
+        if connection.has_events {
+            return Ok(self.read_by_receiver.replace(position));
+        }
+        self.read_by_receiver = None;
+        Ok(Some(position))
+    }
+
+    async fn connect(&self) -> Result<SyslogConnection, DeliveryError> {
+        let connected = timeout(DELIVERY_TIMEOUT, self.shake_hands()).await;
+        connected.unwrap_or_else(|_| Err(late()))
+    }
+
+    async fn shake_hands(&self) -> Result<SyslogConnection, DeliveryError> {
+        let (host, port) = &self.address;
+        let unreachable = |error: &dyn std::error::Error| {
+            DeliveryError::caused(&format!("cannot connect to {host}:{port}"), error)
+        };
+        let name = ServerName::try_from(host.clone()).map_err(|error| unreachable(&error))?;
+        let socket = TcpStream::connect((&**host, *port)).await;
+        let socket = socket.map_err(|error| unreachable(&error))?;
+        let stream = TlsConnector::from(Arc::clone(&self.tls)).connect(name, socket);
+        Ok(SyslogConnection {
+            stream: stream.await.map_err(|error| refused(&error))?,
+            close_at: self.clock.moment().after(CONNECTION_LIFETIME),
+            has_events: false,
+        })
+    }
+}
+
+impl SyslogConnection {
+    async fn write(&mut self, messages: &[u8]) -> io::Result<()> {
+        self.has_events = true;
+        self.stream.write_all(messages).await?;
+        self.stream.flush().await
+    }
+
+    /// Fails unless the receiver is still there, and closes its side after ours.
+    async fn close(&mut self) -> io::Result<()> {
+        // A syslog receiver sends nothing, so whatever can be read now is the connection's end.
+        if let Ok(read) = timeout(Duration::ZERO, self.stream.read(&mut [0])).await {
+            return Err(read
+                .err()
+                .unwrap_or_else(|| ErrorKind::ConnectionAborted.into()));
+        }
+        self.stream.shutdown().await?;
+        match self.stream.read(&mut [0]).await {
+            Ok(0) => Ok(()),
+            // Many receivers close the socket without a TLS alert.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
+            Ok(_) => Err(io::Error::other(
+                "it sent data, so it is no syslog receiver",
+            )),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+async fn patiently(step: impl Future<Output = io::Result<()>>) -> Result<(), DeliveryError> {
+    let done = timeout(STALLED_AFTER, step).await.map_err(|_| late())?;
+    done.map_err(|error| DeliveryError::caused("the connection to the receiver broke", &error))
+}
+
+fn late() -> DeliveryError {
+    DeliveryError::new("the receiver did not respond in time")
+}
+
+fn refused(error: &io::Error) -> DeliveryError {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidMessage(_)) => {
+            DeliveryError::new("the port does not speak TLS; turn on TLS in the syslog server")
+        }
+        Some(_) | None => handshake_failed(error),
+    }
+}

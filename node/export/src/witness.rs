@@ -1,0 +1,114 @@
+//! The client side of the C2SP `tlog-witness` protocol, without its transport.
+
+use std::path::Path;
+
+use http::StatusCode;
+use url::Url;
+
+use tollbook_audit::dir::{self, ProveError};
+
+/// Requests for one signature. A witness that others ask too can move on in between.
+const ATTEMPTS_MAX: u32 = 4;
+
+/// Why a witness did not sign.
+#[derive(Debug, thiserror::Error)]
+pub enum NotWitnessed {
+    /// It knows more records than this copy of the log has.
+    #[error(
+        "the witness has signed {known} records of this audit log, more than this copy has; the \
+         copy is out of date, or records are missing"
+    )]
+    Ahead {
+        /// The size that it has signed.
+        known: u64,
+    },
+    /// It knows another history of the log.
+    #[error(
+        "this audit log has two histories: the {known} records that the witness has signed are not \
+         the first {known} of this copy; preserve this copy and ask the witness for its \
+         checkpoint, which together prove the fork"
+    )]
+    Forked {
+        /// The size that it has signed.
+        known: u64,
+    },
+    /// The request cannot be made.
+    #[error("cannot prove that the audit log extends the witness's checkpoint")]
+    Growth(#[from] ProveError),
+    /// Others ask it all the time.
+    #[error("the witness's checkpoint changed during each attempt; try again")]
+    Moving,
+    /// It says no.
+    #[error("the witness refused to sign: {status} {text}")]
+    Refused {
+        /// Its status.
+        status: StatusCode,
+        /// The start of its response.
+        text: String,
+    },
+}
+
+/// Asks a witness for one signature: call `request` and `response` in turn until it has signed.
+#[derive(Debug, Default)]
+pub struct WitnessExchange {
+    /// The size that the witness is thought to have signed.
+    known: u64,
+    attempts: u32,
+    note: String,
+}
+
+/// Where a witness takes requests.
+#[must_use]
+pub fn submission_url(mut witness: Url) -> Url {
+    if let Ok(mut path) = witness.path_segments_mut() {
+        path.pop_if_empty().push("add-checkpoint");
+    }
+    witness
+}
+
+impl WitnessExchange {
+    /// The body of the next request, for the newest checkpoint of the log in `dir`. Blocks.
+    pub fn request(&mut self, dir: &Path) -> Result<String, NotWitnessed> {
+        self.attempts += 1;
+        if self.attempts > ATTEMPTS_MAX {
+            return Err(NotWitnessed::Moving);
+        }
+        let growth = match dir::prove_growth_from(dir, self.known) {
+            Err(ProveError::Unknown) => return Err(NotWitnessed::Ahead { known: self.known }),
+            growth => growth?,
+        };
+        let body = growth.to_string();
+        self.note = growth.note;
+        Ok(body)
+    }
+
+    /// The checkpoint with the witness's unchecked lines, or none if another request is needed.
+    pub fn response(
+        &mut self,
+        status: StatusCode,
+        body: &[u8],
+    ) -> Result<Option<String>, NotWitnessed> {
+        let (text, known) = (String::from_utf8_lossy(body), self.known);
+        match (status, text.trim_end().parse()) {
+            (StatusCode::OK, _) if text.starts_with("\u{2014} ") => {
+                Ok(Some(std::mem::take(&mut self.note) + &text))
+            }
+            // The proof is from the log's own first records, so they are not those that it signed.
+            // Until 2026 the protocol had a conflict of one size for that.
+            (StatusCode::UNPROCESSABLE_ENTITY, _) if known > 0 => {
+                Err(NotWitnessed::Forked { known })
+            }
+            (StatusCode::CONFLICT, Ok(size)) if size == known && known > 0 => {
+                Err(NotWitnessed::Forked { known })
+            }
+            (StatusCode::CONFLICT, Ok(size)) => {
+                self.known = size;
+                Ok(None)
+            }
+            (_, _) => {
+                let text = text.chars().filter(|c| !c.is_control()).take(200).collect();
+                Err(NotWitnessed::Refused { status, text })
+            }
+        }
+    }
+}

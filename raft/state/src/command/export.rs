@@ -1,0 +1,221 @@
+//! Commands for destinations, audit log retention and legal holds.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Micros, Pruned};
+use crate::times::{micros, micros_option};
+
+/// New variants go at the end: the order is part of the format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExportCommand {
+    /// Adds a destination, or changes one and keeps its position. Safe to repeat.
+    DestinationPut {
+        /// The administrator.
+        actor: String,
+        /// The destination's name.
+        name: String,
+        /// Its settings.
+        settings: DestinationSettings,
+        /// A new export leaves out the records that exist already.
+        skips_existing: bool,
+    },
+    /// Removes a destination.
+    DestinationRemove {
+        /// The administrator.
+        actor: String,
+        /// The destination's name.
+        name: String,
+    },
+    /// Notes what a destination has received. It writes no record, which would need sending too.
+    Delivered {
+        /// The destination's name.
+        name: String,
+        /// The revision whose settings were used.
+        revision: u64,
+        /// The new position. A position never moves back.
+        position: DeliveryPosition,
+    },
+    /// Sets how long audit records are retained. Safe to repeat.
+    RetentionPut {
+        /// The administrator.
+        actor: String,
+        /// None retains them until an administrator prunes them.
+        retention_us: Option<u64>,
+    },
+    /// Places a legal hold, or replaces the one of that name.
+    HoldPut {
+        /// The administrator.
+        actor: String,
+        /// The hold.
+        hold: LegalHold,
+    },
+    /// Releases a legal hold.
+    HoldRemove {
+        /// The administrator.
+        actor: String,
+        /// The hold's name.
+        name: String,
+    },
+    /// Prunes records that are past the retention period. The leader proposes it.
+    PruneExpired {
+        /// The records to delete.
+        pruned: Pruned,
+        /// The time of the first record that stays.
+        #[serde(with = "micros")]
+        since: Micros,
+    },
+    /// Prunes records although an export has not received them.
+    PruneUnexported {
+        /// The administrator.
+        actor: String,
+        /// The records to delete.
+        pruned: Pruned,
+        /// The time of the first record that stays.
+        #[serde(with = "micros")]
+        since: Micros,
+        /// For the audit log.
+        reason: String,
+    },
+}
+
+/// Where the cluster sends audit events, notifications or checkpoints.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DestinationSettings {
+    /// What is sent, and by which protocol.
+    pub kind: DestinationKind,
+    /// The receiver's address. A file has none, and a chat webhook has it in its credential.
+    pub url: Option<String>,
+    /// The format of an export.
+    pub format: Option<EventFormat>,
+    /// The name of a stored credential.
+    pub credential: Option<String>,
+    /// PEM certificates of the only CAs that are trusted for the receiver.
+    pub ca: Option<String>,
+    /// The notifications that a webhook gets.
+    pub events: Vec<NotificationKind>,
+    /// The address of the console, for links in notifications.
+    pub console_url: Option<String>,
+    /// A witness's verifier key.
+    pub key: Option<String>,
+}
+
+/// How far a destination has been served.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeliveryPosition {
+    /// For an export, the index of the next record to send. For a webhook, the time up to which
+    /// notifications were sent, in microseconds.
+    pub next: u64,
+    /// The oldest record that an export still needs: the intent of a call that has not ended, or
+    /// else `next`.
+    pub oldest_needed: u64,
+}
+
+/// Stops pruning, payload expiry and erasure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LegalHold {
+    /// Its name, such as a case number.
+    pub name: String,
+    /// The user, and each name that the user was given later. Empty for all users.
+    pub users: Vec<String>,
+    /// The start of the period, if it has one.
+    #[serde(with = "micros_option")]
+    pub from: Option<Micros>,
+    /// The end of the period, if it has one.
+    #[serde(with = "micros_option")]
+    pub until: Option<Micros>,
+    /// Why it was placed.
+    pub reason: String,
+}
+
+/// Defines an enum whose variants have a name in commands, files and records.
+macro_rules! named_enum {
+    ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident $word:literal,)* }) => {
+        $(#[$about])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum $name {
+            $($(#[$doc])* #[serde(rename = $word)] $variant,)*
+        }
+
+        impl $name {
+            /// All variants.
+            pub const ALL: [Self; [$($word),*].len()] = [$(Self::$variant),*];
+
+            /// Its name in commands, files and records.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $word,)*
+                }
+            }
+        }
+    };
+}
+
+named_enum! {
+    /// What a destination gets, and by which protocol. Append variants, never reorder.
+    DestinationKind {
+        /// Audit events in a file.
+        File "file",
+        /// Audit events by syslog over TLS.
+        Syslog "syslog",
+        /// Audit events to Splunk's HTTP Event Collector.
+        Splunk "splunk",
+        /// Audit events as lines in HTTP requests.
+        Http "http",
+        /// Signed notifications.
+        Webhook "webhook",
+        /// Notifications as Slack messages.
+        Slack "slack",
+        /// Notifications as Microsoft Teams messages.
+        Teams "teams",
+        /// Checkpoints, for a cosignature.
+        Witness "witness",
+    }
+}
+
+named_enum! {
+    /// The format of exported audit events. Append variants, never reorder.
+    EventFormat {
+        /// One flat JSON object for each call or change.
+        Flat "flat",
+        /// Open Cybersecurity Schema Framework.
+        Ocsf "ocsf",
+        /// Common Event Format.
+        Cef "cef",
+        /// Every record, byte for byte.
+        Raw "raw",
+    }
+}
+
+named_enum! {
+    /// What a notification is about. Append variants, never reorder.
+    NotificationKind {
+        /// A call or a change waits for approval.
+        ApprovalPending "approval.pending",
+        /// Tools of a server were quarantined.
+        ToolQuarantined "tool.quarantined",
+        /// Two-person approval was overridden.
+        BreakGlass "break_glass.used",
+        /// Calls to a server keep failing.
+        ServerFailing "server.failing",
+        /// Tokens expire soon.
+        TokenExpiring "token.expiring",
+    }
+}
+
+impl DestinationKind {
+    /// Whether it gets audit events.
+    #[must_use]
+    pub const fn is_export(self) -> bool {
+        matches!(self, Self::File | Self::Syslog | Self::Splunk | Self::Http)
+    }
+
+    /// Whether it gets notifications.
+    #[must_use]
+    pub const fn is_webhook(self) -> bool {
+        matches!(self, Self::Webhook | Self::Slack | Self::Teams)
+    }
+}
