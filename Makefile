@@ -20,7 +20,7 @@ END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --
 
 .PHONY: help setup build install packages demo test lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
-	deploy-test docs cli-reference generated openapi gateways slow-disk
+	deploy-test docs cli-reference generated openapi gateways slow-disk monitoring
 
 help: ## List the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
@@ -72,7 +72,7 @@ docs: ## Build the manual as a searchable site, and check its links and its sear
 cli-reference: setup ## Generate docs/reference/cli.md from the help
 	TOLLBOOK_BLESS=1 $(CARGO) test --locked --workspace --lib the_cli_reference
 
-generated: setup ## Generate the CLI reference, openapi.json and the configuration's JSON Schema
+generated: setup ## Generate the CLI and metrics references, openapi.json and the JSON Schema
 	TOLLBOOK_BLESS=1 $(CARGO) test --locked --workspace --lib -- the_cli_reference the_stored_
 
 end-to-end: setup ## The tests that start `tollbook`, against the release binary
@@ -136,6 +136,10 @@ openapi: setup ## Generated requests to every admin route, checked against opena
 	$(ALL_PROGRAMS)
 	bash .ci/openapi/run
 
+monitoring: setup ## Alerts, exports, notifications and traces, with Prometheus, rsyslog and SDKs
+	$(ALL_PROGRAMS)
+	bash .ci/monitoring/run
+
 fuzz: setup ## Fuzz each parser for FUZZ_SECONDS (60)
 	bash .ci/fuzz/run
 
@@ -166,7 +170,7 @@ speed: setup ## Three nodes' times under load, compared with etcd: half an hour,
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),--figures docs/figures)
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade peers openapi fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade peers openapi monitoring fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 $(CARGO) test --locked --workspace --test policy \
 		oracle -- --nocapture
 

@@ -2,6 +2,7 @@
 
 import base64
 import http.client
+import json
 import os
 import random
 import shutil
@@ -149,6 +150,19 @@ def chart() -> Results:
     (policy,) = Release("--set-json=networkPolicy.clients=[]", "--set=admin.expose=true").of_kind("NetworkPolicy")
     assert [rule["ports"] for rule in policy["spec"]["ingress"]] == [[{"port": 7302, "protocol": "UDP"}]]
     yield "the pods are restricted by default, and an empty list of clients admits nobody"
+
+    parts = ("podMonitor", "alerts", "dashboard")
+    options = [f"--set=monitoring.{part}.enabled=true" for part in parts]
+    monitored = Release(*options, "--set=admin.expose=true,monitoring.podMonitor.tokenSecret=token")
+    (monitor,), (rules,) = monitored.of_kind("PodMonitor"), monitored.of_kind("PrometheusRule")
+    (endpoint,) = monitor["spec"]["podMetricsEndpoints"]
+    assert endpoint["port"] in [port["name"] for port in monitored.container["ports"]]
+    assert "ca.crt" in monitored.named("Secret", endpoint["tlsConfig"]["ca"]["secret"]["name"])["data"]
+    folder = Path(REPOSITORY, "deploy/monitoring")
+    assert rules["spec"] == yaml.safe_load((folder / "alerts.yaml").read_text())
+    dashboard = monitored.named("ConfigMap", "tollbook-dashboard")["data"]["tollbook.json"]
+    assert json.loads(dashboard) == json.loads((folder / "dashboard.json").read_text())
+    yield "the monitoring objects have the admin port, the alert rules and the dashboard"
 
     for setting, named in (("replicas=2", "replicas"), ("replica=3", "replica"), ("config.listen.data=x", "listen")):
         refused = attempt(*template(f"--set={setting}"))

@@ -9,8 +9,9 @@ from pathlib import Path
 from cluster import Cluster
 from load import measure
 from machine import BenchmarkError, Machine, Unsupported, progress
+from monitoring import Monitoring
 from peers import PEERS, Gateway
-from results import FIGURE_NAMES, WITHOUT_CAPTURE, Cell, Results, Row
+from results import FIGURE_NAMES, UNMONITORED, WITHOUT_CAPTURE, Cell, Results, Row
 from workloads import SATURATING, WORKLOADS, Workload
 
 WARM_UP_SECONDS = 0.5
@@ -29,7 +30,12 @@ class Comparison:
         workload = self.resolve(WORKLOADS[name])
         row = self.results.rows[name] = Row(workload.title, list(workload.figures))
         with ExitStack() as stack:
-            gateways = self.start(stack, workload, row)
+            monitors: list[Monitoring] = []
+            if workload.compares_monitoring:
+                monitors = [Monitoring(stack, self.machine) for _ in self.builds]
+                gateways = self.start_monitored(stack, workload, row, monitors)
+            else:
+                gateways = self.start(stack, workload, row)
             if workload.load == "none":
                 time.sleep(IDLE_SECONDS)
             else:
@@ -38,6 +44,8 @@ class Comparison:
                 self.round(gateways, workload, row, number)
                 if workload.connections == 1:
                     self.results.sync_us.append(self.machine.sync_us())
+            for monitor in monitors:
+                monitor.check()
             for gateway in gateways.values():
                 if isinstance(gateway, Cluster):
                     gateway.stop_and_verify()
@@ -76,6 +84,19 @@ class Comparison:
             cluster = Cluster(stack, self.machine, workload, next(iter(self.builds.values())))
             cluster.command("audit", "capture", "none")
             row.cells[WITHOUT_CAPTURE], gateways[WITHOUT_CAPTURE] = Cell(), cluster
+        return gateways
+
+    def start_monitored(
+        self, stack: ExitStack, workload: Workload, row: Row, monitors: list[Monitoring]
+    ) -> dict[str, Gateway]:
+        gateways: dict[str, Gateway] = {}
+        for (name, build), monitor in zip(self.builds.items(), monitors, strict=True):
+            cluster = Cluster(stack, self.machine, workload, build, monitor.environment)
+            monitor.attach(cluster)
+            gateways[name] = cluster
+        for build in list(self.builds.values())[:1]:
+            gateways[UNMONITORED] = Cluster(stack, self.machine, workload, build)
+        row.cells.update({name: Cell() for name in gateways})
         return gateways
 
     def round(

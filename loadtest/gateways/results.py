@@ -19,6 +19,8 @@ FIGURE_NAMES = {
 }
 # The column of the first build with `audit capture none`.
 WITHOUT_CAPTURE = "no capture"
+# The column of the first build with default settings, where the others are monitored.
+UNMONITORED = "unmonitored"
 
 
 @dataclass

@@ -60,6 +60,8 @@ class Workload:
     at_follower: bool = False
     # Whether Tollbook is also measured without payload capture, in place of the other gateways.
     compares_capture: bool = False
+    # Whether Tollbook runs with metrics, traces and an export, and is also measured without them.
+    compares_monitoring: bool = False
     # The figures that the table shows.
     figures: tuple[str, ...] = ("rate",)
     # Whether it is also measured without a gateway.
@@ -95,6 +97,9 @@ WORKLOADS = {
     ),
     "capture": Workload(
         "arguments of 414 bytes", call_bytes=ENVELOPE_BYTES + 414, compares_capture=True
+    ),
+    "monitoring": Workload(
+        "with metrics, traces and an export", compares_monitoring=True, figures=("rate", "cpu_us")
     ),
 }
 

@@ -49,6 +49,23 @@ admin:
   # Otherwise only `kubectl exec` and `kubectl port-forward` reach them.
   expose: false
 
+monitoring:
+  # A PodMonitor for the Prometheus Operator. It needs `admin.expose`.
+  podMonitor:
+    enabled: false
+    # A Secret whose key `token` has a token of the role `monitor`.
+    tokenSecret: ""
+    # A name in the TLS certificate. Empty means RELEASE-admin.NAMESPACE.svc.
+    serverName: ""
+  # A PrometheusRule with the alerts. They cover all clusters, so one release needs it.
+  alerts:
+    enabled: false
+  # A ConfigMap with the dashboard, for Grafana's sidecar.
+  dashboard:
+    enabled: false
+  # Labels by which your Prometheus selects the PodMonitor and the PrometheusRule.
+  labels: {}
+
 sso:
   # The public https address of the single sign-on listener. Setting it opens port 7303.
   url: ""
