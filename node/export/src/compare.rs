@@ -131,7 +131,7 @@ impl CopyComparison {
             }
             if limited.limit() == 0 {
                 return Err(io::Error::other(
-                    "it has a line or a JSON document of more than 256 MiB; export one event a line",
+                    "it has a line or a JSON document over 256 MiB; export one event a line",
                 ));
             }
             if is_document {

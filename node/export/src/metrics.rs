@@ -86,7 +86,7 @@ impl Scrape {
         self.count(metric, labels, at.map_or(0, |time| time.0 / 1_000_000));
     }
 
-    /// The OpenMetrics text.
+    /// The text of the scrape.
     #[must_use]
     pub fn into_text(self) -> String {
         let (mut registry, mut text) = (Registry::default(), String::new());

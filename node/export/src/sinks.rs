@@ -44,7 +44,7 @@ enum SinkProtocol {
         ca: Option<String>,
         content_type: &'static str,
     },
-    Splunk(SplunkSink),
+    Splunk(Box<SplunkSink>),
     Syslog(Box<SyslogSink>),
 }
 
@@ -74,7 +74,7 @@ impl EventSink {
                     content_type: if is_text { PLAIN_TEXT } else { NDJSON },
                 }
             }
-            DestinationKind::Splunk => SinkProtocol::Splunk(SplunkSink::new(url, ca)?),
+            DestinationKind::Splunk => SinkProtocol::Splunk(SplunkSink::new(url, ca)?.into()),
             DestinationKind::Syslog => {
                 SinkProtocol::Syslog(SyslogSink::new(client, url, ca)?.into())
             }

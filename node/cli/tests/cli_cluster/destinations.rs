@@ -180,10 +180,7 @@ fn compare_names_the_records_that_a_copy_lacks_or_has_changed() {
     assert_has(&compare(&lines[2..4], "--from 0 --to 4", 3), "3 (0-1, 4)");
     assert_has(
         &compare(
-            &[
-                lines[0].replace(r#""index":0"#, r#""index":9999"#),
-                copy.clone(),
-            ],
+            &[lines[0].replace(r#""index":0"#, r#""index":9999"#), copy],
             "--from 9000",
             4,
         ),
@@ -228,10 +225,25 @@ fn tail_resumes_from_its_cursor_file() {
     }
 }
 
+/// Slack and Teams, for pending approvals.
+fn add_chats(office: &Office) -> [Receiver; 2] {
+    let [slack, teams] = [200, 200].map(|status| Receiver::new(status, 28_000));
+    for (kind, receiver) in [("slack", &slack), ("teams", &teams)] {
+        store(office, kind, &format!("{}/URL-CANARY", receiver.url));
+        office.run(
+            &format!(
+                "destination add {kind} --type {kind} --credential {kind} --event approval.pending"
+            ),
+            0,
+        );
+    }
+    [slack, teams]
+}
+
 #[test]
 fn each_kind_of_notification_is_sent_once_without_arguments() {
     let mut office = Office::of(1, "");
-    let [hook, slack, teams] = [503, 200, 200].map(|status| Receiver::new(status, 28_000));
+    let (hook, chats) = (Receiver::new(503, 28_000), add_chats(&office));
     store(&office, "key", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
     office.run(
         &format!(
@@ -240,21 +252,11 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
         ),
         0,
     );
-    for (kind, receiver) in [("slack", &slack), ("teams", &teams)] {
-        store(&office, kind, &format!("{}/URL-CANARY", receiver.url));
-        office.run(
-            &format!(
-                "destination add {kind} --type {kind} --credential {kind} --event approval.pending"
-            ),
-            0,
-        );
-    }
     assert_has(
         &office.run("destination test hook", 3),
         "503 Service Unavailable",
     );
     *hook.status.lock() = 200;
-    let name = "<!channel> [x](http://y) {{DATE(1)}}";
     let server = office.server("s", &[json!([tool("a", ""), tool("b", "")])]);
     let agent = office.agent("s", &json!({"a": always_asks()}));
     agent.call("a", &json!({"card": "VALUE-CANARY"}));
@@ -303,9 +305,14 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
         )
     };
     assert_eq!((hook.lines().len(), ids().len()), (5, 5));
-
     office.nodes[0].kill();
     office.nodes[0].serve();
+    check_chats(&office, &hook, chats);
+}
+
+/// A hostile name stays text, and no secret appears anywhere.
+fn check_chats(office: &Office, hook: &Receiver, [slack, teams]: [Receiver; 2]) {
+    let name = "<!channel> [x](http://y) {{DATE(1)}}";
     let token =
         office.nodes[0].json(&["role", "add", name, "--role", "administrator"])["token"].clone();
     let flag = format!(
@@ -433,7 +440,7 @@ fn a_destination_that_could_not_work_or_would_leak_is_refused() {
         ),
         (
             "--type slack --credential plain",
-            "the webhook's `https` URL",
+            "the receiver's `https` URL",
         ),
         (
             "--type webhook --url https://a.example --credential plain",

@@ -154,6 +154,19 @@ pub fn encode_spans(
     Ok(body)
 }
 
+/// What both spans of a call have.
+fn shared_attributes(call: &TracedCall) -> [(&'static str, Option<OtlpValue<'_>>); 5] {
+    let tool = call.tool.as_deref();
+    let all = [
+        ("mcp.method.name", Some(&*call.method)),
+        ("mcp.protocol.version", call.protocol),
+        ("jsonrpc.request.id", call.request_id.as_deref()),
+        ("gen_ai.tool.name", tool),
+        ("gen_ai.operation.name", tool.and(Some("execute_tool"))),
+    ];
+    all.map(|(key, text)| (key, text.map(OtlpValue::Text)))
+}
+
 /// Appends the call's spans, each followed by a comma.
 fn write_spans(call: &TracedCall, names: &SpanNames, out: &mut Vec<u8>) -> serde_json::Result<()> {
     let text = |text: Option<_>| text.map(OtlpValue::Text);
@@ -167,20 +180,9 @@ fn write_spans(call: &TracedCall, names: &SpanNames, out: &mut Vec<u8>) -> serde
     let (_, id) = call_id.as_u64_pair();
     let [own_id, upstream_id] = [id, id ^ (1 << 62)].map(|id| hex(&id.to_be_bytes()));
     let (trace_id, parent) = (hex(&call.context.trace), call.context.parent);
-    let (parent, client) = (
-        parent.map(|id| hex(&id)),
-        call.client.map(|ip| ip.to_string()),
-    );
-    let shared = [
-        ("mcp.method.name", text(Some(&*call.method))),
-        ("mcp.protocol.version", text(call.protocol)),
-        ("jsonrpc.request.id", text(call.request_id.as_deref())),
-        ("gen_ai.tool.name", text(tool)),
-        (
-            "gen_ai.operation.name",
-            text(tool.and(Some("execute_tool"))),
-        ),
-    ];
+    let parent = parent.map(|id| hex(&id));
+    let client = call.client.map(|ip| ip.to_string());
+    let shared = shared_attributes(call);
     let failure = call
         .upstream
         .map(|it| it.status)

@@ -143,7 +143,7 @@ fn old_log() -> (World, Micros) {
 }
 
 /// The rows of this module, for the golden files.
-pub(crate) fn rows() -> Vec<(&'static str, (Vec<u8>, Vec<u8>))> {
+pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
     let (mut world, since) = old_log();
     let [_, _, expired, _] = prunings(2, since);
     world.run(vec![
@@ -158,11 +158,12 @@ pub(crate) fn rows() -> Vec<(&'static str, (Vec<u8>, Vec<u8>))> {
             .find(|(key, _)| key[0] == first)
             .unwrap()
     };
-    vec![
+    [
         ("destination", row(b'U')),
         ("legal_hold", row(b'W')),
         ("retention", row(b'X')),
     ]
+    .into_iter()
 }
 
 #[track_caller]
