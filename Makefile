@@ -155,6 +155,7 @@ chaos: setup ## Three real nodes under the faults of SEED (1), for CHAOS_SECONDS
 	$(PROGRAMS)/loadtest chaos --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
 	$(PROGRAMS)/loadtest credentials --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test cli_cluster ::chaos -- --nocapture --test-threads 1
+	TOLLBOOK_CHAOS=1 $(END_TO_END) --test gate aggregate:: -- --nocapture
 
 crashes: setup ## A real node killed at every kind of write it makes, KILLS (50) times; needs root
 	$(ALL_PROGRAMS)

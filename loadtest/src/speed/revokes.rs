@@ -135,6 +135,7 @@ fn call(mut line: Line, holder: &Holder, acknowledged: &AtomicBool) -> Vec<(u64,
 fn grant(at: &AdminClient, name: String) -> Result<Holder, PeerError> {
     let new = GrantNew {
         collect: false,
+        more_servers: Vec::new(),
         name,
         server: "witness".into(),
         policy: Some("limited".into()),

@@ -27,7 +27,8 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 
-use tollbook_gate::listen::Routes;
+use tollbook_gate::inbound::is_aggregate_path;
+use tollbook_gate::listen::{ALL_SERVERS, Routes};
 
 use self::builtin_clients::LOGIN_CODE;
 use self::clients::ClientDocuments;
@@ -144,13 +145,27 @@ impl AuthorizationServer {
             path.strip_prefix(before)
                 .filter(|name| is_name(name.strip_suffix('/').unwrap_or(name)))
         };
+        let for_all = |document| {
+            path.strip_prefix(document)
+                .filter(|it| is_aggregate_path(it))
+        };
         match (method, path, named(RESOURCES), named("/connect/")) {
+            ("GET", ..) if let Some(path) = for_all(ROOT_RESOURCE) => Ok(json(
+                StatusCode::OK,
+                &self.resource(path, Some(ALL_SERVERS)),
+            )),
+            ("GET", ..) if for_all(METADATA).is_some() => {
+                Ok(json(StatusCode::OK, &self.metadata()))
+            }
             ("GET", METADATA, ..) => Ok(json(StatusCode::OK, &self.metadata())),
             ("GET", ..) if named(SERVER_METADATA).is_some() || self.is_below_prefix(path) => {
                 Ok(json(StatusCode::OK, &self.metadata()))
             }
-            ("GET", ROOT_RESOURCE, ..) => Ok(json(StatusCode::OK, &self.resource(None))),
-            ("GET", _, server @ Some(_), _) => Ok(json(StatusCode::OK, &self.resource(server))),
+            ("GET", ROOT_RESOURCE, ..) => Ok(json(StatusCode::OK, &self.resource("", None))),
+            ("GET", _, Some(name), _) => Ok(json(
+                StatusCode::OK,
+                &self.resource(&format!("/mcp/{name}"), Some(name)),
+            )),
             ("GET", _, _, Some(server)) => self.connect(server.trim_end_matches('/'), headers),
             ("GET", "/authorize", ..) => Box::pin(self.authorize(&query()?, headers)).await,
             ("POST", "/authorize", ..) => {
@@ -161,22 +176,12 @@ impl AuthorizationServer {
             ("GET", "/connected", ..) => Box::pin(self.connected(&query()?, headers)).await,
             ("POST", "/register", ..) => self.register(&body),
             ("POST", "/revoke", ..) => self.revoke(&form(&body)?, headers).await,
-            (_, "/register" | "/revoke" | "/token", ..) => {
-                let mut response = Rejected::new(
-                    StatusCode::METHOD_NOT_ALLOWED,
-                    "invalid_request",
-                    "use the POST method",
-                )
-                .as_json();
-                response
-                    .headers_mut()
-                    .insert(ALLOW, HeaderValue::from_static("POST"));
-                Ok(response)
-            }
+            (_, "/register" | "/revoke" | "/token", ..) => Ok(only_post()),
             _ => Err(Rejected::new(
                 StatusCode::NOT_FOUND,
                 "not_found",
-                "there is nothing at this address; configure MCP clients with `/mcp/SERVER`",
+                "there is nothing at this address; configure MCP clients with `/mcp` or \
+                 `/mcp/SERVER`",
             )),
         }
     }
@@ -218,16 +223,22 @@ impl AuthorizationServer {
     }
 
     /// RFC 9728. The name is repeated as the client wrote it, since the client compares the two.
-    fn resource(&self, server: Option<&str>) -> Value {
-        let path = server
-            .map(|name| format!("/mcp/{name}"))
-            .unwrap_or_default();
+    fn resource(&self, path: &str, server: Option<&str>) -> Value {
         let scopes = server.map(|name| json!(scopes(name.trim_end_matches('/'))));
         json!({
-            "resource": self.broker.url(&path),
+            "resource": self.broker.url(path),
             "authorization_servers": [self.broker.url("")],
             "scopes_supported": scopes.unwrap_or_else(|| json!([SCOPE])),
             "bearer_methods_supported": ["header"],
         })
     }
+}
+
+fn only_post() -> Response<Bytes> {
+    let status = StatusCode::METHOD_NOT_ALLOWED;
+    let mut response = Rejected::new(status, "invalid_request", "use the POST method").as_json();
+    response
+        .headers_mut()
+        .insert(ALLOW, HeaderValue::from_static("POST"));
+    response
 }

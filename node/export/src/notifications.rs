@@ -204,7 +204,7 @@ pub fn expiring_tokens(state: &State, after: Micros, now: Micros) -> [BTreeMap<&
     let grants = state.grants_expiring(from, until).filter_map(|grant| {
         let expires = grant.expires?;
         let had_time = grant.created.0.saturating_add(EXPIRY_NOTICE_US) < expires.0;
-        (had_time && !grant.is_of_sign_ins()).then_some((&*grant.label, expires))
+        (had_time && grant.has_token()).then_some((&*grant.label, expires))
     });
     let roles = state
         .staff()

@@ -15,7 +15,7 @@ use tollbook_mcp::{Era, Message, MessageHead, ToolCall, Wire, is_traceparent};
 use tollbook_state::command::{CallId, Decision, Element, Handle};
 use tollbook_upstream::clock::Moment;
 
-use crate::answer::refusal::Asker;
+use crate::answer::refusal::{Asker, Refusal};
 use crate::readers::Readers;
 use crate::sessions::resumable::Debt;
 use crate::sessions::session::Session;
@@ -46,6 +46,10 @@ pub(crate) struct Call {
     sender: Sender,
     /// It came in a batch, be it alone.
     pub(crate) is_in_batch: bool,
+    /// False if its client cannot answer a server's requests, although it has a session.
+    pub(crate) takes_requests: bool,
+    /// Why the server's session did not open. The call is evaluated and recorded, but not sent.
+    pub(crate) unsendable: Option<Box<Refusal>>,
 }
 
 /// Who sent a message, and when.
@@ -81,6 +85,8 @@ impl Call {
             wire,
             sender,
             is_in_batch: false,
+            takes_requests: true,
+            unsendable: None,
         }
     }
 

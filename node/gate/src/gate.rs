@@ -20,8 +20,8 @@ use crate::answer::refusal::Refusal;
 use crate::call::Call;
 use crate::commitments::Committers;
 use crate::decide::approvals::{Approvals, Sealer};
-use crate::decide::grants::Grant;
 use crate::decide::policies::Policies;
+use crate::grants::Grant;
 use crate::health::Health;
 use crate::ingress::Door;
 use crate::limits::{Deadlines, Limits, SharedDeadlines};
@@ -285,7 +285,16 @@ impl Gate {
     /// Adds the metrics of calls.
     pub fn scrape(&self, scrape: &mut Scrape) {
         scrape.count(&table::CALLS, &[], self.calls() as u64);
-        self.replica
-            .read(|state| self.metrics.scrape(state, scrape));
+        self.replica.read(|state| {
+            self.metrics.scrape(state, scrape);
+            self.sessions
+                .catalog
+                .scrape(state, self.clock.moment(), scrape);
+        });
+        scrape.count(
+            &table::AGGREGATE_SESSIONS,
+            &[],
+            self.sessions.merged.len() as u64,
+        );
     }
 }

@@ -2,12 +2,14 @@
 
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
+use smol_str::SmolStr;
 use subtle::ConstantTimeEq as _;
 
 use tollbook_raft::Replica;
 use tollbook_state::command::{
     GrantId, Micros, ServerId, SignInId, SignedIn, TokenHash, Transport, Upstream,
 };
+use tollbook_state::{Grant as StoredGrant, State};
 use tollbook_upstream::stdio::ProcessOwner;
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
@@ -44,6 +46,39 @@ enum Presented {
 }
 
 impl Grant {
+    /// None if its server does not exist.
+    fn of(state: &State, grant: &StoredGrant, presented: Presented) -> Option<Self> {
+        let server = state.server(&grant.server)?;
+        Some(Self {
+            id: grant.id,
+            server: grant.server,
+            revision: grant.revision,
+            server_revision: server.revision,
+            upstream: server.upstream.clone(),
+            policy: grant.policy.clone(),
+            is_connected: state.connector(&grant.server).is_some(),
+            presented,
+        })
+    }
+
+    /// Stands for all servers of a grant until a request is rewritten for one of them. It has no
+    /// server and no policy, so no call could be admitted by it.
+    fn whole(grant: &StoredGrant, presented: Presented) -> Self {
+        Self {
+            id: grant.id,
+            server: ServerId::ALL,
+            revision: grant.revision,
+            server_revision: 0,
+            upstream: Upstream::Http {
+                url: String::new(),
+                headers: Vec::new(),
+            },
+            policy: None,
+            is_connected: false,
+            presented,
+        }
+    }
+
     /// The sign-in that it is used by, and when the access token that was shown ends.
     pub(crate) fn sign_in(&self) -> Option<(SignedIn, Micros)> {
         match self.presented {
@@ -74,7 +109,7 @@ const NOBODY: TokenHash = TokenHash([0; 32]);
 pub(crate) const OWN: GrantId = GrantId([0; 12]);
 
 /// What the gate itself asks a server under. It has no policy, so no call could be admitted by it.
-pub(crate) fn own(state: &tollbook_state::State, id: ServerId) -> Option<Grant> {
+pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
     let (server, is_connected) = (state.server(&id)?, state.connector(&id).is_some());
     // The tokens of a connection are found by way of a grant.
     let any = || {
@@ -94,7 +129,8 @@ pub(crate) fn own(state: &tollbook_state::State, id: ServerId) -> Option<Grant> 
     })
 }
 
-/// The grant whose token the request carries, if it is live and for the server that the path names.
+/// The grant whose token the request carries, if it is active: its part for the server that the
+/// path names, or the whole.
 /// An unknown id and a wrong secret take the same way and the same time.
 pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant, Refusal> {
     let token = presented(&inbound.headers).map_err(Refusal::Unauthenticated)?;
@@ -108,8 +144,18 @@ pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant
         Err(Unauthenticated::Malformed)
     };
     let (id, presented) = found.map_err(Refusal::Unauthenticated)?;
-    let grant = live(replica, id, presented)?;
-    let grant = grant.filter(|grant| inbound.server == Some(grant.server));
+    let grant = live(replica, id, presented, |state, grant| {
+        match inbound.server {
+            None => inbound.aggregate.map(|_| Grant::whole(grant, presented)),
+            Some(server) if server == grant.server => Grant::of(state, grant, presented),
+            Some(server) => {
+                let (_, part) = state
+                    .parts_of(grant)
+                    .find(|(_, part)| part.server == server)?;
+                Grant::of(state, part, presented)
+            }
+        }
+    })?;
     // In OAuth a token for another resource is no token: the client then asks for the right one.
     grant.ok_or(if inbound.of_people {
         Refusal::Unauthenticated(Unauthenticated::Unknown)
@@ -143,20 +189,64 @@ fn signed_in(replica: &Replica, token: &Token) -> Result<(GrantId, Presented), U
 /// admission, and for deciding again. A token that a rotation has ended meanwhile opens nothing
 /// more.
 pub(crate) fn refresh(replica: &Replica, grant: &Grant) -> Result<Grant, Refusal> {
-    let now = live(replica, grant.id, grant.presented)?;
+    let now = live(replica, grant.id, grant.presented, |state, now| {
+        Grant::of(state, now, grant.presented)
+    })?;
     let now = now.filter(|now| now.server == grant.server);
     now.ok_or(Refusal::ServerUnknown)
 }
 
-/// The grant of this id, if what was shown opens it, if it is live, and if its server exists.
-fn live(replica: &Replica, id: GrantId, presented: Presented) -> Result<Option<Grant>, Refusal> {
+/// One server of a grant.
+#[derive(Clone, Debug)]
+pub(crate) struct GrantPart {
+    pub(crate) prefix: SmolStr,
+    pub(crate) grant: Grant,
+}
+
+/// The servers that a grant has now, ordered by prefix, if it is still active.
+pub(crate) fn parts(replica: &Replica, whole: &Grant) -> Result<Vec<GrantPart>, Refusal> {
+    live(replica, whole.id, whole.presented, |state, grant| {
+        let parts = state.parts_of(grant).filter_map(|(prefix, part)| {
+            let grant = Grant::of(state, part, whole.presented)?;
+            Some(GrantPart {
+                prefix: prefix.into(),
+                grant,
+            })
+        });
+        parts.collect()
+    })
+}
+
+/// The one of them that has this prefix.
+pub(crate) fn part(
+    replica: &Replica,
+    whole: &Grant,
+    prefix: &str,
+) -> Result<Option<GrantPart>, Refusal> {
+    live(replica, whole.id, whole.presented, |state, grant| {
+        let grant = Grant::of(state, state.part_named(grant, prefix)?, whole.presented)?;
+        Some(GrantPart {
+            prefix: prefix.into(),
+            grant,
+        })
+    })
+}
+
+/// Reads the grant of this ID, if what was shown opens it and if it is active.
+fn live<T>(
+    replica: &Replica,
+    id: GrantId,
+    presented: Presented,
+    read: impl FnOnce(&State, &StoredGrant) -> T,
+) -> Result<T, Refusal> {
     let wall = replica.now();
     let found = replica.read(|state| {
         let grant = state.grant(&id);
         // The later of both clocks: the log's own decides at admission anyway.
         let now = wall.max(state.now());
-        let stored = grant.map_or(NOBODY, |grant| grant.token);
-        let former = grant.and_then(|grant| grant.former_at(now));
+        let holder = grant.map(|grant| state.token_holder(grant));
+        let stored = holder.map_or(NOBODY, |grant| grant.token);
+        let former = holder.and_then(|grant| grant.former_at(now));
         let opens = match presented {
             Presented::Access(under, _) => state.is_signed_in(under, &id, now),
             // Both are compared, whatever the first comparison comes to.
@@ -174,17 +264,7 @@ fn live(replica: &Replica, id: GrantId, presented: Presented) -> Result<Option<G
         if grant.not_before.is_some_and(|from| now < from) {
             return Err(Unauthenticated::NotYet);
         }
-        let server = state.server(&grant.server).map(|server| Grant {
-            id: grant.id,
-            server: grant.server,
-            revision: grant.revision,
-            server_revision: server.revision,
-            upstream: server.upstream.clone(),
-            policy: grant.policy.clone(),
-            is_connected: state.connector(&grant.server).is_some(),
-            presented,
-        });
-        Ok(server)
+        Ok(read(state, grant))
     });
     found.map_err(Refusal::Unauthenticated)
 }

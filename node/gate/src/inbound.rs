@@ -47,6 +47,8 @@ const ONCE: [(&HeaderName, &str); 3] = [
 pub(crate) enum RequestPath {
     /// `/mcp/<uuid>` or `/mcp/<uuid>/`.
     Server(ServerId),
+    /// An endpoint for all servers of a grant.
+    Aggregate(AggregatePath),
     /// Any other `/mcp/…`, which may have a server's name.
     Named,
     /// `/.well-known/oauth-*`.
@@ -57,6 +59,33 @@ pub(crate) enum RequestPath {
     Unknown,
 }
 
+/// The two endpoints that serve all servers of a grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AggregatePath {
+    /// `/mcp/`, which lists all tools.
+    Tools,
+    /// [`SEARCH_PATH`], which lists only `tools_find` and `tools_call`.
+    Search,
+}
+
+/// No server's name can have a tilde.
+pub const SEARCH_PATH: &str = "/mcp/~search/";
+
+/// Whether a path is one of the endpoints for all servers.
+#[must_use]
+pub fn is_aggregate_path(path: &str) -> bool {
+    matches!(RequestPath::parse(path), RequestPath::Aggregate(_))
+}
+
+impl AggregatePath {
+    pub(crate) const fn path(self) -> &'static str {
+        match self {
+            Self::Tools => "/mcp/",
+            Self::Search => SEARCH_PATH,
+        }
+    }
+}
+
 /// One request of a client.
 #[derive(Debug)]
 pub(crate) struct Inbound {
@@ -64,6 +93,8 @@ pub(crate) struct Inbound {
     pub(crate) method: Method,
     /// Which server the path names; `None`: none that can exist.
     pub(crate) server: Option<ServerId>,
+    /// Set if the path names all servers of the grant.
+    pub(crate) aggregate: Option<AggregatePath>,
     /// The request's headers.
     pub(crate) headers: HeaderMap,
     /// Where it came from. None: a peer passed it on, which had checked the host.
@@ -113,8 +144,13 @@ impl RequestPath {
         if path == "/readyz" {
             return Self::Ready;
         }
-        let Some(name) = last_segment(path) else {
-            return Self::Unknown;
+        let name = match last_segment(path) {
+            _ if matches!(path, "/mcp" | "/mcp/") => return Self::Aggregate(AggregatePath::Tools),
+            Some("~search" | "%7Esearch" | "%7esearch") => {
+                return Self::Aggregate(AggregatePath::Search);
+            }
+            Some(name) => name,
+            None => return Self::Unknown,
         };
         // Only the hyphenated form in lower case: one server, one path.
         let mut text = Uuid::encode_buffer();
@@ -128,7 +164,7 @@ impl RequestPath {
 }
 
 /// What follows `/mcp/`, without a last slash.
-fn last_segment(path: &str) -> Option<&str> {
+pub(crate) fn last_segment(path: &str) -> Option<&str> {
     let rest = path.strip_prefix("/mcp/")?;
     Some(rest.strip_suffix('/').unwrap_or(rest))
 }
@@ -183,9 +219,10 @@ impl Inbound {
         let (head, incoming) = request.into_parts();
         let body = RequestBody::new(&head.headers, incoming);
         match check(&head, source.is_some().then_some(names), server_named) {
-            Ok(server) => Ok(Self {
+            Ok((server, aggregate)) => Ok(Self {
                 method: head.method,
                 server,
+                aggregate,
                 headers: head.headers,
                 source,
                 received,
@@ -249,19 +286,20 @@ impl Unaccepted {
     }
 }
 
-/// The server that the path names, if the request may come in. From a peer the host was checked.
+/// What the path names, if the request may come in. From a peer the host was checked.
 fn check(
     head: &Parts,
     names: Option<&OwnNames>,
     server_named: impl FnOnce(&str) -> Option<ServerId>,
-) -> Result<Option<ServerId>, Refusal> {
+) -> Result<(Option<ServerId>, Option<AggregatePath>), Refusal> {
     check_head(head)?;
     if let Some(names) = names {
         check_names(head, names)?;
     }
     let server = match RequestPath::parse(head.uri.path()) {
-        RequestPath::Server(server) => Some(server),
-        RequestPath::Named => last_segment(head.uri.path()).and_then(server_named),
+        RequestPath::Server(server) => (Some(server), None),
+        RequestPath::Aggregate(path) => (None, Some(path)),
+        RequestPath::Named => (last_segment(head.uri.path()).and_then(server_named), None),
         RequestPath::OAuth | RequestPath::Ready | RequestPath::Unknown => {
             return Err(Refusal::PathUnknown);
         }
@@ -377,7 +415,6 @@ mod tests {
             format!("/mcp/{}", uuid.replace('-', "")),
             format!("/mcp/{uuid}//"),
             format!("/mcp/{uuid}/x"),
-            "/mcp/".to_owned(),
         ] {
             assert_eq!(RequestPath::parse(&other), RequestPath::Named, "{other}");
         }
@@ -385,7 +422,11 @@ mod tests {
             RequestPath::parse("/.well-known/oauth-protected-resource/mcp"),
             RequestPath::OAuth
         );
-        assert_eq!(RequestPath::parse("/mcp"), RequestPath::Unknown);
+        for path in [AggregatePath::Tools, AggregatePath::Search] {
+            for text in [path.path(), path.path().trim_end_matches('/')] {
+                assert_eq!(RequestPath::parse(text), RequestPath::Aggregate(path));
+            }
+        }
         assert_eq!(RequestPath::parse("/"), RequestPath::Unknown);
     }
 

@@ -35,10 +35,10 @@ impl PageExtent {
 /// One entry of a list.
 #[derive(Debug)]
 pub(crate) struct ListedTool {
-    name: String,
-    hash: [u8; 32],
-    shape: [u8; 32],
-    definition: ToolDefinition,
+    pub(crate) name: String,
+    pub(crate) hash: [u8; 32],
+    pub(crate) shape: [u8; 32],
+    pub(crate) definition: ToolDefinition,
     /// All of the above are those of a stored definition that means the same as the listed one.
     is_replaced: bool,
 }
@@ -189,6 +189,7 @@ pub(crate) struct ComparedList {
     /// A client has found a changed tool, and the gateway's own list can tell whether it has
     /// changed for all callers.
     pub(crate) needs_survey: bool,
+    pub(crate) tools: Vec<ListedTool>,
 }
 
 /// Whether a server knows who calls, so that its lists may differ by person.
@@ -237,6 +238,7 @@ pub(crate) async fn compare(
             needs_survey: has_changed
                 && state.version() >= TOOL_VARIANTS
                 && page.iter().any(is_changed),
+            tools: page,
         }
     }))
 }

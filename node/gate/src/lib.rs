@@ -3,12 +3,14 @@
 //!
 //! Start with `request.rs`.
 
+pub mod aggregate;
 mod answer;
 mod call;
 pub mod commitments;
 pub mod decide;
 mod forward;
 pub mod gate;
+mod grants;
 pub mod health;
 pub mod inbound;
 pub mod ingress;

@@ -32,7 +32,7 @@ pub use self::accept::next_connection;
 use self::detach::carry;
 use self::shutdown::Farewell;
 use self::socket::{ConnectionFacts, WatchedStream};
-pub use self::sso::{PeopleDoor, Routes};
+pub use self::sso::{ALL_SERVERS, PeopleDoor, Routes};
 pub use self::worker::Lane;
 use crate::answer::refusal::{self, Asker, Refusal};
 use crate::answer::reply::{Answer, AnswerBody, Reply};

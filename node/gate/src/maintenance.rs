@@ -7,16 +7,17 @@ use tokio_util::task::TaskTracker;
 use tollbook_state::command::Micros;
 use tollbook_upstream::stdio::{self, ProcessOwner};
 
-use crate::decide::grants;
 use crate::gate::Gate;
+use crate::grants;
 use crate::record::refusals;
-use crate::tool_poll;
+use crate::{aggregate, tool_poll};
 
 /// Begins all of them.
 pub fn begin(gate: &Arc<Gate>, background: &TaskTracker) {
     background.spawn(compile_policies(Arc::clone(gate)));
     background.spawn(count_refusals(Arc::clone(gate)));
     background.spawn(end_programs(Arc::clone(gate)));
+    background.spawn(aggregate::end_idle_sessions(Arc::clone(gate)));
     background.spawn(tool_poll::keep_surveying(Arc::clone(gate)));
 }
 
@@ -58,6 +59,7 @@ async fn end_programs(gate: Arc<Gate>) {
         let live = |holder: &ProcessOwner| {
             gate.replica.read(|state| {
                 let grant = state.grant(&holder.grant);
+                let grant = grant.filter(|grant| grant.server == holder.server);
                 let server = state.server(&holder.server);
                 let over = |end: Option<Micros>| end.is_some_and(|end| end <= now);
                 let is_live =

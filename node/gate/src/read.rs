@@ -10,13 +10,14 @@ use tollbook_mcp::{
     Era, HeaderFault, Headers, Id, Message, MessageHead, Reader, Version, Wire, check_method,
 };
 use tollbook_policy::{MethodVerdict, method_without_policy};
+use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::{self, LAST_EVENT_ID, PROTOCOL_VERSION};
 
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::Reply;
 use crate::call::{Call, CallContent, CallKind, Sender, asker};
-use crate::decide::grants::Grant;
 use crate::gate::Gate;
+use crate::grants::Grant;
 use crate::inbound::{Inbound, SESSION_ID};
 use crate::session_routing;
 use crate::sessions::pending::RequestKey;
@@ -25,6 +26,11 @@ use crate::sessions::session::Session;
 
 /// How the names of notifications begin.
 const NOTIFICATIONS: &str = "notifications/";
+
+const LEGACY: Wire = Wire {
+    era: Era::Legacy,
+    version: None,
+};
 
 /// What one request holds.
 #[derive(Debug)]
@@ -163,15 +169,77 @@ pub(crate) fn for_task(gate: &Gate, to: &Listener<'_>, task: &str) -> Option<Cal
     Some(Call::new(content, CallKind::Judged, wire, sender))
 }
 
+/// What a request says besides its body.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestFacts<'a> {
+    pub(crate) headers: &'a HeaderMap,
+    /// The era that its header names.
+    pub(crate) era: Era,
+    pub(crate) from: Option<IpAddr>,
+    pub(crate) received: Moment,
+}
+
+impl<'a> RequestFacts<'a> {
+    fn of(inbound: &'a Inbound) -> Self {
+        Self {
+            headers: &inbound.headers,
+            era: inbound.era(),
+            from: inbound.from(),
+            received: inbound.received,
+        }
+    }
+
+    fn sender(
+        self,
+        grant: &Grant,
+        wire: Wire,
+        session: Option<Session>,
+    ) -> Result<Sender, Refusal> {
+        Ok(Sender {
+            headers: forwardable(self.headers, grant, wire)?,
+            session,
+            from: self.from,
+            received: self.received,
+        })
+    }
+}
+
+/// Reads a message that was rewritten for one server, as strictly as one that a client has sent.
+pub(crate) async fn rewritten(
+    gate: &Gate,
+    grant: &Grant,
+    facts: RequestFacts<'_>,
+    (body, session): (String, Option<Session>),
+) -> Result<Call, Refusal> {
+    gate.ledger.check_budget(grant.id)?;
+    let call = parse(gate, grant, facts, body.into_bytes(), |_| Ok(session));
+    let call = call.map_err(|unread| unread.refusal)?;
+    check_asked(gate, grant, &call)
+        .await
+        .map_err(|unread| unread.refusal)?;
+    Ok(call)
+}
+
 fn of_message(
     gate: &Gate,
     grant: &Grant,
     inbound: &Inbound,
     body: Vec<u8>,
 ) -> Result<Call, Unread> {
+    let session = |wire| session_of(gate, grant, inbound, wire);
+    parse(gate, grant, RequestFacts::of(inbound), body, session)
+}
+
+fn parse(
+    gate: &Gate,
+    grant: &Grant,
+    facts: RequestFacts<'_>,
+    body: Vec<u8>,
+    session: impl FnOnce(Wire) -> Result<Option<Session>, Refusal>,
+) -> Result<Call, Unread> {
     let message = gate.readers.with_reader(|reader| reader.read(body));
-    let message = message.map_err(|refused| malformed(refused, inbound.era()))?;
-    let headers = collect(&inbound.headers);
+    let message = message.map_err(|refused| malformed(refused, facts.era))?;
+    let headers = collect(facts.headers);
     let checked = headers.check(&message).and_then(|wire| {
         check_method(wire, &message)?;
         Ok(wire)
@@ -182,11 +250,10 @@ fn of_message(
         asker: Some(asker.clone()),
     };
     let wire = checked.map_err(|fault| refuse(Refusal::HeaderFault(fault)))?;
-    let session = session_of(gate, grant, inbound, wire).map_err(refuse)?;
+    let session = session(wire).map_err(refuse)?;
     let kind = kind_of(&message);
-    let headers = forwardable(inbound, grant, wire).map_err(refuse)?;
+    let sender = facts.sender(grant, wire, session).map_err(refuse)?;
     let content = CallContent::Message(Box::new(message));
-    let sender = sender(inbound, headers, session);
     Ok(Call::new(content, kind, wire, sender))
 }
 
@@ -196,16 +263,23 @@ fn without_body(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Result<Call, U
     if version.is_some_and(|version| version.era().mirrors_headers()) {
         return Err(Refusal::NOT_IN_MODERN.into());
     }
-    let wire = Wire {
-        era: Era::Legacy,
-        version: None,
-    };
-    let session = session_of(gate, grant, inbound, wire)?;
+    let session = session_of(gate, grant, inbound, LEGACY)?;
+    let facts = RequestFacts::of(inbound);
+    Ok(bodiless(gate, grant, facts, (&inbound.method, session))?)
+}
+
+/// The call of a DELETE or GET in this session.
+pub(crate) fn bodiless(
+    gate: &Gate,
+    grant: &Grant,
+    facts: RequestFacts<'_>,
+    (method, session): (&Method, Option<Session>),
+) -> Result<Call, Refusal> {
     let (content, kind) = match &session {
-        None if inbound.method == Method::DELETE => return Err(Refusal::SessionUnknown.into()),
-        Some(_) if inbound.method == Method::DELETE => (CallContent::EndSession, CallKind::Passing),
+        None if method == Method::DELETE => return Err(Refusal::SessionUnknown),
+        Some(_) if method == Method::DELETE => (CallContent::EndSession, CallKind::Passing),
         Some(_) | None => {
-            let last = inbound.headers.get(LAST_EVENT_ID);
+            let last = facts.headers.get(LAST_EVENT_ID);
             let last = session.as_ref().and_then(|s| last_event(grant.id, s, last));
             let rest_of = last.and_then(|last| gate.sessions.owed.after(&last));
             // What the server still owes for an admitted call: nothing new is asked.
@@ -215,22 +289,8 @@ fn without_body(gate: &Gate, grant: &Grant, inbound: &Inbound) -> Result<Call, U
             (CallContent::Listen { rest_of }, kind)
         }
     };
-    let headers = forwardable(inbound, grant, wire)?;
-    Ok(Call::new(
-        content,
-        kind,
-        wire,
-        sender(inbound, headers, session),
-    ))
-}
-
-fn sender(inbound: &Inbound, headers: HeaderMap, session: Option<Session>) -> Sender {
-    Sender {
-        headers,
-        session,
-        from: inbound.from(),
-        received: inbound.received,
-    }
+    let sender = facts.sender(grant, LEGACY, session)?;
+    Ok(Call::new(content, kind, LEGACY, sender))
 }
 
 fn malformed(refused: tollbook_mcp::RefusedBody, era: Era) -> Unread {
@@ -246,12 +306,8 @@ fn malformed(refused: tollbook_mcp::RefusedBody, era: Era) -> Unread {
 
 /// Whether a body is a batch that may be one. Elsewhere it is refused as what is no message.
 fn may_batch(gate: &Gate, grant: &Grant, inbound: &Inbound, body: &[u8]) -> bool {
-    let legacy = Wire {
-        era: Era::Legacy,
-        version: None,
-    };
     body.trim_ascii_start().starts_with(b"[")
-        && session_of(gate, grant, inbound, legacy).is_ok_and(|session| {
+        && session_of(gate, grant, inbound, LEGACY).is_ok_and(|session| {
             let version = session.and_then(|session| Version::of(&session.protocol));
             version.is_some_and(Version::carries_batches)
         })
@@ -284,8 +340,8 @@ fn collect(headers: &HeaderMap) -> Headers<'_> {
 
 /// What of the client's headers the server is told. In the legacy era nobody has compared the
 /// mirroring ones with the body, so they stay here.
-fn forwardable(inbound: &Inbound, grant: &Grant, wire: Wire) -> Result<HeaderMap, Refusal> {
-    let headers = headers::forwarded(&inbound.headers, grant.upstream.passed());
+fn forwardable(inbound: &HeaderMap, grant: &Grant, wire: Wire) -> Result<HeaderMap, Refusal> {
+    let headers = headers::forwarded(inbound, grant.upstream.passed());
     let mut headers = headers.map_err(|repeated| {
         let header = repeated.name.to_string();
         Refusal::HeaderFault(HeaderFault::Repeated {

@@ -15,8 +15,8 @@ pub use self::enter::gate;
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, Reply};
 use crate::call::{Call, CallKind};
-use crate::decide::grants::{self, Grant};
 use crate::gate::Gate;
+use crate::grants::{self, Grant};
 use crate::inbound::Inbound;
 use crate::read::{self, Received};
 use crate::record::ledger::{Admitted, Reserved, Unadmitted};
@@ -32,6 +32,9 @@ pub(crate) async fn handle(gate: &Arc<Gate>, mut inbound: Inbound, mut answer: A
         return Box::pin(session_routing::pass_on(gate, other, inbound, answer)).await;
     }
     let reply = match read::read(gate, &grant, &mut inbound).await {
+        Ok(received) if inbound.aggregate.is_some() => {
+            enter::rewrite(gate, grant, received, &mut inbound, &mut answer).await
+        }
         Ok(Received::Call(call)) => enter::respond(gate, &grant, *call, &mut answer).await,
         Ok(Received::Batch(calls)) => batch::respond(gate, &grant, calls, &mut answer).await,
         Err(unread) => Box::pin(unread.reply(gate, &grant, &mut inbound)).await,
@@ -99,21 +102,18 @@ async fn run(
     call: Call,
     answer: &mut Answer,
 ) -> Result<Reply, Refusal> {
+    let ledger = &gate.ledger;
     if call.kind() == CallKind::Listen {
         let opened = forward::open(gate, grant, admitted.send_by(), call, answer);
         let mut opened = Box::pin(opened).await;
         // That it opened is its outcome: it may last for days.
-        let recorded = gate
-            .ledger
-            .record_outcome(grant, admitted, &mut opened.outcome);
+        let recorded = ledger.record_outcome(grant, admitted, &mut opened.outcome);
         recorded.await?;
         return Box::pin(opened.follow(answer)).await;
     }
     let mut ended = forward::forward(gate, grant, &admitted, call, answer).await;
     ended.inspect(gate, &admitted, answer).await;
-    let recorded = gate
-        .ledger
-        .record_outcome(grant, admitted, &mut ended.outcome);
+    let recorded = ledger.record_outcome(grant, admitted, &mut ended.outcome);
     let recorded = recorded.await;
     ended.release(recorded)
 }

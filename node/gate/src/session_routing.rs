@@ -29,13 +29,13 @@ use uuid::Uuid;
 use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::{Era, Version};
 use tollbook_raft::{AskHook, Channel, NodeId};
-use tollbook_state::command::GrantId;
+use tollbook_state::command::{GrantId, ServerId};
 use tollbook_upstream::headers::{LAST_EVENT_ID, PROTOCOL_VERSION, is_event_stream};
 
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, Reply};
-use crate::decide::grants::Grant;
 use crate::gate::Gate;
+use crate::grants::Grant;
 use crate::inbound::{Inbound, PASSED_FROM, SESSION_ID};
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::last_event;
@@ -217,9 +217,11 @@ async fn whole(
         ServerMessage::Notification { .. } | ServerMessage::Response(_) => asker.waits = false,
         ServerMessage::Rubbish(_) => {}
     }
-    let server = inbound.server.ok_or(Refusal::ServerUnknown)?;
     let from = inbound.from().map(|from| from.to_string());
-    let path = format!("/mcp/{}/", Uuid::from_bytes(server.0));
+    let of_server = |server: ServerId| format!("/mcp/{}/", Uuid::from_bytes(server.0));
+    let path = inbound.aggregate.map(|all| all.path().to_owned());
+    let path = path.or_else(|| inbound.server.map(of_server));
+    let path = path.ok_or(Refusal::ServerUnknown)?;
     let mut request = Request::new(Full::new(body));
     *request.method_mut() = inbound.method;
     *request.uri_mut() = path.try_into().map_err(|_| Refusal::ServerUnknown)?;

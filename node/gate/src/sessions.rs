@@ -1,11 +1,15 @@
 //! Node-local state of MCP sessions, beyond what their encrypted session IDs contain.
 
+pub(crate) mod catalog;
+pub(crate) mod merged;
 pub(crate) mod pending;
 pub(crate) mod resumable;
 pub mod session;
 
 use tokio_util::sync::CancellationToken;
 
+use crate::sessions::catalog::Catalog;
+use crate::sessions::merged::MergedSessions;
 use crate::sessions::pending::{QUESTIONS_MAX, RecentRequests};
 use crate::sessions::resumable::Owed;
 use crate::sessions::session::SessionKey;
@@ -23,6 +27,10 @@ pub struct Sessions {
     pub(crate) called_off: RecentRequests<CancellationToken>,
     /// Calls whose answer a server may still deliver on another stream.
     pub(crate) owed: Owed,
+    /// Sessions over all servers of a grant.
+    pub(crate) merged: MergedSessions,
+    /// The servers' lists, for those sessions and for clients without one.
+    pub(crate) catalog: Catalog,
 }
 
 impl Sessions {
@@ -34,6 +42,8 @@ impl Sessions {
             asked: RecentRequests::up_to(QUESTIONS_MAX),
             called_off: RecentRequests::up_to(QUESTIONS_MAX),
             owed: Owed::default(),
+            merged: MergedSessions::default(),
+            catalog: Catalog::default(),
         }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use http::header::{ACCEPT, USER_AGENT};
 use http::{HeaderMap, HeaderValue};
@@ -25,11 +26,11 @@ use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, JSON, Reply};
 use crate::answer::upstream_error::Trouble;
 use crate::call::{Call, CallContent, CallKind, Sender};
-use crate::decide::grants::{self, Grant};
 use crate::forward;
 use crate::gate::Gate;
+use crate::grants::{self, Grant};
 use crate::inbound::SESSION_ID;
-use crate::inventory::{self, PageExtent};
+use crate::inventory::{self, ListedTool, PageExtent};
 use crate::sessions::session::Session;
 
 /// For all pages of a list. A program may have to be started for it.
@@ -46,7 +47,7 @@ const IN_USE_FOR: Duration = Duration::from_secs(3600);
 /// The gate as a client of one server.
 struct Surveyor<'g> {
     gate: &'g Arc<Gate>,
-    grant: Grant,
+    terms: SurveyTerms,
     era: Era,
     version: Option<HeaderValue>,
     session: Option<Session>,
@@ -55,6 +56,36 @@ struct Surveyor<'g> {
     error: Option<(i64, String)>,
     /// Tools of its list that cannot be read in one way.
     left_out: Vec<String>,
+    greeting: Bytes,
+}
+
+/// A server's tools, compared with its inventory.
+pub(crate) struct SurveyedList {
+    pub(crate) tools: Vec<ListedTool>,
+    /// The server's response to `initialize`, or to `server/discover` if that was wanted.
+    pub(crate) greeting: Bytes,
+    pub(crate) era: Era,
+    /// False if the server has more pages than are read.
+    pub(crate) is_whole: bool,
+}
+
+/// Why there is no list.
+#[derive(Debug)]
+pub(crate) struct SurveyFailure {
+    /// A word for metrics.
+    pub(crate) label: &'static str,
+    /// A sentence for operators, without the server's name.
+    pub(crate) cause: String,
+}
+
+/// Whose list is wanted.
+pub(crate) struct SurveyTerms {
+    /// The gateway's own, or a client's if lists differ by caller.
+    pub(crate) grant: Grant,
+    pub(crate) is_own: bool,
+    /// The client's headers that the server's definition passes on.
+    pub(crate) passed: HeaderMap,
+    pub(crate) wants_greeting: bool,
 }
 
 /// Asks a server for its tools, unless its lists differ by person. Says whether it was asked.
@@ -65,75 +96,87 @@ pub async fn survey(gate: &Arc<Gate>, server: ServerId) -> Result<bool, &'static
             .filter(|_| state.version() >= TOOL_CONTROL && !inventory::is_personal(state, server))
     });
     let Some(grant) = grant else { return Ok(false) };
+    let terms = SurveyTerms {
+        grant,
+        is_own: true,
+        passed: HeaderMap::new(),
+        wants_greeting: false,
+    };
+    let surveyed = fetch(gate, terms).await;
+    surveyed.map(|_| true).map_err(|failure| failure.label)
+}
+
+/// Reads a server's whole list, and records how it differs from the inventory.
+pub(crate) async fn fetch(
+    gate: &Arc<Gate>,
+    terms: SurveyTerms,
+) -> Result<SurveyedList, SurveyFailure> {
+    let (server, revision) = (terms.grant.server, terms.grant.server_revision);
+    let caller = (!terms.is_own).then_some(terms.grant.id);
     let mut surveyor = Surveyor {
         gate,
-        grant,
+        terms,
         era: Era::Legacy,
         version: None,
         session: None,
         sent: 0,
         error: None,
         left_out: Vec::new(),
+        greeting: Bytes::new(),
     };
-    let listed = tokio::time::timeout(LIST_WITHIN, Box::pin(surveyor.list()));
+    let warn = |why: &String| {
+        if caller.is_none() {
+            gate.health
+                .set_list_failure(server, Some((revision, why.clone())));
+        }
+    };
+    let stopped = |label: &'static str| SurveyFailure {
+        label,
+        cause: format!("could not record its tools ({label})"),
+    };
     let listed = gate
         .health
         .stopping
-        .run_until_cancelled(listed)
-        .await
-        .ok_or("draining")?;
-    if surveyor.session.is_some() {
-        // A server that keeps the session has its own limit for it.
-        drop(
-            tokio::time::timeout(
-                gate.deadlines().admit,
-                surveyor.send(CallContent::EndSession),
-            )
-            .await,
-        );
-    }
-    let revision = surveyor.grant.server_revision;
-    let fail = |why: String| gate.health.set_list_failure(server, Some((revision, why)));
-    let (definitions, extent) = match listed {
-        Ok(Ok(list)) => list,
-        Ok(Err(_)) if surveyor.has_no_tools() => return Ok(true),
-        Ok(Err(refusal)) => {
-            let cause = surveyor.cause(&refusal).await;
-            fail(format!("failed to list its tools: {cause}"));
-            return Err(refusal.label());
-        }
-        Err(_late) => {
-            let seconds = LIST_WITHIN.as_secs();
-            fail(format!(
-                "failed to list its tools within {seconds} s; check that it speaks MCP"
-            ));
-            return Err("timeout");
-        }
+        .run_until_cancelled(Box::pin(surveyor.list_and_end()));
+    let listed = listed.await.ok_or_else(|| stopped("draining"))?;
+    let listed = listed.inspect_err(|failure| warn(&failure.cause))?;
+    let mut surveyed = SurveyedList {
+        tools: Vec::new(),
+        greeting: surveyor.greeting,
+        era: surveyor.era,
+        is_whole: true,
     };
-    let compared = inventory::compare(gate, (server, None), definitions, extent).await;
-    compared.map_err(|why| why.label())?;
+    let Some((definitions, extent)) = listed else {
+        return Ok(surveyed);
+    };
+    let compared = inventory::compare(gate, (server, caller), definitions, extent).await;
+    let compared = compared.map_err(|why| stopped(why.label()))?;
     if !surveyor.left_out.is_empty() {
-        let quoted = surveyor
-            .left_out
-            .iter()
-            .map(|name| format!("`{}`", name.escape_debug()));
-        fail(format!(
+        let quoted = surveyor.left_out.iter();
+        let quoted: Vec<_> = quoted
+            .map(|name| format!("`{}`", name.escape_debug()))
+            .collect();
+        warn(&format!(
             "lists tools that are hidden from clients because they have no name, share a name, or \
              are not strict JSON: {}",
-            quoted.collect::<Vec<_>>().join(", ")
+            quoted.join(", ")
         ));
     }
-    Ok(true)
+    if compared.needs_survey && caller.is_some() {
+        confirm(gate, server).await;
+    }
+    (surveyed.tools, surveyed.is_whole) = (compared.tools, extent.is_last);
+    Ok(surveyed)
 }
 
 /// Finds out whether a change that one client was listed holds for all. Until then, calls of all
 /// clients are denied. The client's own list waits for this only briefly.
-pub(crate) async fn confirm(gate: &Arc<Gate>, server: ServerId) {
+pub(crate) fn confirm(gate: &Arc<Gate>, server: ServerId) -> BoxFuture<'static, ()> {
     let own = Arc::clone(gate);
     let asking = gate
         .tasks
         .spawn(async move { survey_or_warn(&own, server).await });
-    drop(tokio::time::timeout(CONFIRM_WAIT, asking).await);
+    Box::pin(async { drop(tokio::time::timeout(CONFIRM_WAIT, asking).await) })
 }
 
 /// Asks the servers that are in use, where this node leads, until it stops.
@@ -206,6 +249,31 @@ fn particulars(answer: &Bytes) -> Particulars {
 }
 
 impl Surveyor<'_> {
+    /// None for a server without tools.
+    async fn list_and_end(&mut self) -> Result<Option<(Vec<String>, PageExtent)>, SurveyFailure> {
+        let listed = tokio::time::timeout(LIST_WITHIN, Box::pin(self.list())).await;
+        if self.session.is_some() {
+            // A server that keeps the session has its own limit for it.
+            let ended = self.send(CallContent::EndSession);
+            drop(tokio::time::timeout(self.gate.deadlines().admit, ended).await);
+        }
+        match listed {
+            Ok(Ok(list)) => Ok(Some(list)),
+            Ok(Err(_)) if self.has_no_tools() => Ok(None),
+            Ok(Err(refusal)) => Err(SurveyFailure {
+                label: refusal.label(),
+                cause: format!("failed to list its tools: {}", self.cause(&refusal).await),
+            }),
+            Err(_late) => Err(SurveyFailure {
+                label: "timeout",
+                cause: format!(
+                    "failed to list its tools within {} s; check that it speaks MCP",
+                    LIST_WITHIN.as_secs()
+                ),
+            }),
+        }
+    }
+
     /// A server may have only resources or prompts.
     fn has_no_tools(&self) -> bool {
         self.era == Era::Legacy
@@ -217,8 +285,13 @@ impl Surveyor<'_> {
         if let (Refusal::ListUnreadable, Some((code, message))) = (refusal, &self.error) {
             return format!("it responded with error {code}: {message}");
         }
-        let is_stdio = self.grant.upstream.url().is_none();
-        if is_stdio && let Some(fault) = self.gate.servers.program_fault(self.grant.holder()).await
+        let is_stdio = self.terms.grant.upstream.url().is_none();
+        if is_stdio
+            && let Some(fault) = self
+                .gate
+                .servers
+                .program_fault(self.terms.grant.holder())
+                .await
         {
             return format!("{fault}; check its command and environment variables");
         }
@@ -281,8 +354,15 @@ impl Surveyor<'_> {
                 "io.modelcontextprotocol/clientCapabilities": capabilities(),
                 "io.modelcontextprotocol/clientInfo": client_info(),
             });
-            return Ok([("_meta".to_owned(), meta)].into_iter().collect());
+            let params = serde_json::Map::from_iter([("_meta".to_owned(), meta)]);
+            if self.terms.wants_greeting
+                && let Ok((_, reply)) = self.ask("server/discover", params.clone().into()).await
+            {
+                self.greeting = reply.body;
+            }
+            return Ok(params);
         };
+        self.greeting = reply.body.clone();
         let sealed = reply
             .headers
             .get(SESSION_ID)
@@ -291,7 +371,7 @@ impl Surveyor<'_> {
             self.gate
                 .sessions
                 .key
-                .open(id, self.grant.id, self.grant.server)
+                .open(id, self.terms.grant.id, self.terms.grant.server)
         });
         self.version = HeaderValue::try_from(version).ok();
         let begins =
@@ -333,8 +413,11 @@ impl Surveyor<'_> {
                 .clone()
                 .map(|version| (PROTOCOL_VERSION, version)),
         );
-        if self.era == Era::Modern {
-            headers.insert("mcp-method", HeaderValue::from_static(TOOLS_LIST));
+        headers.extend(self.terms.passed.clone());
+        if let (Era::Modern, CallContent::Message(message)) = (self.era, &content)
+            && let Some(Ok(method)) = message.method().map(HeaderValue::try_from)
+        {
+            headers.insert("mcp-method", method);
         }
         let sender = Sender {
             headers,
@@ -352,6 +435,12 @@ impl Surveyor<'_> {
             sender,
         );
         let (mut answer, _pending) = Answer::pair();
-        Box::pin(forward::pass(self.gate, &self.grant, call, &mut answer)).await
+        Box::pin(forward::pass(
+            self.gate,
+            &self.terms.grant,
+            call,
+            &mut answer,
+        ))
+        .await
     }
 }

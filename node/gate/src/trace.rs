@@ -7,8 +7,8 @@ use tollbook_upstream::clock::Moment;
 
 use crate::answer::refusal::Refusal;
 use crate::call::Call;
-use crate::decide::grants::Grant;
 use crate::gate::Gate;
+use crate::grants::Grant;
 
 /// Bytes of a text that the client chose.
 const TEXT_BYTES_MAX: usize = 128;

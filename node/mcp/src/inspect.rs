@@ -386,6 +386,10 @@ impl<'m> RawMembers<'m> {
             .map(|(_, value)| *value)
     }
 
+    pub(crate) fn into_values(self) -> Vec<&'m str> {
+        self.0.into_iter().map(|(_, value)| value).collect()
+    }
+
     /// Each value whose key is this one, or could be taken for it.
     fn all(&self, key: &'static str) -> impl Iterator<Item = &'m str> {
         let members = self.0.iter();

@@ -6,13 +6,18 @@
 //!   message, and [`list::filter`] removes hidden tools from a list.
 //! - From the gateway: [`reply`] builds its own responses; [`with_meta`] and
 //!   [`with_changing_tools`] add to a server's.
+//! - For several servers behind one URL: [`names`] gives tools and resources their shown names,
+//!   [`edit`] rewrites messages in place, and [`search`] ranks tools.
 
+pub mod edit;
 pub mod headers;
 pub mod inspect;
 pub mod limits;
 pub mod list;
 pub mod methods;
+pub mod names;
 pub mod reply;
+pub mod search;
 pub mod sse;
 pub mod versions;
 

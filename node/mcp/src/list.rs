@@ -341,7 +341,7 @@ fn capped_ttl(ttl: Value<'_>) -> String {
 }
 
 /// The text with each span replaced. Spans do not overlap.
-fn splice(text: &str, mut edits: Vec<(Range<usize>, String)>) -> String {
+pub(crate) fn splice(text: &str, mut edits: Vec<(Range<usize>, String)>) -> String {
     edits.sort_unstable_by_key(|(span, _)| span.start);
     let mut out = String::with_capacity(text.len());
     let mut from = 0;

@@ -3,7 +3,7 @@
 
 use tollbook_policy::json::{Kind, Value};
 
-use crate::headers::{HeaderFault, decode};
+use crate::headers::{HeaderFault, decode, mirrored};
 
 const HEADER: &str = "Mcp-Param-*";
 
@@ -41,6 +41,20 @@ impl ParamHeaders {
     /// Whether the schema wants none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// The headers that a client must send with these arguments.
+    pub fn mirror(&self, arguments: Value<'_>) -> Vec<(&str, String)> {
+        let headers = self.0.iter().filter_map(|(name, path)| {
+            let value = path.iter().try_fold(arguments, |at, key| at.get(key))?;
+            let text = match value.kind() {
+                Kind::String => value.as_str()?,
+                Kind::Bool | Kind::Number => value.raw().into(),
+                Kind::Null | Kind::Array | Kind::Object => return None,
+            };
+            Some((&**name, mirrored(&text).into_owned()))
+        });
+        headers.collect()
     }
 
     /// Compares a request's headers, which `header` gives by name, with its arguments.

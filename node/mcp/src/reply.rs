@@ -234,7 +234,7 @@ pub fn error(
 }
 
 /// A JSON string. U+2028 and U+2029 are escaped too, and so is what could end a line of an event.
-pub(crate) fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
     for c in text.chars() {
@@ -252,4 +252,20 @@ pub(crate) fn quoted(text: &str) -> String {
     }
     out.push('"');
     out
+}
+
+/// A result with these members. In the modern era it also has its type, and `ttl_ms` says how long
+/// the client alone may cache it.
+pub fn result(era: Era, id: &Id, members: &str, ttl_ms: Option<u32>) -> JsonReply {
+    let mut all = Vec::from_iter((!members.is_empty()).then(|| members.to_owned()));
+    if era == Era::Modern {
+        all.push(r#""resultType":"complete""#.to_owned());
+        all.extend(ttl_ms.map(|ttl| format!(r#""ttlMs":{ttl},"cacheScope":"private""#)));
+    }
+    let (id, all) = (id.token(), all.join(","));
+    JsonReply {
+        status: 200,
+        retry_after_s: None,
+        body: format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{{{all}}}}}"#).into_bytes(),
+    }
 }

@@ -235,6 +235,24 @@ pub fn with_data(event: &Event, message: &[u8]) -> Vec<u8> {
     raw
 }
 
+/// An event's bytes with `prefix` before its ID. Without a prefix, it has no ID and no `retry`.
+pub fn with_id_prefix(raw: &[u8], prefix: Option<&str>) -> Vec<u8> {
+    let (mut edited, mut rest) = (Vec::with_capacity(raw.len()), raw);
+    while !rest.is_empty() {
+        let (line, _, after) = split_line(rest);
+        rest = after;
+        match (field(line), prefix) {
+            (Some((b"id" | b"retry", _)), None) => continue,
+            (Some((b"id", id)), Some(prefix)) if !id.is_empty() => {
+                edited.extend([b"id: ", prefix.as_bytes(), id].concat());
+            }
+            _ => edited.extend_from_slice(line),
+        }
+        edited.push(b'\n');
+    }
+    edited
+}
+
 /// The first line, its end (nothing if the bytes stop before it) and what follows.
 fn split_line(bytes: &[u8]) -> (&[u8], &[u8], &[u8]) {
     let end = memchr2(b'\n', b'\r', bytes).unwrap_or(bytes.len());

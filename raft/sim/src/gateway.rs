@@ -2,6 +2,7 @@
 //! it runs in the node's process and dies with it.
 
 mod controlled;
+mod parts;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,9 +41,20 @@ const SETTLE_US: u64 = 5_000_000;
 pub(crate) struct Numbers {
     calls: Arc<AtomicU64>,
     grants: Arc<AtomicU64>,
+    /// Only in runs whose grants get further servers.
+    parts: Option<Arc<AtomicU64>>,
 }
 
 impl Numbers {
+    /// One run in seven has parts. None of those in `seeds/` has, so they still repeat their fault.
+    pub(crate) fn of(seed: u64) -> Self {
+        let parts = (seed % 7 == 1).then(Arc::default);
+        Self {
+            parts,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn call(&self) -> CallId {
         let number = self.calls.fetch_add(1, Ordering::Relaxed);
         let mut id = [0; 16];
@@ -95,6 +107,9 @@ impl Gateway {
             drop(on.spawn(self.clone().client(rng.fork())));
         }
         drop(on.spawn(self.clone().controlled_client(rng.fork())));
+        if let Some(numbers) = self.numbers.parts.clone().filter(|_| clients > 0) {
+            drop(on.spawn(self.clone().change_parts(numbers, rng.fork())));
+        }
     }
 
     /// Commits and remembers. None: the client left before there was an answer.
@@ -491,5 +506,6 @@ const fn name_of(command: &Command) -> &'static str {
         Command::CapturePut { .. } => "capture_put",
         Command::Admin(_) => "admin",
         Command::Export(_) => "export",
+        Command::Parts(_) => "parts",
     }
 }

@@ -57,6 +57,20 @@ pub(crate) fn grant_id(number: u64) -> GrantId {
     GrantId(id)
 }
 
+/// A part's ID ends like that of its grant, so that the oracle can tell whose it is.
+pub(crate) fn part_id(GrantId(mut id): GrantId, number: u64) -> GrantId {
+    let digits = format!("{number:05}");
+    id.iter_mut()
+        .zip(digits.bytes())
+        .for_each(|(to, from)| *to = from);
+    GrantId(id)
+}
+
+/// The grant with the token, for the ID of a grant or a part as records have it.
+pub(crate) fn whole_grant(id: &str) -> String {
+    format!("grant{}", id.get(5..).unwrap_or_default())
+}
+
 pub(crate) fn policy_name(number: u64) -> String {
     format!("policy-{number}")
 }

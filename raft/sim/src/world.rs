@@ -96,7 +96,7 @@ impl World {
             plan,
             history: History::default(),
             witness: Witness::default(),
-            numbers: Numbers::default(),
+            numbers: Numbers::of(seed),
             key: Arc::new(key),
             working: true,
             told_by_removed: 0,

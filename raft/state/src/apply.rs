@@ -168,6 +168,7 @@ impl State {
             Command::Admin(command) => self.admin_command(entry, *command),
             Command::Export(command) => self.export_command(entry, *command),
             Command::Console(command) => self.console_command(entry, *command),
+            Command::Parts(command) => self.part_command(entry, *command),
             Command::GrantPut(put) => self.grant_put(entry, put),
             Command::GrantRevoke {
                 actor,

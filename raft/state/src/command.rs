@@ -14,6 +14,7 @@ mod grants;
 mod ids;
 mod members;
 mod oauth;
+mod parts;
 mod policies;
 mod quota;
 mod servers;
@@ -52,6 +53,7 @@ pub use oauth::{
     AuthorizationCode, Connector, CredentialVersion, OAuthCommand, Person, PersonPut, SignInEnd,
     SignInId, SignedIn, Subject, Terms, TokenPair,
 };
+pub use parts::{NewPart, PartCommand};
 pub use policies::{LimitRow, PolicyPut, RuleRow, Scope, Window};
 pub use quota::{Account, Counter, CounterKey};
 pub use servers::{ServerOption, ServerPut, Transport, Upstream};
@@ -89,6 +91,8 @@ pub struct Batch {
 pub const SPEAKS: u16 = 16;
 /// From this cluster version on, there are destinations, a retention period and legal holds.
 pub const DESTINATIONS: u16 = 16;
+/// From this version on, a grant can cover several servers.
+pub const GRANT_PARTS: u16 = 16;
 /// From this cluster version on, there are change sets, the two-person mode `everything`, roles
 /// from SSO, and all of [`AdminCommand`].
 pub const CHANGE_SETS: u16 = 15;
@@ -405,6 +409,14 @@ pub enum Command {
     Admin(Box<AdminCommand>),
     /// See [`ExportCommand`].
     Export(Box<ExportCommand>),
+    /// See [`PartCommand`].
+    Parts(Box<PartCommand>),
+}
+
+impl From<PartCommand> for Command {
+    fn from(command: PartCommand) -> Self {
+        Self::Parts(Box::new(command))
+    }
 }
 
 impl From<ExportCommand> for Command {
@@ -484,6 +496,7 @@ impl Command {
             Self::Console(command) => command.version(),
             Self::Admin(_) => CHANGE_SETS,
             Self::Export(_) => DESTINATIONS,
+            Self::Parts(_) => GRANT_PARTS,
             Self::IntentControlled(..) | Self::OutcomeInspected { .. } => TOOL_CONTROL,
             Self::IntentWith(_, fields) => {
                 let versions = fields.iter().map(IntentField::version);

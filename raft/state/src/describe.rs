@@ -101,17 +101,21 @@ impl State {
             return DescribedFields::new();
         };
         let server_name = self.server(&grant.server).map(|server| server.name.clone());
+        let server = (grant.server != ServerId::ALL).then(|| text::server(&grant.server));
+        let parent = self.parent_of(id).filter(|_| grant.is_part());
+        let parent = parent.map(|parent| text::grant(&parent.id));
         let status = grant.revoked_at.map_or("active", |_| "revoked");
         Vec::from([
             ("name", grant.label.clone()),
             ("owner", grant.owner.clone().unwrap_or_default()),
-            ("server", text::server(&grant.server)),
+            ("server", server.unwrap_or_default()),
             ("server_name", server_name.unwrap_or_default()),
             ("policy", grant.policy.clone().unwrap_or_default()),
             ("not_before", time(grant.not_before)),
             ("expires", time(grant.expires)),
             ("old_token_until", time(grant.former.map(|old| old.until))),
             ("status", status.into()),
+            ("parent", parent.unwrap_or_default()),
         ])
     }
 

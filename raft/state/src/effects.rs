@@ -363,6 +363,8 @@ pub enum Bound {
     Destinations,
     /// `limits::LEGAL_HOLDS`.
     LegalHolds,
+    /// `limits::GRANT_SERVERS`.
+    GrantServers,
     /// `limits::GRANTS`.
     Grants,
     /// `limits::JOIN_TOKENS`.
@@ -417,6 +419,7 @@ impl Bound {
             Self::DayKeys => (limits::DAY_KEYS, "day keys"),
             Self::Destinations => (limits::DESTINATIONS, "destinations"),
             Self::LegalHolds => (limits::LEGAL_HOLDS, "legal holds"),
+            Self::GrantServers => (limits::GRANT_SERVERS, "servers of one grant"),
             Self::Grants => (limits::GRANTS, "grants"),
             Self::JoinTokens => (limits::JOIN_TOKENS, "join tokens"),
             Self::Nodes => (limits::STARTS, "nodes"),

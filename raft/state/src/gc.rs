@@ -98,6 +98,7 @@ impl State {
         if self.counted.remove(&id).is_some() {
             entry.touch(Row::Counted(id));
         }
+        self.forget_parts(entry, id);
         self.forget_handles(entry, id);
         self.forget_rounds_of(entry, id);
         if !entry.changed.grants.contains(&id) {

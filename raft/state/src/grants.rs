@@ -2,7 +2,7 @@
 
 use crate::State;
 use crate::audit_log::Entry;
-use crate::command::{GrantId, GrantPut, GrantRotate, LASTING, SignInEnd};
+use crate::command::{GRANT_PARTS, GrantId, GrantPut, GrantRotate, LASTING, ServerId, SignInEnd};
 use crate::describe::{self, BeforeAndAfter};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
@@ -41,7 +41,10 @@ impl State {
             .policy
             .as_ref()
             .is_none_or(|name| self.policies.contains_key(name));
-        if !known || !self.servers.contains_key(&put.server) {
+        let is_for_all = put.server == ServerId::ALL && put.policy.is_none();
+        let has_server =
+            self.servers.contains_key(&put.server) || (is_for_all && self.version() >= GRANT_PARTS);
+        if !known || !has_server {
             return CommandResult::NotFound;
         }
         if self.version() >= LASTING
@@ -54,7 +57,7 @@ impl State {
         let revision = old.map_or(0, |grant| grant.revision);
         let revoked = old.is_some_and(|grant| grant.revoked_at.is_some());
         // Revocation is final: a token that was taken back must not come alive again.
-        if revoked || put.expected != revision {
+        if revoked || put.expected != revision || self.breaks_parts(&put) {
             return CommandResult::Conflict { revision };
         }
         let holder = self.grant_labels.get(&put.label);
@@ -107,7 +110,7 @@ impl State {
             return CommandResult::NotFound;
         };
         let revision = old.revision;
-        if old.revoked_at.is_some() {
+        if old.revoked_at.is_some() || old.is_part() {
             return CommandResult::Conflict { revision };
         }
         if old.token == rotate.token {
@@ -181,7 +184,7 @@ impl State {
         if grant.revoked_at.is_none() {
             self.grant_labels.insert(grant.label.clone(), id);
         }
-        self.grants.insert(id, grant);
+        let former = self.grants.insert(id, grant);
         self.void_outdated_requests(entry, Some(id));
         let after = self.row_digest(&row);
         if entry.dirty.insert(row) {
@@ -201,6 +204,9 @@ impl State {
                 after,
             },
         );
+        if let Some(former) = former.filter(|_| self.has_parts(&id)) {
+            self.update_parts(entry, actor, &former);
+        }
         CommandResult::Put {
             revision,
             changed: true,

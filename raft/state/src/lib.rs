@@ -35,6 +35,7 @@ mod members;
 mod nodes;
 mod oauth;
 mod outcome;
+mod parts;
 mod payloads;
 pub mod planted;
 mod policies;
@@ -67,6 +68,7 @@ pub use effects::{
 };
 pub use load::{LoadError, RowKind, digest_of_objects};
 pub use oauth::GATE_ACTOR;
+pub use parts::{default_prefix, is_prefix};
 pub use payloads::PayloadFile;
 pub use rows::console::{BrokenGlass, ChangeRequest};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
@@ -147,6 +149,7 @@ pub struct State {
     destinations: BTreeMap<String, Destination>,
     retention: Option<retention::RetentionRow>,
     legal_holds: BTreeMap<String, LegalHold>,
+    parts: parts::PartTables,
     /// Digest of all that was written, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }
@@ -177,6 +180,7 @@ impl State {
             capture: self.capture,
             destinations: self.destinations.clone(),
             retention: self.retention,
+            parts: self.parts.clone(),
             ..Self::default()
         }
     }

@@ -260,3 +260,6 @@ pub const DESTINATION_BYTES: usize = 2 * CA_BYTES;
 pub const LEGAL_HOLDS: usize = 256;
 /// The user names of one legal hold.
 pub const HOLD_USERS: usize = 64;
+
+/// Servers of one grant.
+pub const GRANT_SERVERS: usize = 256;

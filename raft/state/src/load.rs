@@ -229,6 +229,7 @@ impl State {
             Row::Destination(name) => encoded(self.destinations.get(name)),
             Row::LegalHold(name) => encoded(self.legal_holds.get(name)),
             Row::Retention => encoded(self.retention.as_ref()),
+            Row::Parts(grant) => encoded(self.parts.rows.get(grant)),
             Row::Written => encoded(self.written.as_ref()),
         }
     }
@@ -295,6 +296,7 @@ impl State {
             .chain(self.destinations.keys().cloned().map(Row::Destination))
             .chain(self.legal_holds.keys().cloned().map(Row::LegalHold))
             .chain(self.retention.map(|_| Row::Retention))
+            .chain(self.parts.rows.keys().copied().map(Row::Parts))
             .chain(written)
     }
 
@@ -467,6 +469,7 @@ impl State {
                 self.legal_holds.insert(name.clone(), hold);
                 Row::LegalHold(name)
             }
+            Some(rows::PARTS) => self.parts.insert(row.decode()?),
             Some(rows::RETENTION) => {
                 self.retention = Some(row.decode()?);
                 Row::Retention

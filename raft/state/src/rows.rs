@@ -53,6 +53,7 @@
 //! | `U` | [`Destination`](crate::Destination) | name |
 //! | `W` | legal hold | name |
 //! | `X` | retention setting | |
+//! | `Y` | the parts of a grant | grant id |
 
 pub(crate) mod console;
 pub(crate) mod oauth;
@@ -567,6 +568,7 @@ pub(crate) enum Row {
     Destination(String),
     LegalHold(String),
     Retention,
+    Parts(GrantId),
     Written,
 }
 
@@ -599,6 +601,7 @@ pub(crate) const PAYLOAD_FILE: u8 = b'z';
 pub(crate) const DESTINATION: u8 = b'U';
 pub(crate) const LEGAL_HOLD: u8 = b'W';
 pub(crate) const RETENTION: u8 = b'X';
+pub(crate) const PARTS: u8 = b'Y';
 pub(crate) const CAPTURE: u8 = b'Z';
 
 impl Row {
@@ -656,6 +659,7 @@ impl Row {
             Self::Destination(name) => joined(DESTINATION, name.as_bytes()),
             Self::LegalHold(name) => joined(LEGAL_HOLD, name.as_bytes()),
             Self::Retention => joined(RETENTION, &[]),
+            Self::Parts(grant) => joined(PARTS, &grant.0),
             Self::Written => joined(WRITTEN, &[]),
         }
     }

@@ -101,7 +101,8 @@ impl State {
         match &grant.owner {
             Some(owner) if self.version() >= USER_KEYS => Account::Owner(UserKey::of(owner).0),
             Some(owner) => Account::Owner(owner.clone()),
-            None => Account::Ownerless(grant.id),
+            // What an agent has read from one of its servers counts at the others.
+            None => Account::Ownerless(self.token_holder(grant).id),
         }
     }
 

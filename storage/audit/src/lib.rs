@@ -53,6 +53,13 @@ pub use head::{FrameOrigin, Head, SealedCheckpoint};
 pub use record::{Common, Micros, Record};
 pub use user_names::fold_letter;
 
+/// Whether a label is that of the grant with this name, or of one of its parts: `NAME/PREFIX`.
+#[must_use]
+pub fn is_of_grant(label: &str, name: &str) -> bool {
+    let rest = label.strip_prefix(name);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 /// Lower-case hex, as records write every digest.
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {

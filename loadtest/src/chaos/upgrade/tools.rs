@@ -33,20 +33,37 @@ fn add_server_with_ca(node: &Node) -> Result<String, PeerError> {
 
 /// The refusal names each old member.
 pub(super) fn is_refused(new: &Node, old: &[Node]) -> Option<String> {
-    let said = add_server_with_ca(new)
-        .err()
-        .map(|error| error.to_string())
-        .unwrap_or_default();
-    let unnamed = old.iter().find(|node| !said.contains(&node.name))?;
-    Some(format!(
-        "a private CA was not refused because of {}: {said}",
-        unnamed.name
-    ))
+    let tried = [
+        ("a private CA", add_server_with_ca(new)),
+        (
+            "a change of a grant's servers",
+            new.command(&["grant", "remove-server", "free", "witness"]),
+        ),
+    ];
+    tried.into_iter().find_map(|(what, result)| {
+        let said = result
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default();
+        let unnamed = old.iter().find(|node| !said.contains(&node.name))?;
+        Some(format!(
+            "{what} was not refused because of {}: {said}",
+            unnamed.name
+        ))
+    })
 }
 
-/// Leaves a private CA, a sum, a role and a request that waits.
+/// Leaves a private CA, a sum, a role and a request that waits. The older build's grant `free` gets
+/// a second server, and from now on reaches its first one as a part.
 pub(super) fn write(node: &Node, calls: &Calls) -> Result<Holder, PeerError> {
     add_server_with_ca(node)?;
+    for change in [
+        &["add-server", "free", "private"][..],
+        &["remove-server", "free", "witness"],
+        &["add-server", "free", "witness", "--policy=free"],
+    ] {
+        node.command(&[&["grant"], change].concat())?;
+    }
     apply(node)?;
     let token = node.command(&["admin", "add", "bob", "--role", "approver"])?;
     nodes::scratch(&node.dir.with_file_name("bob.token"), &token)?;
@@ -58,7 +75,7 @@ pub(super) fn write(node: &Node, calls: &Calls) -> Result<Holder, PeerError> {
     }
 }
 
-/// This node has all four.
+/// This node has all of it.
 pub(super) fn are_kept(
     node: &Node,
     calls: &Calls,
@@ -77,6 +94,9 @@ pub(super) fn are_kept(
         .contains("number");
     let has_sum = calls.at(&node.data).call(holder) == CallAnswer::Denied;
     let server = node.command(&["server", "show", "private", "--output=json"])?;
-    let has_all = has_arguments && has_sum && server.contains("BEGIN CERTIFICATE");
-    Ok((!has_all).then(|| format!("{} lost a request, a sum or a CA", node.name)))
+    let has_part = node
+        .command(&["grant", "show", "free"])?
+        .contains("private");
+    let has_all = has_arguments && has_sum && has_part && server.contains("BEGIN CERTIFICATE");
+    Ok((!has_all).then(|| format!("{} lost a request, a sum, a CA or a part", node.name)))
 }

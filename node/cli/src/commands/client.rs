@@ -38,16 +38,46 @@ pub(super) struct SnippetArgs {
     /// claude-code, claude-desktop, cline, codex, cursor, gemini, junie, vscode, windsurf or zed
     #[arg(long = "for", value_name = "CLIENT")]
     client: Client,
+    /// URL to connect to [default: `server` for a grant with one server, otherwise `all`]
+    #[arg(long, value_enum)]
+    endpoint: Option<SnippetEndpoint>,
     #[command(flatten)]
     node: NodeArgs,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum SnippetEndpoint {
+    /// The server's own endpoint
+    Server,
+    /// All of the grant's servers
+    All,
+    /// Tool search over all of them
+    Search,
 }
 
 pub(super) fn run(command: Clients, output: Output) -> Result<Exit, Failure> {
     match command {
         Clients::Snippet(asked) => {
             let grant: api::Grant = asked.node.client()?.get(&["grants", &asked.grant])?;
-            let link = link(&grant.server, grant.endpoint.clone());
-            let snippet = snippet(asked.client, &grant.server, &link, System::HERE);
+            let search = [
+                grant.address.trim_end_matches("/mcp/"),
+                tollbook_gate::inbound::SEARCH_PATH,
+            ]
+            .concat();
+            let (name, endpoint) = match asked.endpoint {
+                Some(SnippetEndpoint::Server) if !grant.server.is_empty() => {
+                    (&*grant.server, &*grant.endpoint)
+                }
+                Some(SnippetEndpoint::All) => ("tollbook", &*grant.address),
+                Some(SnippetEndpoint::Search) => ("tollbook", &*search),
+                Some(SnippetEndpoint::Server) | None => grant.client_entry(),
+            };
+            let snippet = snippet(
+                asked.client,
+                name,
+                &link(name, endpoint.to_owned()),
+                System::HERE,
+            );
             match output {
                 Output::Table => out::text(&snippet.text)?,
                 Output::Json | Output::Jsonl => out::json(&serde_json::json!({

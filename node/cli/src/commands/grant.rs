@@ -7,7 +7,8 @@ use http::Method;
 
 use tollbook_audit::evidence::{When, span};
 use tollbook_control::admin::api::{
-    self, GrantChange, GrantMade, GrantNew, GrantRotated, GrantStatus, GrantTime, GrantTurn,
+    self, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer, GrantServerNew, GrantStatus,
+    GrantTime, GrantTurn,
 };
 use tollbook_control::config::write_duration;
 use tollbook_control::times::time;
@@ -17,9 +18,12 @@ use super::{Exit, Failure, NodeArgs, Output, note, out};
 #[derive(Debug, Subcommand)]
 pub(super) enum GrantCommand {
     /// Create a grant and print its token, which is shown only once
-    #[command(after_help = "Example:\n  \
+    ///
+    /// One token can cover several servers, which clients then reach at `/mcp/`.
+    #[command(after_help = "Examples:\n  \
         tollbook grant create ci-bot --server github --policy read-only \
-        --expires 30d > ci-bot.token")]
+        --expires 30d > ci-bot.token\n  \
+        tollbook grant create anna --server github=read-only --server shop=refunds > anna.token")]
     Create(GrantCreateArgs),
     /// List grants
     ///
@@ -40,6 +44,31 @@ pub(super) enum GrantCommand {
         /// Policy name
         #[arg(long, value_name = "POLICY")]
         policy: String,
+        /// Server whose policy changes, if the grant has several
+        #[arg(long, value_name = "SERVER")]
+        server: Option<String>,
+    },
+    /// Add a server to a grant, without changing its token
+    #[command(after_help = "Example:\n  tollbook grant add-server anna jira --policy read-only")]
+    AddServer {
+        #[command(flatten)]
+        grant: GrantNameArgs,
+        /// Server name or ID
+        server: String,
+        /// Policy name; without one, every call is denied
+        #[arg(long, value_name = "POLICY")]
+        policy: Option<String>,
+        /// What the names of its tools begin with at `/mcp/` [default: from the server's name]
+        #[arg(long)]
+        prefix: Option<String>,
+    },
+    /// Remove a server from a grant, without changing its token
+    #[command(after_help = "Example:\n  tollbook grant remove-server anna jira")]
+    RemoveServer {
+        #[command(flatten)]
+        grant: GrantNameArgs,
+        /// Server name or ID
+        server: String,
     },
     /// Issue a new token for a grant
     ///
@@ -61,10 +90,10 @@ pub(super) enum GrantCommand {
 pub(super) struct GrantCreateArgs {
     /// Name of the new grant
     name: String,
-    /// Server name or ID
-    #[arg(long, value_name = "SERVER")]
-    server: String,
-    /// Policy name; without one, every call is denied
+    /// Server name or ID, optionally with its own policy; may be repeated
+    #[arg(long, value_name = "SERVER[=POLICY]", required = true)]
+    server: Vec<String>,
+    /// Policy name for the servers that have none; without one, every call is denied
     #[arg(long, value_name = "POLICY")]
     policy: Option<String>,
     /// User who owns the grant
@@ -128,7 +157,7 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
                 vec![
                     grant.name.clone(),
                     grant.id.clone(),
-                    grant.server.clone(),
+                    out::or_dash(Some(&*grant.server).filter(|name| !name.is_empty())),
                     out::or_dash(grant.policy.as_deref()),
                     out::or_dash(grant.owner.as_deref()),
                     status(grant.status).to_owned(),
@@ -140,12 +169,33 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
             let grant: api::Grant = node.client()?.get(&["grants", &name])?;
             show(&grant, output)?;
         }
-        GrantCommand::Set { grant, policy } => {
-            let (path, change) = (["grants", &grant.name], GrantChange { policy });
+        GrantCommand::Set {
+            grant,
+            policy,
+            server,
+        } => show(&set(grant, server, policy)?, output)?,
+        GrantCommand::AddServer {
+            grant,
+            server,
+            policy,
+            prefix,
+        } => {
+            let (path, new) = (
+                ["grants", &grant.name, "servers"],
+                GrantServerNew {
+                    server,
+                    policy,
+                    prefix,
+                },
+            );
             show(
-                &grant.node.client()?.send(Method::PATCH, &path, &change)?,
+                &grant.node.client()?.send(Method::POST, &path, &new)?,
                 output,
             )?;
+        }
+        GrantCommand::RemoveServer { grant, server } => {
+            let path = ["grants", &grant.name, "servers", &server];
+            show(&grant.node.client()?.delete(&path)?, output)?;
         }
         GrantCommand::Rotate(rotate) => self::rotate(rotate, output)?,
         GrantCommand::Extend(extend) => self::extend(extend, output)?,
@@ -161,6 +211,33 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
         }
     }
     Ok(Exit::Done)
+}
+
+fn set(
+    grant: GrantNameArgs,
+    server: Option<String>,
+    policy: String,
+) -> Result<api::Grant, Failure> {
+    let (client, path) = (grant.node.client()?, ["grants", &grant.name]);
+    let (whole, change): (api::Grant, _) = (client.get(&path)?, GrantChange { policy });
+    let part = match (&server, whole.servers.as_slice()) {
+        (None, []) => return Ok(client.send(Method::PATCH, &path, &change)?),
+        (None, [only]) => Some(only),
+        (_, all) => all.iter().find(|one| Some(&one.server) == server.as_ref()),
+    };
+    let part = part.ok_or_else(|| Failure::Argument {
+        name: "--server",
+        found: server.unwrap_or_default(),
+        wanted: "the name of one of the grant's servers; see `tollbook grant show`",
+    })?;
+    // The request's title names the grant as it was typed.
+    let name = if part.grant_id == whole.id {
+        &grant.name
+    } else {
+        &part.grant_id
+    };
+    let _part: api::Grant = client.send(Method::PATCH, &["grants", name], &change)?;
+    Ok(client.get(&path)?)
 }
 
 /// What people type as the node reads it. What is no time the node refuses, and says what is one.
@@ -179,10 +256,24 @@ fn length(typed: String) -> String {
 
 fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
     let client = create.node.client()?;
+    let servers = create.server.iter().map(|one| {
+        let (server, policy) = one
+            .split_once('=')
+            .map_or((&**one, None), |(s, p)| (s, Some(p)));
+        let policy = policy.map(str::to_owned).or_else(|| create.policy.clone());
+        GrantServerNew {
+            server: server.to_owned(),
+            policy,
+            prefix: None,
+        }
+    });
+    let servers: Vec<_> = servers.collect();
+    let first = servers.first();
     let new = GrantNew {
         name: create.name,
-        server: create.server,
-        policy: create.policy,
+        server: first.map(|first| first.server.clone()).unwrap_or_default(),
+        policy: first.and_then(|first| first.policy.clone()),
+        more_servers: servers.iter().skip(1).cloned().collect(),
         owner: create.owner,
         collect: create.collect,
         expires: Some(until(create.expires)),
@@ -193,13 +284,21 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
         Output::Table => out::line(made.link.as_ref().unwrap_or(&made.token))?,
         Output::Json | Output::Jsonl => out::json(&made)?,
     }
-    let policy = made
-        .policy
-        .as_deref()
-        .unwrap_or("none: every call is denied");
+    let policy = |one: &GrantServerNew| {
+        one.policy
+            .clone()
+            .unwrap_or_else(|| "none: every call is denied".to_owned())
+    };
     note(&format!("grant    {} ({})", made.name, made.id));
-    note(&format!("endpoint {}", made.endpoint));
-    note(&format!("policy   {policy}"));
+    if let [only] = servers.as_slice() {
+        note(&format!("endpoint {}", made.endpoint));
+        note(&format!("policy   {}", policy(only)));
+    } else {
+        note(&format!("endpoint {}", made.address));
+        for one in &servers {
+            note(&format!("server   {}, policy {}", one.server, policy(one)));
+        }
+    }
     note(&format!(
         "expires  {}",
         made.expires.as_deref().unwrap_or("never")
@@ -268,8 +367,36 @@ fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
         ("endpoint", grant.endpoint.clone()),
         ("created", grant.created.clone()),
         ("revision", grant.revision.to_string()),
+        ("address", grant.address.clone()),
     ];
-    out::object(output, grant, &rows)
+    out::object(output, grant, &rows)?;
+    if output != Output::Table || grant.client_entry().1 != grant.address {
+        return Ok(());
+    }
+    out::line("")?;
+    let heads = ["prefix", "server", "policy", "tools", "list"];
+    out::list(output, &grant.servers, &heads, |one| {
+        vec![
+            one.prefix.clone(),
+            one.server.clone(),
+            out::or_dash(one.policy.as_deref()),
+            out::or_dash(one.tools.map(|count| count.to_string()).as_deref()),
+            list_status(one),
+        ]
+    })
+}
+
+/// What the node that was asked knows of a server's tools.
+fn list_status(server: &GrantServer) -> String {
+    let age = server
+        .list_age_seconds
+        .map(|age| write_duration(Duration::from_secs(age)));
+    match (&server.list_error, age) {
+        (None, None) => "not requested yet".to_owned(),
+        (None, Some(age)) => format!("ready, {age} old"),
+        (Some(error), None) => format!("left out: the server {error}"),
+        (Some(error), Some(age)) => format!("{age} old: the server {error}"),
+    }
 }
 
 pub(super) fn status(status: GrantStatus) -> &'static str {

@@ -7,6 +7,8 @@
 )]
 
 #[cfg(test)]
+mod aggregate;
+#[cfg(test)]
 mod backups;
 #[path = "../binary/mod.rs"]
 mod binary;

@@ -1,6 +1,7 @@
 //! OAuth with real nodes. Provider, issuers, servers and browser are those of these tests, all on
 //! this machine; `make peers` has real ones.
 
+mod all_servers;
 mod browser;
 mod chaos;
 mod clients;

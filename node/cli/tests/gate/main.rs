@@ -2,6 +2,8 @@
 //! misbehaving servers behind.
 
 #[cfg(test)]
+mod aggregate;
+#[cfg(test)]
 mod answers;
 #[cfg(test)]
 mod batches;

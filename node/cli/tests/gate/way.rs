@@ -16,6 +16,7 @@ use tollbook::dev_gateway::Granted;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::ServerId;
 
+use crate::aggregate::Way;
 use crate::client::{Ask, Client, META, Response, legacy_call, modern_call};
 use crate::gate::Gate;
 use crate::upstream::{Fake, json as json_reply};
@@ -33,6 +34,20 @@ const SAID: [(&str, &str); 7] = [
     ("ServerUnknown", "`tollbook grant show`"),
     ("VersionUnsupported", "`proxy_http_version 1.1;`"),
     ("the HTTP library", "request"),
+];
+
+/// The beginnings of the cases that the endpoints for all servers answer differently.
+const ONLY_AT_OWN_ENDPOINT: [&str; 7] = [
+    // They have a stream of their own.
+    "P18 GET",
+    // `tools_call` takes one level.
+    "passes: 64 levels",
+    // These have a fixed path, name or length.
+    "passes: a server by name",
+    "A5 a name without a prefix",
+    "passes: Mcp-Name in base64",
+    "S8 a name with a Cyrillic letter in base64",
+    "passes: P18 a body in two chunks",
 ];
 
 /// One request and its exact answer.
@@ -95,6 +110,7 @@ fn one() -> Value {
 /// A gate with all that rows name.
 struct Place {
     gate: Gate,
+    way: Way,
     grant: Granted,
     session: String,
     values: BTreeMap<&'static str, String>,
@@ -102,10 +118,12 @@ struct Place {
 
 impl Place {
     /// Rows' calls go to `server`; none: to the sample server.
-    async fn new(gate: Gate, server: Option<ServerId>) -> Self {
+    async fn new(gate: Gate, server: Option<ServerId>, way: Way) -> Self {
         let server = server.unwrap_or(gate.trial.server);
-        let grant = gate.grant_for(server, POLICY).await;
-        let other = gate.grant_for(server, POLICY).await;
+        let mut grant = gate.grant_for(server, POLICY).await;
+        let mut other = gate.grant_for(server, POLICY).await;
+        way.point(&mut grant);
+        way.point(&mut other);
         let leaver = gate.grant_for(server, POLICY).await;
         gate.trial.revoke(leaver.id).await.expect("a revocation");
         let elsewhere = gate.server(gate.trial.sample.address()).await;
@@ -114,6 +132,7 @@ impl Place {
         let values = Self::values(&gate, &grant, &session, &[&other, &leaver, &away], foreign);
         Self {
             gate,
+            way,
             grant,
             session,
             values,
@@ -206,10 +225,16 @@ impl Place {
         String::from_utf8(self.expand(text).0).expect("text")
     }
 
+    /// A request's text with the tool's name as this endpoint has it.
+    fn renamed(&self, text: &str) -> String {
+        let prefix = if self.way == Way::Own { "" } else { "sample_" };
+        text.replacen(r#""name":""#, &format!(r#""name":"{prefix}"#), 1)
+    }
+
     /// The row's request, and the place in its body that the answer must name.
     fn request(&self, row: &Row) -> (Vec<u8>, Option<usize>) {
         if let Some(raw) = &row.raw {
-            return self.expand(raw);
+            return self.expand(&self.renamed(raw));
         }
         let modern = match row.era.as_str() {
             "modern" => true,
@@ -218,8 +243,15 @@ impl Place {
         };
         let tool = self.text(row.tool.as_deref().unwrap_or("echo"));
         let arguments = self.text(row.args.as_deref().unwrap_or(r#"{"text":"hi"}"#));
+        // A body of the row's own is not wrapped.
+        let way = if row.body.is_some() && self.way == Way::Search {
+            Way::All
+        } else {
+            self.way
+        };
+        let (tool, arguments) = way.call("sample", &tool, &arguments);
         let (body, place) = match &row.body {
-            Some(body) => self.expand(body),
+            Some(body) => self.expand(&self.renamed(body)),
             None if modern => (modern_call(&tool, &arguments).into_bytes(), None),
             None => (legacy_call(&tool, &arguments).into_bytes(), None),
         };
@@ -289,6 +321,10 @@ impl Place {
         }
         let wanted = self.answer(row, place);
         let same = match &wanted {
+            // Names and positions in the message differ.
+            Some(wanted) if self.way != Way::Own && row.error.is_some() => {
+                response.json()["error"]["code"] == wanted["error"]["code"]
+            }
             Some(wanted) => without_advice(row, response.json()) == *wanted,
             None => match said(row) {
                 Some(said) => response.text().contains(said),
@@ -327,7 +363,7 @@ impl Place {
 /// Takes out what each denial must have: advice that ends with the id of its call.
 fn without_advice(row: &Row, mut answer: Value) -> Value {
     let advice = match row.refusal.as_str() {
-        "Denied" => answer["result"]["content"]
+        "Denied" if answer["result"].is_object() => answer["result"]["content"]
             .as_array_mut()
             .unwrap()
             .pop()
@@ -390,9 +426,25 @@ fn rows() -> Vec<Row> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_row_gets_exactly_its_answer_and_only_what_passes_reaches_the_server() {
-    let place = Place::new(Gate::start().await, None).await;
+    play_rows(Way::Own, rows()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_get_the_same_answers_at_the_endpoints_for_all_servers() {
+    for way in [Way::All, Way::Search] {
+        let mut rows = rows();
+        rows.retain(|row| {
+            !ONLY_AT_OWN_ENDPOINT
+                .iter()
+                .any(|case| row.case.starts_with(case))
+        });
+        play_rows(way, rows).await;
+    }
+}
+
+async fn play_rows(way: Way, rows: Vec<Row>) {
+    let place = Place::new(Gate::start().await, None, way).await;
     let mut wrong = Vec::new();
-    let rows = rows();
     for row in &rows {
         let faults = place.play(row).await;
         if !faults.is_empty() {
@@ -401,7 +453,7 @@ async fn every_row_gets_exactly_its_answer_and_only_what_passes_reaches_the_serv
     }
     assert!(
         wrong.is_empty(),
-        "{} of {} rows:\n{}",
+        "{way:?}, {} of {} rows:\n{}",
         wrong.len(),
         rows.len(),
         wrong.join("\n")
@@ -409,9 +461,10 @@ async fn every_row_gets_exactly_its_answer_and_only_what_passes_reaches_the_serv
     let refused = rows.iter().filter(|row| row.refusal != "-").count();
     assert!(refused >= 90, "{refused} rows are refused");
     // After all of it the gate serves as before.
+    let (tool, arguments) = way.call("sample", "echo", r#"{"text":"on"}"#);
     let response = place
         .gate
-        .ask(&Ask::call(&place.grant, "echo", r#"{"text":"on"}"#))
+        .ask(&Ask::call(&place.grant, &tool, &arguments))
         .await;
     assert_eq!(response.seen(), "on");
     place.gate.stop().await;
@@ -425,7 +478,7 @@ async fn nothing_at_all_of_a_refused_request_reaches_the_server() {
     let server = Fake::saying(answer.replacen("\r\n", "\r\nMcp-Session-Id: s\r\n", 1)).await;
     let gate = Gate::start().await;
     let id = gate.server(server.address).await;
-    let place = Place::new(gate, Some(id)).await;
+    let place = Place::new(gate, Some(id), Way::Own).await;
     let initialized = server.heard().len();
     assert_eq!(initialized, 2);
     // Nothing passes here, so no quota is spent by then.

@@ -11,6 +11,7 @@ mod configuration;
 mod console;
 mod credentials;
 mod destinations;
+mod grant_servers;
 mod oauth;
 mod operate;
 mod server;
@@ -32,8 +33,8 @@ pub use self::cluster::{
 };
 pub use self::configuration::{
     CaptureConfig, Configuration, ConfigurationApplied, ConfigurationPlan, ExportedConfiguration,
-    GrantConfig, IssuedGrant, PlanAction, PlanItem, PlanRequest, PolicyConfig, RoleConfig,
-    ServerConfig, SettingsConfig,
+    GrantConfig, GrantServerConfig, IssuedGrant, PlanAction, PlanItem, PlanRequest, PolicyConfig,
+    RoleConfig, ServerConfig, SettingsConfig,
 };
 pub use self::console::{
     ClientLines, ConsoleLink, DraftChecked, GrantUsage, LimitUsage, Me, OwnGrant, PolicyDifference,
@@ -45,6 +46,7 @@ pub use self::credentials::{
 pub use self::destinations::{
     DestinationConfig, DestinationStatus, HoldConfig, ObjectName, RetentionSetting,
 };
+pub use self::grant_servers::{GrantServer, GrantServerNew};
 pub use self::oauth::{
     BrowserAnswer, ConnectBegun, Disconnected, NotRevoked, OAuthConnection, OwnerAccount,
     RulesInForce, SignIn,
@@ -236,6 +238,29 @@ pub struct Grant {
     pub former_until: Option<String>,
     /// 1 for a new one; every change adds 1.
     pub revision: u64,
+    /// The URL that serves all of its servers.
+    #[serde(default)]
+    pub address: String,
+    /// Its servers. `server`, `policy` and `endpoint` describe the one that it was created with.
+    #[serde(default)]
+    pub servers: Vec<GrantServer>,
+    /// If it only stands for one server of another grant: that grant's name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+}
+
+impl Grant {
+    /// The name and the URL of its usual entry in a client's configuration.
+    #[must_use]
+    pub fn client_entry(&self) -> (&str, &str) {
+        match self.servers.as_slice() {
+            [only] if only.grant_id == self.id => (&self.server, &self.endpoint),
+            [] if self.parent.is_some() || self.address.is_empty() => {
+                (&self.server, &self.endpoint)
+            }
+            _ => ("tollbook", &self.address),
+        }
+    }
 }
 
 /// Whether a grant is valid.
@@ -272,6 +297,9 @@ pub struct GrantNew {
     /// Return a one-time link instead of the token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub collect: bool,
+    /// Further servers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more_servers: Vec<GrantServerNew>,
 }
 
 /// A new grant with its token, which is shown only once.
@@ -297,6 +325,9 @@ pub struct GrantMade {
     pub link: Option<String>,
     /// The URL to configure in clients.
     pub endpoint: String,
+    /// The URL that serves all of its servers.
+    #[serde(default)]
+    pub address: String,
 }
 
 /// A request to rotate a grant's token.

@@ -128,7 +128,7 @@ pub(super) async fn records(
     let permit = Arc::clone(&plane.readers).try_acquire_owned();
     let permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
     let (filter, size) = plane.replica.read(|book| {
-        let filter = Filter::new(asked, book.grants(), book.servers());
+        let filter = Filter::new(asked, book);
         (filter, book.head().map_or(0, tollbook_audit::Head::size))
     });
     note_reading(&plane, &admin, query.unwrap_or_default()).await;
@@ -267,21 +267,23 @@ fn push_line(index: u64, record: &[u8], lines: &mut Vec<u8>) {
 }
 
 impl Filter {
-    fn new<'b>(
-        asked: RecordsWanted,
-        grants: impl Iterator<Item = &'b Grant>,
-        servers: impl Iterator<Item = &'b Server>,
-    ) -> Self {
+    fn new(asked: RecordsWanted, state: &tollbook_state::State) -> Self {
         let grants = asked.grant.as_deref().map_or_else(Vec::new, |wanted| {
-            let id = |grant: &Grant| grant.id.0.iter().copied().map(char::from).collect();
-            grants
-                .filter(|grant| grant.label == wanted)
-                .map(id)
+            let is_meant = |grant: &&Grant| {
+                tollbook_audit::is_of_grant(&grant.label, wanted)
+                    || grant.id.0 == *wanted.as_bytes()
+            };
+            let ids = state
+                .grants()
+                .filter(is_meant)
+                .flat_map(|grant| state.ids_under(grant.id));
+            ids.map(|id| id.0.map(char::from).iter().collect())
                 .collect()
         });
         let servers = asked.server.as_deref().map_or_else(Vec::new, |wanted| {
             let id = |server: &Server| Uuid::from_bytes(server.id.0).to_string();
-            servers
+            state
+                .servers()
                 .filter(|server| server.name == wanted)
                 .map(id)
                 .collect()

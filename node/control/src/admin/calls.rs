@@ -16,7 +16,7 @@ use url::form_urlencoded;
 
 use tollbook_audit::Head;
 use tollbook_evidence::calls::{self, CallFilter, CallLine, CallLog, CallQuery, CallsError};
-use tollbook_state::command::{Permission, Staff};
+use tollbook_state::command::{GrantId, Permission, Staff};
 use tollbook_state::limits::QUERY_BYTES;
 use tollbook_upstream::with_causes;
 
@@ -129,6 +129,20 @@ async fn begin(
              {QUERY_BYTES} bytes; split it into several searches"
         )));
     }
+    // A grant's ID also finds its further servers, as its name does.
+    let ids = query
+        .filter
+        .grants
+        .iter()
+        .filter_map(|text| text.as_bytes().try_into().ok());
+    let parts = |state: &tollbook_state::State| {
+        let parts = ids.flat_map(|id| state.ids_under(GrantId(id)).skip(1));
+        parts
+            .map(|id| id.0.map(char::from).iter().collect())
+            .collect::<Vec<String>>()
+    };
+    let parts = plane.replica.read(parts);
+    query.filter.grants.extend(parts);
     let size = plane.replica.read(|state| state.head().map(Head::size));
     let until = [size, query.filter.until_index];
     query.filter.until_index = until.into_iter().flatten().min();

@@ -1,5 +1,6 @@
 //! The `/api/v1/audit/…` routes for commitment keys, erasure (crypto-shredding) and pruning.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Extension, State};
@@ -9,6 +10,7 @@ use jiff::civil::Date;
 use uuid::Uuid;
 
 use tollbook_audit::commitment::Openings;
+use tollbook_audit::is_of_grant;
 use tollbook_audit::{Micros, hex};
 use tollbook_gate::commitments::day_of;
 use tollbook_state::command::{CallId, Command, EVIDENCE, ExportCommand, GrantId, LASTING};
@@ -78,8 +80,12 @@ pub(super) async fn erase(
     respond::catch_up(&plane).await?;
     // All that had the name: a live one may have taken it over from the one that is meant.
     let ids: Vec<GrantId> = plane.replica.read(|state| {
-        let is = |of: &&Grant| of.label == grant || of.id.0 == *grant.as_bytes();
-        let meant = state.grants().filter(is).map(|of| of.id);
+        let is = |of: &&Grant| is_of_grant(&of.label, &grant) || of.id.0 == *grant.as_bytes();
+        let meant = state
+            .grants()
+            .filter(is)
+            .flat_map(|of| state.ids_under(of.id));
+        let meant = meant.collect::<BTreeSet<_>>().into_iter();
         let meant = meant.filter(|id| {
             state.day_key(id, days).is_some()
                 || state.requests_of(*id).any(|one| one.has_arguments_of(days))

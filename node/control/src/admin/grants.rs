@@ -8,16 +8,21 @@ use axum::response::Response;
 use http::StatusCode;
 use uuid::Uuid;
 
+use tollbook_gate::aggregate::list_status;
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_state::command::{CONSOLE, Command, GrantId, GrantRotate, Micros, ServerId};
+use tollbook_state::command::{
+    CONSOLE, ChangeKind, ChangeSet, Command, GrantId, GrantRotate, Micros, ProposedChange, ServerId,
+};
 use tollbook_state::{CommandResult, Grant, State as ClusterState};
 
 use super::api::{
-    self, GrantChange, GrantMade, GrantNew, GrantRotated, GrantStatus, GrantTime, GrantTurn,
+    self, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer, GrantServerNew, GrantStatus,
+    GrantTime, GrantTurn,
 };
 use super::guard::Actor;
 use super::named_change::NamedChange;
-use super::operations::grants::{self, GrantTerms, find, unknown, unrevoked};
+use super::operations::grant_servers::{PartPlan, PartTerms};
+use super::operations::grants::{self, GrantTerms, find, unknown, unrevoked, with_token};
 use super::operations::{checks, policies, servers};
 use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
@@ -79,24 +84,18 @@ pub(super) async fn create(
     let (ticket, link) = link
         .map(|(ticket, path)| (ticket, plane.broker.url(&path)))
         .unzip();
-    let commands = Vec::from_iter([put.clone()].into_iter().chain(ticket.clone()));
+    let more =
+        |state: &ClusterState| more_servers(state, &admin.0, (GrantId(token.id()), server), &new);
+    let mut commands = vec![put];
+    commands.extend(plane.replica.read(more)?.into_iter().chain(ticket));
     let (title, secret) = (
         format!("create grant {}", new.name),
         (!new.collect).then(|| token.expose()),
     );
-    let waits = submit::unless_approval_is_needed(&plane, &admin, title, &commands).await;
+    let waits = submit::unless_approval_is_needed(&plane, &admin, title.clone(), &commands).await;
     waits.map_err(|refusal| refusal.with_secrets(secret, link.as_deref()))?;
     // A client that hangs up here leaves a grant whose token nobody has.
-    let result = plane.replica.commit(&put).await?;
-    // Another node gave the name away between the look and the commit.
-    if let CommandResult::LabelTaken { .. } = result {
-        return Err(AdminRefusal::GrantNameTaken { name: new.name });
-    }
-    // Unknown: server or policy went away between the look and the commit.
-    let (revision, _) = problem::put(result, &new.server, servers::unknown, None)?;
-    if let Some(ticket) = ticket {
-        problem::done(plane.replica.commit(&ticket).await?)?;
-    }
+    commit_new(&plane, &admin, (title, &commands), &new).await?;
     plane.probe.wait_until_applied().await;
     let made = GrantMade {
         id: token.id_text().to_owned(),
@@ -108,8 +107,115 @@ pub(super) async fn create(
         token: secret.unwrap_or_default().to_owned(),
         link,
         endpoint: respond::endpoint(&plane, server),
+        address: respond::endpoint(&plane, ServerId::ALL),
     };
-    respond::made(&format!("grants/{}", made.id), &made, revision)
+    respond::made(&format!("grants/{}", made.id), &made, 1)
+}
+
+/// A grant gets all of its servers or none.
+async fn commit_new(
+    plane: &Plane,
+    admin: &Actor,
+    (title, commands): (String, &[Command]),
+    new: &GrantNew,
+) -> Result<(), AdminRefusal> {
+    let checked = |result| {
+        // Another node gave the name away between the look and the commit.
+        if let CommandResult::LabelTaken { .. } = result {
+            let name = new.name.clone();
+            return Err(AdminRefusal::GrantNameTaken { name });
+        } else if result == CommandResult::NotFound {
+            return Err(servers::unknown(new.server.clone()));
+        }
+        problem::done(result)
+    };
+    if new.more_servers.is_empty() {
+        for command in commands {
+            checked(plane.replica.commit(command).await?)?;
+        }
+        return Ok(());
+    }
+    let set = ProposedChange::Set(ChangeSet::new(admin.0.clone(), title, None, commands));
+    match submit::propose(plane, set, ChangeKind::Change).await? {
+        (result, None) => checked(result),
+        // Two-person approval was turned on in between.
+        (_, Some(_)) => Err(AdminRefusal::Conflict { revision: 0 }),
+    }
+}
+
+fn part_terms<'a>(
+    state: &'a ClusterState,
+    new: &'a GrantServerNew,
+) -> Result<PartTerms<'a>, AdminRefusal> {
+    let (server, policy) = (servers::find(state, &new.server)?, new.policy.as_deref());
+    policy.map_or(Ok(()), |policy| policies::check_exists(state, policy))?;
+    Ok(PartTerms {
+        server: server.id,
+        name: &server.name,
+        policy,
+        prefix: new.prefix.as_deref(),
+    })
+}
+
+fn more_servers(
+    state: &ClusterState,
+    actor: &str,
+    (grant, server): (GrantId, ServerId),
+    new: &GrantNew,
+) -> Result<Vec<Command>, AdminRefusal> {
+    let name = &servers::find(state, &new.server)?.name;
+    let first = PartTerms {
+        server,
+        name,
+        policy: None,
+        prefix: None,
+    };
+    let mut plan = PartPlan::of_new(actor, grant, new.owner.as_deref(), Some(&first));
+    let add = |one| plan.add(state, &part_terms(state, one)?);
+    new.more_servers.iter().map(add).collect()
+}
+
+/// Adds a server to a grant. Its tokens stay.
+pub(super) async fn add_server(
+    change: NamedChange,
+    JsonBody(new): JsonBody<GrantServerNew>,
+) -> Result<Response, AdminRefusal> {
+    let verb = format!("add server {} to grant", checks::shortened(&new.server));
+    change_servers(change, &verb, |state, plan| {
+        plan.add(state, &part_terms(state, &new)?)
+    })
+    .await
+}
+
+/// Removes a server from a grant. Its tokens stay.
+pub(super) async fn remove_server(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    Path((name, server)): Path<(String, String)>,
+) -> Result<Response, AdminRefusal> {
+    let change = NamedChange::unconditional(plane, admin, name);
+    let remove = |state: &ClusterState, plan: &mut PartPlan<'_>| {
+        plan.remove(state, servers::find(state, &server)?.id)
+    };
+    change_servers(change, "remove a server from grant", remove).await
+}
+
+async fn change_servers(
+    change: NamedChange,
+    verb: &str,
+    make: impl FnOnce(&ClusterState, &mut PartPlan<'_>) -> Result<Command, AdminRefusal>,
+) -> Result<Response, AdminRefusal> {
+    let (grant, _) = change.target(with_token).await?;
+    let (plane, actor) = (&change.plane, &change.actor.0);
+    let command = plane
+        .replica
+        .read(|state| make(state, &mut PartPlan::of(state, actor, &grant)))?;
+    change.commit(verb, &command, unknown, None).await?;
+    plane.probe.wait_until_applied().await;
+    let revision = plane
+        .replica
+        .read(|state| state.grant(&grant.id).map_or(0, |it| it.revision));
+    changed(change, &grant.id, revision)
 }
 
 /// Takes a grant back for good. Safe to repeat.
@@ -133,7 +239,7 @@ pub(super) async fn extend(
     change: NamedChange,
     JsonBody(time): JsonBody<GrantTime>,
 ) -> Result<Response, AdminRefusal> {
-    let (grant, held_to) = change.target(unrevoked).await?;
+    let (grant, held_to) = change.target(with_token).await?;
     let expires = checks::expires(time.expires.as_deref(), respond::now(&change.plane))?;
     let put = grants::update(&change.actor.0, &grant, |put| put.expires = Some(expires));
     let revision = change
@@ -150,6 +256,10 @@ pub(super) async fn set(
 ) -> Result<Response, AdminRefusal> {
     let target = change.target(|state, name| {
         let grant = unrevoked(state, name)?;
+        if grant.0.server == ServerId::ALL {
+            let advice = "each of them has its own policy; choose one with `--server`";
+            return Err(AdminRefusal::GrantServers(advice.to_owned()));
+        }
         policies::check_exists(state, &policy).and(Ok(grant))
     });
     let (grant, held_to) = target.await?;
@@ -167,7 +277,7 @@ pub(super) async fn rotate(
     JsonBody(turn): JsonBody<GrantTurn>,
 ) -> Result<Response, AdminRefusal> {
     let overlap = overlap(turn.overlap.as_deref())?;
-    let (grant, held_to) = change.target(unrevoked).await?;
+    let (grant, held_to) = change.target(with_token).await?;
     let plane = &change.plane;
     let token =
         Token::generate_for(TokenClass::Grant, grant.id.0).map_err(|_| AdminRefusal::Random)?;
@@ -242,7 +352,14 @@ fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String),
 
 pub(super) fn shown(plane: &Plane, state: &ClusterState, grant: &Grant) -> api::Grant {
     let now = plane.replica.now().max(state.now());
-    let server = Uuid::from_bytes(grant.server.0).to_string();
+    let id = Uuid::from_bytes(grant.server.0).to_string();
+    let server = if grant.server == ServerId::ALL {
+        String::new()
+    } else {
+        id
+    };
+    let parent = state.parent_of(&grant.id).filter(|_| grant.is_part());
+    let parts = state.parts_of(grant).filter(|_| !grant.is_part());
     let status = if grant.revoked_at.is_some() {
         GrantStatus::Revoked
     } else if grant.expires.is_some_and(|expires| now >= expires) {
@@ -271,6 +388,27 @@ pub(super) fn shown(plane: &Plane, state: &ClusterState, grant: &Grant) -> api::
             .filter(|former| now < former.until)
             .map(|former| times::time(former.until)),
         revision: grant.revision,
+        address: respond::endpoint(plane, ServerId::ALL),
+        servers: parts
+            .map(|(prefix, part)| shown_server(plane, state, &prefix, part))
+            .collect(),
+        parent: parent.map(|parent| parent.label.clone()),
+    }
+}
+
+fn shown_server(plane: &Plane, state: &ClusterState, prefix: &str, part: &Grant) -> GrantServer {
+    let status = list_status(&plane.gate, state, part);
+    GrantServer {
+        prefix: prefix.to_owned(),
+        server: state
+            .server(&part.server)
+            .map(|it| it.name.clone())
+            .unwrap_or_default(),
+        policy: part.policy.clone(),
+        grant_id: String::from_utf8_lossy(&part.id.0).into_owned(),
+        tools: status.list.map(|(tools, _)| tools),
+        list_age_seconds: status.list.map(|(_, age)| age.as_secs()),
+        list_error: status.failure,
     }
 }
 

@@ -81,7 +81,14 @@ fn check_page(plane: &Plane, method: &Method, headers: &HeaderMap) -> Result<(),
 impl Visitor {
     fn grants<'s>(&self, state: &'s ClusterState) -> Vec<&'s Grant> {
         let mut own: Vec<_> = match &self.holder {
-            TicketHolder::Grant(id) => state.grant(id).into_iter().collect(),
+            TicketHolder::Grant(id) => {
+                let parts = state
+                    .grant(id)
+                    .into_iter()
+                    .flat_map(|grant| state.parts_of(grant));
+                let parts = parts.map(|(_, part)| part).filter(|part| part.is_part());
+                state.grant(id).into_iter().chain(parts).collect()
+            }
             TicketHolder::Role(..) => Vec::new(),
             TicketHolder::Person(name)
                 if state.person(name).is_none_or(|person| person.removed) =>
@@ -214,9 +221,9 @@ fn shown(plane: &Plane, grant: &Grant, system: System, now: Micros) -> OwnGrant 
     {
         tools.remove(hidden);
     }
-    let server = &usage.grant.server;
+    let (server, endpoint) = usage.grant.client_entry();
     let link = GateLink {
-        endpoint: usage.grant.endpoint.clone(),
+        endpoint: endpoint.to_owned(),
         variable: variable(server),
         program: "tollbook".to_owned(),
         token_file: format!("/path/to/{server}.token"),

@@ -6,6 +6,7 @@
 pub(super) mod capture;
 pub(super) mod checks;
 pub(super) mod destinations;
+pub(super) mod grant_servers;
 pub(super) mod grants;
 pub(super) mod policies;
 pub(super) mod retention;

@@ -155,6 +155,10 @@ pub(super) enum AdminRefusal {
     Owner,
     #[error("this grant was created by single sign-on, so it has no token or expiry of its own")]
     GrantOfSignIns,
+    #[error("`{0}` stands for one server of a grant; rotate or extend that grant instead")]
+    GrantIsPart(String),
+    #[error("the grant's servers were not changed: {0}")]
+    GrantServers(String),
     #[error(transparent)]
     OAuth(#[from] OAuthError),
     #[error(

@@ -242,6 +242,9 @@ fn tags(mut text: &str, revisions: &mut Vec<u64>) -> Option<()> {
 
 /// What clients of a server are configured with.
 pub(super) fn endpoint(plane: &Plane, server: ServerId) -> String {
+    if server == ServerId::ALL {
+        return format!("{}/mcp/", plane.gate.door.base_url.trim_end_matches('/'));
+    }
     endpoint_at(plane, &Uuid::from_bytes(server.0).to_string())
 }
 

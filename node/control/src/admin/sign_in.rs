@@ -150,7 +150,12 @@ fn shown(state: &ClusterState, sign_in: &SignIn) -> Option<api::SignIn> {
     Some(api::SignIn {
         id: String::from_utf8_lossy(&sign_in.id.0).into_owned(),
         owner: grant.owner.clone()?,
-        server: state.server(&grant.server)?.name.clone(),
+        server: match state.server(&grant.server) {
+            Some(server) => server.name.clone(),
+            None => {
+                (grant.server == tollbook_state::command::ServerId::ALL).then(|| "*".to_owned())?
+            }
+        },
         grant: grant.label.clone(),
         client: sign_in.client_name.clone(),
         created: time(sign_in.created),

@@ -171,6 +171,9 @@ impl TokenBroker {
     }
 
     pub(crate) fn server_name(&self, server: &ServerId) -> String {
+        if *server == ServerId::ALL {
+            return tollbook_gate::listen::ALL_SERVERS.to_owned();
+        }
         self.store
             .replica
             .read(|state| Some(state.server(server)?.name.clone()))

@@ -4,6 +4,7 @@
 //! no auditor accepts two histories under one log ID. The new log has its own ID and keys, names
 //! the old log's last checkpoint in its first record, and has a record for each restored object.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -11,7 +12,8 @@ use thiserror::Error;
 
 use tollbook_state::command::{
     AdminCommand, Command, ConsoleCommand, ExportCommand, Genesis, GrantId, GrantPut, GrantRotate,
-    Micros, OAuthCommand, PolicyPut, SPEAKS, ScopedRole, ServerPut, ToolCommand,
+    Micros, NewPart, OAuthCommand, PartCommand, PolicyPut, SPEAKS, ScopedRole, ServerPut,
+    ToolCommand,
 };
 use tollbook_state::{Account, CommandResult, Counter, Grant, RowKind, State, UserKey, limits};
 use tollbook_upstream::clock::Clock;
@@ -229,9 +231,13 @@ impl RestoreSource<'_> {
     }
 
     fn live_grants(&self) -> Vec<Command> {
-        let live = || self.live.iter().filter_map(|id| self.state.grant(id));
+        let all = || self.live.iter().filter_map(|id| self.state.grant(id));
+        let live = || all().filter(|held| !held.is_part());
+        // The servers of an SSO grant are set again at its next sign-in.
+        let several = live().filter(|held| held.has_token() && self.state.has_parts(&held.id));
         let puts = live().map(|held| grant(held, self.now));
         puts.chain(live().filter_map(|held| turn(held, self.now)))
+            .chain(several.flat_map(|held| parts(self.state, held)))
             .collect()
     }
 
@@ -308,6 +314,24 @@ fn grant(grant: &Grant, now: Micros) -> Command {
         expires: grant.expires,
         expected: 0,
     })
+}
+
+/// A grant's own server comes first, so that its usual prefix is free for another.
+fn parts(state: &State, grant: &Grant) -> Vec<Command> {
+    let mut parts: Vec<_> = state.parts_of(grant).collect();
+    parts.sort_by_key(|(_, part)| part.is_part());
+    let add = |(prefix, part): (Cow<'_, str>, &Grant)| PartCommand::Add {
+        actor: ACTOR.to_owned(),
+        grant: grant.id,
+        owner: grant.owner.clone(),
+        part: NewPart {
+            id: part.id,
+            server: part.server,
+            policy: part.policy.clone(),
+        },
+        prefix: prefix.into(),
+    };
+    parts.into_iter().map(add).map(Command::from).collect()
 }
 
 /// The newer of two tokens that are valid.

@@ -9,7 +9,9 @@ use http::{HeaderMap, StatusCode};
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
-use tollbook_state::command::ServerId;
+use tollbook_gate::inbound::is_aggregate_path;
+use tollbook_gate::listen::ALL_SERVERS;
+use tollbook_state::command::{GRANT_PARTS, ServerId};
 
 use super::clients::is_loopback;
 use super::flow::{Flow, FlowStep, OwnPage, WaitingClient, lost};
@@ -20,6 +22,8 @@ use crate::oauth::form::Parameters;
 
 /// Stands for the server until the user has chosen one. No server has this id.
 const NO_SERVER: ServerId = ServerId([0; 16]);
+/// What the consent page calls the choice of all servers. No server's name has a space.
+const EVERY_SERVER: &str = "all of your servers";
 /// Characters of a SHA-256 in base64url.
 const CHALLENGE_CHARS: usize = 43;
 
@@ -119,10 +123,22 @@ impl AuthorizationServer {
             let names = names.filter(|name| self.server_id(name).is_some());
             names.map(str::to_owned).collect()
         };
-        let mut found = existing(&mut { named });
+        let own = |name: &&str| *name != ALL_SERVERS;
+        let named: Vec<&str> = named.collect();
+        let mut found = existing(&mut named.iter().copied().filter(own));
+        let offers_all = self.server_id(EVERY_SERVER).is_some();
+        if found.is_empty()
+            && offers_all
+            && (named.contains(&ALL_SERVERS) || self.asks_for_all(asked))
+        {
+            return Ok([EVERY_SERVER.to_owned()].into());
+        }
         if found.is_empty() {
             let provider = self.broker.provider()?;
             found = existing(&mut provider.rules.grants.iter().map(|rule| &*rule.server));
+            if found.len() > 1 && offers_all {
+                found.insert(EVERY_SERVER.to_owned());
+            }
         }
         if found.is_empty() {
             return Err(Rejected::denied(
@@ -150,10 +166,7 @@ impl AuthorizationServer {
             url.set_query(None);
             url.set_fragment(None);
             let text = url.as_str().trim_end_matches('/');
-            if text == gateway
-                || text == self.broker.origin()
-                || text == before.trim_end_matches('/')
-            {
+            if text == gateway || text == self.broker.origin() || self.is_for_all(text) {
                 continue;
             }
             let name = text.strip_prefix(&before).ok_or_else(wrong)?;
@@ -165,11 +178,20 @@ impl AuthorizationServer {
         Ok(found)
     }
 
+    fn is_for_all(&self, resource: &str) -> bool {
+        let path = resource.strip_prefix(&self.broker.url(""));
+        path.is_some_and(is_aggregate_path)
+    }
+
+    fn asks_for_all(&self, asked: &Parameters) -> bool {
+        asked.all("resource").any(|it| self.is_for_all(it))
+    }
+
     fn server_id(&self, name: &str) -> Option<ServerId> {
-        self.broker
-            .store
-            .replica
-            .read(|state| Some(state.server_by_name(name)?.id))
+        self.broker.store.replica.read(|state| match name {
+            EVERY_SERVER => (state.version() >= GRANT_PARTS).then_some(ServerId::ALL),
+            _ => Some(state.server_by_name(name)?.id),
+        })
     }
 
     /// A person comes without a client, to let the gate call a server in their name.

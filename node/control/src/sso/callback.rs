@@ -7,7 +7,7 @@ use http::{HeaderMap, Response, StatusCode};
 use sha2::{Digest as _, Sha256};
 
 use tollbook_state::SHARED;
-use tollbook_state::command::{AuthorizationCode, OAuthCommand, PersonPut, SignInId};
+use tollbook_state::command::{AuthorizationCode, OAuthCommand, PersonPut, ServerId, SignInId};
 
 use super::flow::{Flow, FlowStep, STEP_WITHIN, lost};
 use super::rejected::Rejected;
@@ -100,12 +100,10 @@ impl AuthorizationServer {
                 })
             })
         };
-        if provider
-            .rules
-            .decide(&name, self.broker.is_user(owner), &person.groups)
-            .is_some()
-            || (flow.client.is_none() && has_grant())
-        {
+        let allowed = self
+            .broker
+            .allowed(provider, flow.server, (owner, &person.groups));
+        if !allowed.is_empty() || (flow.client.is_none() && has_grant()) {
             return Ok(());
         }
         tracing::info!(
@@ -113,8 +111,13 @@ impl AuthorizationServer {
             server = name,
             "a user signed in, but no SSO rule gives them access"
         );
+        let server = if flow.server == ServerId::ALL {
+            "any server".to_owned()
+        } else {
+            format!("`{name}`")
+        };
         Err(Rejected::denied(&format!(
-            "no rule gives you access to `{name}`; ask an administrator"
+            "no rule gives you access to {server}; ask an administrator"
         )))
     }
 

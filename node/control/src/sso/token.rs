@@ -13,8 +13,8 @@ use url::Url;
 
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{
-    AuthorizationCode, GrantId, OAuthCommand, ServerId, SignInEnd, SignInId, Terms, TokenHash,
-    TokenPair,
+    AuthorizationCode, GrantId, NewPart, OAuthCommand, PartCommand, ServerId, SignInEnd, SignInId,
+    Terms, TokenHash, TokenPair,
 };
 use tollbook_state::{CommandResult, Micros, SignIn};
 use tollbook_upstream::vault::VaultError;
@@ -279,7 +279,7 @@ impl AuthorizationServer {
 
     fn check_resource(&self, form: &Parameters, server: ServerId) -> Result<(), Rejected> {
         match self.resource_server(form)? {
-            Some((named, _)) if named != server => Err(Rejected::bad(
+            Some((named, _)) if named != server && server != ServerId::ALL => Err(Rejected::bad(
                 "invalid_target",
                 "the sign-in is for another server",
             )),
@@ -296,6 +296,9 @@ impl AuthorizationServer {
         command: impl FnOnce(Terms) -> OAuthCommand,
     ) -> Result<Option<Response<Bytes>>, Rejected> {
         let (store, until) = (&self.broker.store, admission.access_ends);
+        if server == ServerId::ALL && !self.set_servers(&admission).await? {
+            return Ok(None);
+        }
         let pair = TokenPair {
             access: tokens.access.hash(),
             refresh: tokens.refresh.hash(),
@@ -314,6 +317,28 @@ impl AuthorizationServer {
             _ if result == CommandResult::NotFound => Ok(None),
             Err(barred @ OAuthError::Barred) => Err(invalid(&barred.to_string())),
             applied => Ok(applied?.then(|| self.issued(tokens, server, until))),
+        }
+    }
+
+    /// Gives the user's grant for all servers what the rules allow now. False: they have changed.
+    async fn set_servers(&self, admission: &Admission) -> Result<bool, Rejected> {
+        let parts = admission.servers.iter().map(|(server, policy)| {
+            Ok(NewPart {
+                id: GrantId(random_id()?),
+                server: *server,
+                policy: Some(policy.clone()),
+            })
+        });
+        let command = PartCommand::SsoServers {
+            owner: admission.owner.clone(),
+            rules: admission.rules,
+            grant: GrantId(random_id()?),
+            parts: parts.collect::<Result<_, OAuthError>>()?,
+        };
+        let result = self.broker.store.replica.commit(&command.into()).await;
+        match is_applied(&result.map_err(OAuthError::from)?) {
+            Err(barred @ OAuthError::Barred) => Err(invalid(&barred.to_string())),
+            applied => Ok(applied?),
         }
     }
 

@@ -195,7 +195,9 @@ impl CallFilter {
 
     /// Whether a call matches in everything that its intent tells, apart from its ID.
     pub(super) fn matches_intent(&self, row: &CallRow) -> bool {
-        let is_grant = |wanted: &String| *wanted == row.grant || *wanted == row.grant_id;
+        let is_grant = |wanted: &String| {
+            tollbook_audit::is_of_grant(&row.grant, wanted) || *wanted == row.grant_id
+        };
         let is_server = |wanted: &String| *wanted == row.server || *wanted == row.server_id;
         let is_user = |wanted: &String| {
             (row.user.as_deref()).is_some_and(|user| UserKey::matches(wanted, user))

@@ -62,6 +62,9 @@ impl SummaryColumn {
         };
         let hash = if self == Self::User {
             fnv(&String::from(UserKey::of(value)))
+        } else if self == Self::Grant {
+            // A grant's name also finds its parts, `NAME/PREFIX`.
+            fnv(value.split('/').next().unwrap_or(value))
         } else {
             fnv(value)
         };

@@ -132,6 +132,8 @@ impl History {
         let ids = self.objects.get(&ObjectKind::Grant).into_iter();
         for id in ids.flat_map(BTreeMap::keys) {
             match self.state(ObjectKind::Grant, id, index).0 {
+                // Its servers are all in its parts, which have rows of their own.
+                ObjectState::Exists(grant) if grant.get("server").is_none() => {}
                 ObjectState::Exists(grant) => match grant.is_active_at(t) {
                     Ok(true) => table.grants.push(self.row(id, grant, index, &mut tools)),
                     Ok(false) => {}

@@ -57,12 +57,13 @@ struct AdminFields {
 
 impl RecordedChange {
     /// The kinds of object that a change can be about.
-    pub const OBJECTS: [&'static str; 20] = [
+    pub const OBJECTS: [&'static str; 21] = [
         "capture",
         "cluster",
         "configuration",
         "credential",
         "destination",
+        "endpoint",
         "grant",
         "hold",
         "label",
@@ -163,6 +164,7 @@ fn object_of(action: &str) -> &'static str {
         (_, "change") => "proposal",
         (_, "credential" | "vault" | "recovery") => "credential",
         (_, "destination") => "destination",
+        (_, "endpoint") => "endpoint",
         (_, "grant") => "grant",
         (_, "hold") => "hold",
         (_, "retention") => "retention",

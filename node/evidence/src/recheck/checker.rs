@@ -106,7 +106,12 @@ impl<'h> CallChecker<'h> {
         payload: Option<PayloadLine>,
     ) -> Result<Vec<Violation>, HistoryError> {
         if RecordKind::Intent.is_of(record) {
-            return Ok(self.intent(index, &parse(index, record)?, payload));
+            let mut intent: CheckedIntent<'_> = parse(index, record)?;
+            if intent.owner.is_none() && intent.label.contains('/') {
+                let grant = self.grant(&intent.grant, index).state.fields();
+                intent.parent = grant.and_then(|it| it.get("parent")).map(String::from);
+            }
+            return Ok(self.intent(index, &intent, payload));
         } else if RecordKind::Outcome.is_of(record) {
             self.outcome(index, &parse(index, record)?);
         } else if RecordKind::Approval.is_of(record) {
@@ -288,10 +293,11 @@ impl<'h> CallChecker<'h> {
         found: &mut CallFindings,
     ) -> Option<(&'p str, Ask)> {
         rules.first()?;
-        let account = account_of(intent.owner.as_deref(), &intent.grant);
-        let from = match intent.owner {
-            Some(_) => grant.coverage.all_from,
-            None => Some(grant.coverage.own_from),
+        let account = account_of(intent.owner.as_deref(), intent.token_holder());
+        let from = if intent.is_own_owner() {
+            Some(grant.coverage.own_from)
+        } else {
+            grant.coverage.all_from
         };
         let is_exact = self.labels_unknown_until <= intent.t
             && from.is_some_and(|from| from == 0 || from.saturating_add(LABEL_SPAN_US) <= intent.t);
@@ -330,7 +336,7 @@ impl<'h> CallChecker<'h> {
         }
         let labels: Vec<String> = policy.inspection(tool).labels().map(String::from).collect();
         for label in &labels {
-            let account = account_of(intent.owner.as_deref(), &intent.grant);
+            let account = account_of(intent.owner.as_deref(), intent.token_holder());
             self.labels.add(&account, label, intent.t, 1);
         }
         labels
@@ -397,7 +403,7 @@ impl<'h> CallChecker<'h> {
             validity,
             account: state
                 .fields()
-                .map(|grant| account_of(grant.get("owner"), id)),
+                .map(|grant| account_of(grant.get("owner"), grant.get("parent").unwrap_or(id))),
             coverage: self.coverage(id),
         });
         self.grants.insert(id.to_owned(), Rc::clone(&grant));

@@ -194,6 +194,7 @@ impl QuotaLedger {
             ("owner", Some(owner), _) => ("user", owner.as_str()),
             ("policy", _, Some(policy)) => (scope, &*policy.name),
             ("server", ..) => (scope, &*intent.server),
+            ("owner", ..) => (scope, intent.token_holder()),
             _ => (scope, &*intent.grant),
         };
         self.key.clear();
@@ -233,7 +234,7 @@ impl QuotaCoverage {
         intent: &CheckedIntent<'_>,
         window_start: u64,
     ) -> Option<UncheckedReason> {
-        let is_own = scope == "grant" || (scope == "owner" && intent.owner.is_none());
+        let is_own = scope == "grant" || (scope == "owner" && intent.is_own_owner());
         match if is_own {
             Some(self.own_from)
         } else {

@@ -28,6 +28,9 @@ pub(super) struct CheckedIntent<'a> {
     pub(super) grant: BorrowedText<'a>,
     pub(super) label: BorrowedText<'a>,
     pub(super) owner: Option<BorrowedText<'a>>,
+    /// For a part of a grant without an owner: that grant's ID, from the history.
+    #[serde(skip)]
+    pub(super) parent: Option<String>,
     pub(super) server: BorrowedText<'a>,
     pub(super) server_name: BorrowedText<'a>,
     pub(super) method: BorrowedText<'a>,
@@ -135,4 +138,15 @@ pub(super) struct CheckedApproval {
     pub(super) decision: String,
     pub(super) policy_digest: String,
     pub(super) tool_definition: Option<String>,
+}
+
+impl CheckedIntent<'_> {
+    /// The grant that counts as the user if there is no owner.
+    pub(super) fn token_holder(&self) -> &str {
+        self.parent.as_deref().unwrap_or(&self.grant)
+    }
+
+    pub(super) const fn is_own_owner(&self) -> bool {
+        self.owner.is_none() && self.parent.is_none()
+    }
 }

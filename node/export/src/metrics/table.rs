@@ -52,6 +52,12 @@ metrics! {
             "Time of the cluster's last call with the outcome `unknown`, or 0";
     }
     "Access" {
+        LIST_AGE: Gauge "tollbook_list_age_seconds" [server]
+            "Age of the oldest cached tool list that `/mcp/` serves for a server";
+        LISTS_LEFT_OUT: Counter "tollbook_lists_left_out" [server, reason]
+            "Merged lists that lacked a server";
+        AGGREGATE_SESSIONS: Gauge "tollbook_aggregate_sessions" []
+            "Sessions at `/mcp/` and the search endpoint";
         TOOLS_HELD: Gauge "tollbook_tools_held" []
             "Quarantined tools";
         APPROVALS_WAITING: Gauge "tollbook_approvals_waiting" []

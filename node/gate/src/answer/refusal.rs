@@ -109,6 +109,8 @@ pub(crate) enum Refusal {
     Unheard { status: u16, text: &'static str },
     /// Nothing was sent, for a reason that only an operator can mend.
     Unsent { why: &'static str },
+    /// No server of the grant has a tool, prompt or resource of this name.
+    UnknownName { code: i32, text: String },
     /// The call may have run and nobody can say how it ended.
     Unsettled,
     /// As `Unanswered`, of what runs nothing and may be asked again.
@@ -311,6 +313,7 @@ impl Refusal {
                 let id = id.filter(|_| asker.era == Era::Legacy);
                 reply::error(*status, id, -32_000, text, None).into()
             }
+            Self::UnknownName { code, text } => reply::error(200, id, *code, text, None).into(),
             Self::Unsent { why } => upstream(id, &format!("{why}; nothing was sent to it")),
             Self::Unsettled => match id {
                 Some(id) => reply::outcome_unknown(id).into(),
@@ -376,6 +379,7 @@ impl Refusal {
             Self::Unauthenticated(_) => "unauthenticated",
             Self::Unanswered(_) => "unanswered",
             Self::Unheard { .. } => "unheard",
+            Self::UnknownName { .. } => "unknown_name",
             Self::Unsent { .. } => "unsent",
             Self::Unsettled => "unsettled",
             Self::UpstreamBroken(_) => "upstream_broken",
@@ -404,6 +408,7 @@ impl Refusal {
                 | Self::Malformed(_)
                 | Self::NotHanded
                 | Self::ResponseUnasked
+                | Self::UnknownName { .. }
         )
     }
 }

@@ -83,6 +83,16 @@ pub(crate) struct Answer {
     state: AnswerState,
     /// The request to the server that it answers, for the call's trace.
     pub(crate) upstream: Option<TracedUpstream>,
+    /// Set if the client does not talk to the server's own endpoint.
+    pub(crate) filter: Option<Box<dyn AnswerFilter>>,
+}
+
+/// Turns what a server's own endpoint would send into what a client of all servers gets.
+pub(crate) trait AnswerFilter: std::fmt::Debug + Send + Sync {
+    /// Whole events of a stream.
+    fn events(&self, raw: &[u8]) -> Bytes;
+    /// The whole reply, or the end of a stream that has begun.
+    fn end(&self, reply: Reply, has_begun: bool) -> Reply;
 }
 
 #[derive(Debug)]
@@ -112,6 +122,7 @@ impl Answer {
             Self {
                 state: AnswerState::Awaited(Mutex::new(head)),
                 upstream: None,
+                filter: None,
             },
             Pending(pending),
         )
@@ -148,9 +159,13 @@ impl Answer {
 
     /// Passes one chunk on, waiting for a slow client. False: the client is gone, or no stream has
     /// begun that it could be part of.
-    pub(crate) async fn chunk(&self, bytes: Bytes) -> bool {
+    pub(crate) async fn chunk(&self, mut bytes: Bytes) -> bool {
+        if let Some(filter) = &self.filter {
+            bytes = filter.events(&bytes);
+        }
         match &self.state {
             AnswerState::Awaited(_) => false,
+            AnswerState::Begun(chunks) if bytes.is_empty() => !chunks.is_closed(),
             AnswerState::Begun(chunks) => chunks.send(bytes).await.is_ok(),
         }
     }
@@ -164,7 +179,10 @@ impl Answer {
     }
 
     /// Ends the answer.
-    pub(crate) async fn finish(self, reply: Reply) {
+    pub(crate) async fn finish(self, mut reply: Reply) {
+        if let Some(filter) = &self.filter {
+            reply = filter.end(reply, self.begun());
+        }
         match self.state {
             AnswerState::Awaited(head) => {
                 let chunks = None;

@@ -12,10 +12,10 @@ use tollbook_state::command::{CallId, ExactCall};
 use tollbook_upstream::mask::is_secret_name;
 use tollbook_upstream::vault::{VALUE_BYTES_MAX, VaultError};
 
-use super::grants::Grant;
 use super::ruling::Ruled;
 use crate::answer::refusal::Refusal;
 use crate::call::Call;
+use crate::grants::Grant;
 use crate::sessions::session::SessionKey;
 
 /// Parts of the names of headers that only trace a request.

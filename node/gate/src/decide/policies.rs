@@ -15,9 +15,9 @@ use crate::answer::refusal::Refusal;
 use crate::call::{Call, CallKind};
 use crate::commitments::WantedEvidence;
 use crate::decide::approvals::Approvals;
-use crate::decide::grants::Grant;
 use crate::decide::ruling::Ruled;
 use crate::decide::tools::{CompiledTools, PinnedTool};
+use crate::grants::Grant;
 use crate::health::Health;
 use crate::inspect::Inspector;
 

@@ -35,8 +35,8 @@ use crate::answer::reply::{Answer, JSON, Reply};
 use crate::answer::upstream_error::{self, Ran, Trouble};
 use crate::call::{Call, CallKind};
 use crate::commitments::{Committer, ReplyEvidence};
-use crate::decide::grants::Grant;
 use crate::gate::Gate;
+use crate::grants::Grant;
 use crate::inbound::SESSION_ID;
 use crate::inspect::Inspector;
 use crate::sessions::pending::RequestKey;
@@ -53,7 +53,8 @@ pub(super) struct Exchange<'a> {
     pub(super) gate: &'a Arc<Gate>,
     pub(super) grant: &'a Grant,
     asker: Asker,
-    session: Option<Session>,
+    /// With whether its client can answer the server's requests.
+    session: Option<(Session, bool)>,
     /// It is an admitted call, or the rest of one.
     pub(super) is_of_call: bool,
     /// Judges that call's messages.
@@ -127,7 +128,7 @@ impl<'a> Exchange<'a> {
             asker,
             open,
             forms: Forms::taken(call.headers()),
-            session: call.session().cloned(),
+            session: call.session().map(|it| (it.clone(), call.takes_requests)),
             is_of_call: false,
             inspector: None,
             policy: policy.map(|(_, policy)| policy),
@@ -151,7 +152,7 @@ impl<'a> Exchange<'a> {
     }
 
     pub(super) fn session(&self) -> Option<&Session> {
-        self.session.as_ref()
+        self.session.as_ref().map(|(session, _)| session)
     }
 
     pub(super) fn era(&self) -> Era {
@@ -218,7 +219,7 @@ impl<'a> Exchange<'a> {
     /// Remembers a request of the server that goes to the client. False: it cannot be answered,
     /// since no session ties an answer to it.
     pub(super) fn remember(&self, id: &Id) -> bool {
-        let Some(session) = &self.session else {
+        let Some((session, true)) = &self.session else {
             return false;
         };
         let key = RequestKey::new(self.grant.id, session, id.meaning());
@@ -247,6 +248,13 @@ impl<'a> Exchange<'a> {
         send_by: Moment,
         answer: &Answer,
     ) -> Result<Came, JudgedReply> {
+        if let Some(refusal) = call.unsendable.take() {
+            return Err(JudgedReply::unsent(
+                Status::UpstreamDown,
+                "no_session",
+                *refusal,
+            ));
+        }
         let hangs_up = self.asker.era == Era::Modern || call.is_get();
         let headers = self.headers(&mut call);
         let (method, body) = self.sent.take_body(call, &self.gate.readers);
@@ -285,7 +293,7 @@ impl<'a> Exchange<'a> {
             headers.insert(ACCEPT, BOTH_FORMS);
             headers.insert(CONTENT_TYPE, JSON);
         }
-        if let Some(session) = &self.session {
+        if let Some(session) = self.session() {
             if let Ok(id) = HeaderValue::try_from(&session.upstream_id) {
                 headers.insert(SESSION_ID, id);
             }
@@ -436,7 +444,7 @@ impl<'a> Exchange<'a> {
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, JSON);
         headers.insert(ACCEPT, BOTH_FORMS);
-        if let Some(session) = &self.session {
+        if let Some(session) = self.session() {
             if let Ok(id) = HeaderValue::try_from(&session.upstream_id) {
                 headers.insert(SESSION_ID, id);
             }

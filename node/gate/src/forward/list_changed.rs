@@ -10,8 +10,8 @@ use tollbook_policy::{Cause, MethodVerdict, Policy};
 
 use super::exchange::Exchange;
 use crate::call::Call;
-use crate::decide::grants::{self, Grant};
 use crate::gate::Gate;
+use crate::grants::{self, Grant};
 
 /// A list that policies bear on.
 struct ListKind {

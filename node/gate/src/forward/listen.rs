@@ -24,8 +24,8 @@ use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, Reply};
 use crate::call::Call;
 use crate::commitments::ReplyEvidence;
-use crate::decide::grants::Grant;
 use crate::gate::Gate;
+use crate::grants::Grant;
 use crate::record::ledger::{Ended, Handed};
 use crate::sessions::resumable::{Debt, LateAnswerUse};
 

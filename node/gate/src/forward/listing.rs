@@ -21,8 +21,8 @@ use super::{get_credentials, unrecorded};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Answer, Reply};
 use crate::call::Call;
-use crate::decide::grants::Grant;
 use crate::gate::Gate;
+use crate::grants::Grant;
 use crate::inventory::{self, ComparedList, PageExtent};
 use crate::record::ledger::Listed;
 
@@ -124,6 +124,7 @@ async fn compare_and_filter(
     let ComparedList {
         mut entries,
         needs_survey,
+        ..
     } = inventory::compare(exchange.gate, caller, definitions, extent).await?;
     if let Some((policy, definitions)) = edits {
         edit(policy, &definitions, &mut entries);

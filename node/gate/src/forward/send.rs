@@ -13,8 +13,8 @@ use tollbook_upstream::stdio::MayAsk;
 use tollbook_upstream::{NotSent, Outgoing};
 
 use crate::answer::refusal::Refusal;
-use crate::decide::grants::Grant;
 use crate::gate::Gate;
+use crate::grants::Grant;
 
 pub(super) fn route(gate: &Gate, grant: &Grant) -> Result<Arc<Route>, RouteError> {
     gate.servers.route(grant.holder(), &grant.upstream)

@@ -19,7 +19,10 @@ use super::cors;
 use crate::answer::refusal::{self, Asker};
 use crate::answer::reply::{AnswerBody, Reply};
 use crate::gate::Gate;
-use crate::inbound::{OfPeople, RequestPath, check_head, check_host};
+use crate::inbound::{OfPeople, RequestPath, check_head, check_host, last_segment};
+
+/// Stands for all servers in the scope `mcp:NAME`.
+pub const ALL_SERVERS: &str = "*";
 
 /// Answers all that is not MCP. It runs to its end, also where the client hangs up.
 pub type Routes = Box<dyn Fn(Parts, Incoming) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>;
@@ -49,26 +52,30 @@ impl PeopleDoor {
             *request.uri_mut() = local;
         }
         let uri = request.uri().clone();
-        let Some(named) = uri.path().strip_prefix("/mcp/") else {
-            if RequestPath::parse(uri.path()) == RequestPath::Ready {
-                return super::ready(gate, request.method()).into();
+        let name = match RequestPath::parse(uri.path()) {
+            RequestPath::Ready => return super::ready(gate, request.method()).into(),
+            RequestPath::OAuth | RequestPath::Unknown => {
+                return self.sign_in(gate, request).await.into();
             }
-            return self.sign_in(gate, request).await.into();
+            RequestPath::Aggregate(_) => ALL_SERVERS,
+            RequestPath::Server(_) | RequestPath::Named => {
+                let name = last_segment(uri.path()).unwrap_or_default();
+                let server = gate
+                    .replica
+                    .read(|state| Some(state.server_by_name(name)?.id.0));
+                // No server has the nil UUID, so a stranger cannot tell which names there are.
+                let path = format!("/mcp/{}", Uuid::from_bytes(server.unwrap_or_default()));
+                let mut parts = uri.clone().into_parts();
+                parts.path_and_query = path.parse().ok();
+                *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
+                name
+            }
         };
-        let name = named.strip_suffix('/').unwrap_or(named);
-        let server = gate
-            .replica
-            .read(|state| Some(state.server_by_name(name)?.id.0));
-        // No server has the nil UUID, so a stranger cannot tell which names there are.
-        let path = format!("/mcp/{}", Uuid::from_bytes(server.unwrap_or_default()));
-        let mut parts = uri.clone().into_parts();
-        parts.path_and_query = path.parse().ok();
-        *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
         request.extensions_mut().insert(OfPeople);
         let has_token = request.headers().contains_key(AUTHORIZATION);
         let mut response = super::answer(gate, request, source).await;
         if response.status() == StatusCode::UNAUTHORIZED
-            && let Some(challenge) = self.challenge(named, has_token)
+            && let Some(challenge) = self.challenge(uri.path(), name, has_token)
         {
             response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
         }
@@ -96,21 +103,18 @@ impl PeopleDoor {
     }
 
     /// Tells a client where to sign in (RFC 9728, section 5.1).
-    fn challenge(&self, named: &str, has_token: bool) -> Option<HeaderValue> {
-        if named.contains(['"', '\\']) {
+    fn challenge(&self, path: &str, name: &str, has_token: bool) -> Option<HeaderValue> {
+        if path.contains(['"', '\\']) {
             return None;
         }
-        let metadata = format!(
-            "{}/.well-known/oauth-protected-resource/mcp/{named}",
-            self.url
-        );
+        let metadata = format!("{}/.well-known/oauth-protected-resource{path}", self.url);
         let error = if has_token {
             r#", error="invalid_token""#
         } else {
             ""
         };
         // The second scope names the server for clients that send no `resource`.
-        let scope = format!("mcp mcp:{}", named.trim_end_matches('/'));
+        let scope = format!("mcp mcp:{name}");
         let challenge = format!(r#"Bearer resource_metadata="{metadata}", scope="{scope}"{error}"#);
         challenge.try_into().ok()
     }

@@ -19,8 +19,8 @@ use super::enter;
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, Reply};
 use crate::call::{Call, CallKind};
-use crate::decide::grants::Grant;
 use crate::gate::Gate;
+use crate::grants::Grant;
 use crate::record::ledger::{Admitted, Unadmitted};
 use crate::trace::OpenTrace;
 

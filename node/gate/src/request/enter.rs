@@ -5,13 +5,15 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::{admit, carry_out};
+use crate::aggregate::{self, AggregateClient, Rewritten};
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, Reply};
 use crate::call::{Call, CallKind};
-use crate::decide::grants::Grant;
 use crate::forward::opens_notices;
 use crate::gate::{Gate, GateParts};
+use crate::grants::Grant;
 use crate::inbound::Inbound;
+use crate::read::Received;
 use crate::record::ledger::{Admitted, Unadmitted};
 use crate::trace::OpenTrace;
 
@@ -27,6 +29,31 @@ fn admit_boxed<'a>(
     calls: Vec<&'a Call>,
 ) -> BoxFuture<'a, Result<(Grant, Vec<Admitted>), Unadmitted>> {
     Box::pin(async move { admit(gate, grant, &calls).await })
+}
+
+/// Turns a request at `/mcp/` into the one that its server's own endpoint would have received.
+pub(super) async fn rewrite(
+    gate: &Arc<Gate>,
+    whole: Grant,
+    received: Received,
+    inbound: &mut Inbound,
+    answer: &mut Answer,
+) -> Reply {
+    let client = AggregateClient::new(gate, whole, inbound, respond_boxed);
+    match Box::pin(aggregate::rewrite(client, received, answer)).await {
+        Rewritten::Call(part, call) => respond(gate, &part, *call, answer).await,
+        Rewritten::Reply(reply) => reply,
+    }
+}
+
+/// For the requests that the endpoint for all servers makes on a client's behalf.
+fn respond_boxed<'a>(
+    gate: &'a Arc<Gate>,
+    grant: &'a Grant,
+    call: Call,
+    answer: &'a mut Answer,
+) -> BoxFuture<'a, Reply> {
+    Box::pin(respond(gate, grant, call, answer))
 }
 
 /// Answers somebody who has no grant.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::Reply;
 use crate::call::Call;
-use crate::decide::grants::{self, Grant};
 use crate::gate::Gate;
+use crate::grants::{self, Grant};
 use crate::{forward, tool_poll};
 
 pub(super) async fn carry_out(

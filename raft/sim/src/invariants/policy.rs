@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 
 use tollbook_audit::hex;
-use tollbook_state::command::Command;
+use tollbook_state::command::{Command, PartCommand};
 
 use super::{Evidence, Witness};
 use crate::book::{Entry, call_text, grant_text};
+use crate::workload::whole_grant;
 
 pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
     let decided = decided(evidence);
@@ -84,9 +85,17 @@ fn named(evidence: &Evidence<'_>) -> BTreeMap<(String, u64), Vec<Option<String>>
                 .or_default()
                 .push(put.policy.clone());
         }
+        if let Command::Parts(command) = &attempt.command
+            && let PartCommand::Add { part, .. } = &**command
+        {
+            named.insert((grant_text(part.id), 1), vec![part.policy.clone()]);
+        }
     }
     for entry in &evidence.book.entries {
-        if matches!(entry.text("action"), "grant_rotate" | "grant_revoke") {
+        // A part only follows its grant.
+        let is_part = object(entry) == Some("grant")
+            && whole_grant(entry.text("target")) != entry.text("target");
+        if is_part || matches!(entry.text("action"), "grant_rotate" | "grant_revoke") {
             let (grant, revision) = (entry.text("target").to_owned(), entry.number("revision"));
             let before = named.get(&(grant.clone(), revision.saturating_sub(1)));
             let before = before.cloned().unwrap_or_default();

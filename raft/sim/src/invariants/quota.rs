@@ -11,7 +11,7 @@ use tollbook_state::windows;
 
 use super::{Evidence, Witness};
 use crate::book::{Entry, call_text};
-use crate::workload::limits_of;
+use crate::workload::{limits_of, whole_grant};
 
 /// Counter, window, whose, begin.
 type Key = (String, String, String, u64);
@@ -140,7 +140,7 @@ fn read(entry: &Entry, reserved: &Value) -> (Key, u64) {
             .unwrap_or_default(),
         "server" => entry.text("server").to_owned(),
         _ if entry.value.get("owner").is_some() => entry.text("owner").to_owned(),
-        _ => format!("ownerless {}", entry.text("grant")),
+        _ => format!("ownerless {}", whole_grant(entry.text("grant"))),
     };
     let key = (
         text(reserved, "counter").to_owned(),

@@ -1,4 +1,4 @@
-//! Once a revoke is acknowledged no intent of that grant commits, at any node.
+//! Once a revoke is acknowledged no intent of that grant or its parts commits, at any node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +7,7 @@ use tollbook_state::command::{Command, GrantId};
 
 use super::{Evidence, Witness};
 use crate::book::grant_text;
+use crate::workload::whole_grant;
 
 pub(super) fn check(evidence: &Evidence<'_>, _witness: &Witness) -> Result<(), String> {
     in_the_book(evidence)?;
@@ -20,7 +21,10 @@ fn in_the_book(evidence: &Evidence<'_>) -> Result<(), String> {
         if entry.text("action") == "grant_revoke" {
             revoked.insert(entry.text("target"));
         }
-        if entry.is_admission() && revoked.contains(entry.text("grant")) {
+        let grant = entry.text("grant");
+        if entry.is_admission()
+            && (revoked.contains(grant) || revoked.contains(&*whole_grant(grant)))
+        {
             return Err(format!(
                 "record {index} admits a call of grant {}, which was revoked before",
                 entry.text("grant")

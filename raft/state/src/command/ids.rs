@@ -12,6 +12,11 @@ pub struct GrantId(pub [u8; 12]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServerId(pub [u8; 16]);
 
+impl ServerId {
+    /// What a grant has in place of a server if all its servers are in its parts.
+    pub const ALL: Self = Self([u8::MAX; 16]);
+}
+
 /// `UUIDv7` of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CallId(pub [u8; 16]);

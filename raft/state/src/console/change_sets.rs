@@ -9,8 +9,8 @@ use crate::applying::{Applying, DONE, applied, within};
 use crate::audit_log::{BatchProposer, Entry};
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
-    AdminCommand, ChangeSet, Command, ConsoleCommand, Micros, PlanOrigin, ProposedChange,
-    ToolCommand, VaultCommand,
+    AdminCommand, ChangeSet, Command, ConsoleCommand, Micros, PartCommand, PlanOrigin,
+    ProposedChange, ToolCommand, VaultCommand,
 };
 use crate::effects::{CommandResult, Rejection};
 use crate::users::may_be_same_user;
@@ -73,7 +73,12 @@ impl State {
         let destinations = destinations.map(|one| encode(&("destination", one.revision)));
         let retention = self.retention_us().map(|us| encode(&("retention", us)));
         let all = servers.chain(policies).chain(grants).chain(roles);
-        let all = all.chain(destinations).chain(retention);
+        let several = self
+            .grants_after("")
+            .filter(|one| one.has_token() && self.has_parts(&one.id));
+        let parts = several.flat_map(|grant| self.parts_of(grant));
+        let parts = parts.map(|(prefix, part)| encode(&("part", part.id, &*prefix)));
+        let all = all.chain(destinations).chain(retention).chain(parts);
         let hash = all
             .chain([settings])
             .fold(Sha256::new(), Sha256::chain_update);
@@ -142,6 +147,10 @@ impl Command {
     fn recipient(&self) -> Option<&str> {
         if let Self::GrantPut(put) = self {
             put.owner.as_deref()
+        } else if let Self::Parts(inner) = self
+            && let PartCommand::Add { owner, .. } = &**inner
+        {
+            owner.as_deref()
         } else if let Self::Vault(VaultCommand::CredentialPut(put)) = self {
             put.owner.as_deref()
         } else if let Self::Tools(inner) = self

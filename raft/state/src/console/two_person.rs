@@ -9,8 +9,8 @@ use alloc::string::String;
 use crate::State;
 use crate::command::{
     AdminCommand, ChangeKind, Command, ConsoleCommand, CredentialPut, ExportCommand, GrantId,
-    OAuthCommand, ProposedChange, SecondPerson, TicketHolder, ToolCommand, VaultCommand,
-    generation_of,
+    OAuthCommand, PartCommand, ProposedChange, SecondPerson, TicketHolder, ToolCommand,
+    VaultCommand, generation_of,
 };
 use crate::rows::Grant;
 use crate::text;
@@ -100,6 +100,8 @@ impl State {
                 if !self.has_role_rules() || self.is_sso_role(person))
         } else if let Command::OAuth(inner) = command {
             matches!(**inner, OAuthCommand::ConnectorRemove { .. })
+        } else if let Command::Parts(inner) = command {
+            matches!(**inner, PartCommand::Remove { .. })
         } else if let Command::Vault(CredentialRemove { name, owner, .. }) = command {
             // Without its credential, an export or a webhook would stop.
             owner.is_some() || !self.is_destination_credential(name)
@@ -194,6 +196,7 @@ impl Command {
                 **inner,
                 AdminCommand::SsoRole { .. } | AdminCommand::Approve { .. }
             ),
+            Self::Parts(inner) => matches!(**inner, PartCommand::SsoServers { .. }),
             Self::Export(inner) => matches!(
                 **inner,
                 ExportCommand::Delivered { .. } | ExportCommand::PruneExpired { .. }

@@ -98,6 +98,7 @@ const fn kind(row: &Row) -> RowKind {
         Row::Tools(ToolRow::Staff(_) | ToolRow::RoleTerms(_)) => RowKind::Role,
         Row::Console(ConsoleRow::Control) => RowKind::ChangeControl,
         Row::Capture => RowKind::Capture,
+        Row::Parts(_) => RowKind::Grant,
         Row::Destination(_) => RowKind::Destination,
         Row::LegalHold(_) | Row::Retention => RowKind::Retention,
         Row::Credential(_) | Row::Vault => RowKind::Credential,

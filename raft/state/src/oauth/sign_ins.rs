@@ -77,7 +77,10 @@ impl State {
     /// Whether this sign-in of the grant lasts, and the rules that admitted it are in force.
     #[must_use]
     pub fn is_signed_in(&self, under: SignedIn, grant: &GrantId, now: Micros) -> bool {
-        let lasts = |sign_in: &SignIn| sign_in.grant == *grant && now < sign_in.ends;
+        let covers = |own: GrantId| {
+            own == *grant || self.parent_of(grant).is_some_and(|parent| parent.id == own)
+        };
+        let lasts = |sign_in: &SignIn| covers(sign_in.grant) && now < sign_in.ends;
         self.sign_in(&under.id).is_some_and(lasts) && self.are_rules(under.rules)
     }
 
@@ -135,7 +138,13 @@ impl State {
         if !self.are_rules(terms.tokens.rules) {
             return Err(CommandResult::Stale);
         }
-        let grant = self.person_grant(entry, &code.owner, code.server, new_grant, terms.policy)?;
+        let grant = self.person_grant(
+            entry,
+            &code.owner,
+            code.server,
+            new_grant,
+            Some(terms.policy),
+        )?;
         self.remove_code(entry, id);
         let others = self.oauth.of_grant(grant);
         let idlest = others
@@ -165,17 +174,21 @@ impl State {
     }
 
     /// The person's one grant for a server, with this policy. Where there is none it is `new`.
-    fn person_grant(
+    pub(crate) fn person_grant(
         &mut self,
         entry: &mut Entry,
         owner: &str,
         server: ServerId,
         new: GrantId,
-        policy: String,
+        policy: Option<String>,
     ) -> Result<GrantId, CommandResult> {
         let mut person = self.person(owner).ok_or(CommandResult::NotFound)?.clone();
         self.check_unbarred(&person, &server)?;
-        let name = &self.server(&server).ok_or(CommandResult::NotFound)?.name;
+        let (name, policy) = match self.server(&server) {
+            Some(server) => (&*server.name, policy),
+            None if server == ServerId::ALL => ("all", None),
+            None => return Err(CommandResult::NotFound),
+        };
         let old = person.grants.get(&server).and_then(|id| self.grant(id));
         let grant = old.map_or(new, |old| old.id);
         let put = GrantPut {
@@ -184,7 +197,7 @@ impl State {
             label: format!("{name}-{}", text::grant(&grant)),
             owner: Some(person.owner.clone()),
             server,
-            policy: Some(policy),
+            policy,
             token: NO_TOKEN,
             not_before: None,
             expires: None,
@@ -213,7 +226,7 @@ impl State {
         }
         let grant = self.grant(&sign_in.grant).ok_or(CommandResult::NotFound)?;
         let (owner, server) = (grant.owner.clone().unwrap_or_default(), grant.server);
-        self.person_grant(entry, &owner, server, sign_in.grant, terms.policy)?;
+        self.person_grant(entry, &owner, server, sign_in.grant, Some(terms.policy))?;
         if sign_in.tokens.len() >= limits::TOKEN_PAIRS {
             sign_in.tokens.remove(0);
         }

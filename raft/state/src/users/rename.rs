@@ -45,7 +45,8 @@ impl State {
         self.rename_role(entry, actor, from, to);
         self.rename_person(entry, from, to);
         self.rename_in_holds(entry, actor, from, to);
-        for mut grant in grants {
+        // A grant passes its new owner on to its parts.
+        for mut grant in grants.into_iter().filter(|grant| !grant.is_part()) {
             grant.owner = Some(to.into());
             grant.revision = grant.revision.saturating_add(1);
             self.grant_change(entry, actor, "grant_put", grant);

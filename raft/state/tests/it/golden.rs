@@ -427,6 +427,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::console::commands())
         .chain(crate::change_sets::commands())
         .chain(crate::destinations::commands())
+        .chain(crate::parts::commands())
 }
 
 #[test]
@@ -483,6 +484,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::CapturePut { .. }
             | Command::Admin(_)
             | Command::Export(_)
+            | Command::Parts(_)
             | Command::KeyChange { .. } => {}
         }
         let place = BatchId {
@@ -624,7 +626,8 @@ fn lasting_rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
 #[test]
 fn every_row_is_read_as_it_was_written() {
     let mut stored = BTreeMap::new();
-    for (name, (key, value)) in rows().into_iter().chain(crate::destinations::rows()) {
+    let all = rows().into_iter().chain(crate::destinations::rows());
+    for (name, (key, value)) in all.chain(crate::parts::rows()) {
         let length = u8::try_from(key.len()).unwrap();
         let bytes = bytes_of(&golden(
             &format!("row_{name}"),

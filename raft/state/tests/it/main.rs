@@ -41,6 +41,8 @@ mod objects;
 #[cfg(test)]
 mod outcomes;
 #[cfg(test)]
+mod parts;
+#[cfg(test)]
 mod payloads;
 #[cfg(test)]
 mod quotas;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::de::DeserializeOwned;
 
 use tollbook_state::command::{
-    AdminCommand, Command, ConsoleCommand, DESTINATIONS, ExportCommand, OAuthCommand,
+    AdminCommand, Command, ConsoleCommand, DESTINATIONS, ExportCommand, OAuthCommand, PartCommand,
     ProposedChange, SecondPerson, StaffRole, ToolCommand, VaultCommand,
 };
 use tollbook_state::{ApprovalStatus, CommandResult, NotDecided};
@@ -16,7 +16,7 @@ use crate::world::{HOUR, World};
 
 /// Changes that only take access away.
 const RESTRICT: &str = "GrantRevoke PolicyRemove ServerRemove Tools.RoleRemove
-    OAuth.ConnectorRemove Vault.CredentialRemove Vault.OwnerRemove";
+    OAuth.ConnectorRemove Vault.CredentialRemove Vault.OwnerRemove Parts.Remove";
 /// Calls, sign-ins, decisions and the nodes' own work. A proposal waits once it is stored.
 const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentControlled IntentWith
     Outcome OutcomeCause OutcomeAsks OutcomeSent OutcomeInspected OutcomeWith List Refused
@@ -25,7 +25,7 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     OAuth.PersonPut OAuth.CodePut OAuth.Redeem OAuth.Refresh OAuth.End OAuth.Connect OAuth.Lease
     OAuth.Renewed OAuth.RenewalFailed OAuth.SignedOut Tools.Listed Tools.ListedTo Tools.TaskPut
     Tools.Seen Tools.Decide Tools.Reject Console.Decide Console.TicketUse Console.Propose
-    Admin.SsoRole Admin.Approve Export.Delivered Export.PruneExpired";
+    Admin.SsoRole Admin.Approve Export.Delivered Export.PruneExpired Parts.SsoServers";
 const BREAK_GLASS: &str = "Console.Force";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
     PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.PersonRestore
@@ -33,8 +33,10 @@ const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut Counte
     Tools.RolePut Tools.Review Tools.InventoryRestore Tools.SumsRestore Tools.VariantsRestore
     Vault.RecoveryShown Console.TicketPut Admin.RoleAssign Admin.UserRename Admin.ToolsPin
     Export.DestinationPut Export.DestinationRemove Export.RetentionPut Export.HoldPut
-    Export.HoldRemove Export.PruneUnexported";
-const GROUPS: [&str; 6] = ["Admin", "Console", "Export", "OAuth", "Tools", "Vault"];
+    Export.HoldRemove Export.PruneUnexported Parts.Add";
+const GROUPS: [&str; 7] = [
+    "Admin", "Console", "Export", "OAuth", "Parts", "Tools", "Vault",
+];
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
 fn strict() -> World {
@@ -77,6 +79,7 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
             variants::<ConsoleCommand>("Console."),
             variants::<ExportCommand>("Export."),
             variants::<OAuthCommand>("OAuth."),
+            variants::<PartCommand>("Parts."),
             variants::<ToolCommand>("Tools."),
             variants::<VaultCommand>("Vault."),
         ]

@@ -17,10 +17,11 @@ use url::Url;
 
 use tollbook_clients::{Client as Kind, Does, Folders, Move, ReadError, System, files, read};
 use tollbook_control::admin::api::{
-    self, CredentialSet, CredentialValue, GrantMade, GrantNew, HeaderReference, ServerNew,
-    Transport,
+    self, CredentialSet, CredentialValue, GrantMade, GrantNew, GrantServerNew, HeaderReference,
+    ServerNew, Transport,
 };
 use tollbook_control::dir::write_whole;
+use tollbook_state::UserKey;
 
 use super::{TOKENS, home, link, token_file};
 use crate::client::AdminClient;
@@ -45,6 +46,9 @@ pub(in crate::commands) struct ImportArgs {
     /// Policy for the new grants; without one, every call is denied
     #[arg(long, value_name = "POLICY")]
     policy: Option<String>,
+    /// Put all servers into this one grant, with one token; it is created unless it exists
+    #[arg(long, value_name = "NAME", requires = "apply")]
+    grant: Option<String>,
     /// If the gateway already has the server, store this user's key as a personal credential
     #[arg(long, conflicts_with = "keep")]
     own: bool,
@@ -269,7 +273,7 @@ fn one(
         moved.push(gate.take(asked, server)?);
     }
     let mut endpoints = moved.into_iter();
-    let new = import.edit(|server| Some(link(server.name(), endpoints.next()?)));
+    let new = import.edit(|server| Some(link(token_name(asked, server.name()), endpoints.next()?)));
     let new = new.map_err(broken)?;
     found
         .replace(&new)
@@ -289,6 +293,11 @@ fn one(
         ));
     }
     Ok(stays)
+}
+
+/// What a server's token file and variable are named after.
+fn token_name<'a>(asked: &'a ImportArgs, server: &'a str) -> &'a str {
+    asked.grant.as_deref().unwrap_or(server)
 }
 
 /// A text of somebody's file as a terminal may have it.
@@ -397,6 +406,19 @@ impl ImportTarget {
             .map(|c| if c.is_ascii_alphanumeric() { c } else { '-' })
             .collect();
         label.truncate(60);
+        if let Some(name) = &asked.grant {
+            let all: Vec<api::Grant> = self.client.get(&["grants"])?;
+            if let Some(grant) = all
+                .iter()
+                .find(|one| one.name == *name && one.revoked.is_none())
+            {
+                return self.add_to(asked, grant, server);
+            }
+            label.clone_from(name);
+            note(&format!(
+                "for one entry in place of all, run `tollbook client snippet {name} --endpoint all`"
+            ));
+        }
         let new = GrantNew {
             collect: false,
             name: label,
@@ -404,8 +426,10 @@ impl ImportTarget {
             policy: asked.policy.clone(),
             owner: Some(owner),
             expires: None,
+            more_servers: Vec::new(),
         };
         let made: GrantMade = self.client.send(Method::POST, &["grants"], &new)?;
+        let server = token_name(asked, server);
         let (file, folder) = (token_file(server), home().join(TOKENS));
         let written = DirBuilder::new()
             .recursive(true)
@@ -422,6 +446,38 @@ impl ImportTarget {
             file.display()
         ));
         Ok(made.endpoint)
+    }
+
+    /// Adds a server to a grant of the same user, who has its token already.
+    fn add_to(
+        &self,
+        asked: &ImportArgs,
+        grant: &api::Grant,
+        server: &str,
+    ) -> Result<String, Failure> {
+        if !grant
+            .owner
+            .iter()
+            .zip(&asked.owner)
+            .any(|(one, other)| UserKey::matches(one, other))
+        {
+            return Err(Failure::Argument {
+                name: "--grant",
+                found: grant.name.clone(),
+                wanted: "a new name, or a grant of the user in `--owner`",
+            });
+        }
+        if grant.servers.iter().all(|one| one.server != server) {
+            let new = GrantServerNew {
+                server: server.to_owned(),
+                policy: asked.policy.clone(),
+                prefix: None,
+            };
+            let path = ["grants", &grant.id, "servers"];
+            let _changed: api::Grant = self.client.send(Method::POST, &path, &new)?;
+        }
+        let known = self.servers.iter().find(|one| one.name == server);
+        Ok(known.map(|one| one.endpoint.clone()).unwrap_or_default())
     }
 }
 

@@ -28,14 +28,14 @@ POST cluster/nodes/n1/promote; DELETE cluster/nodes/n1; PUT audit/capture {"leve
 DELETE seal/recovery-key; POST audit/erasures {"grant":"s","day":"DAY"}
 PUT destinations/d {"type":"http","url":"URL/other"}; DELETE destinations/d
 PUT audit/retention {"retention":"1d"}; POST audit/holds {"name":"n","reason":"r"}
-DELETE audit/holds/h"#;
+DELETE audit/holds/h; POST grants/s/servers {"server":"other"}"#;
 /// These wait too, but need an identity provider or an old audit log. Their commands are covered by
 /// the state machine's test of every command.
 const WAIT_UNTRIED: &str = "POST servers/s/oauth; PUT servers/s/oauth; PUT sign-in
 POST audit/prunings";
 const TAKE_ACCESS_AWAY: &str = "DELETE servers/s; DELETE servers/s/oauth; DELETE policies/s
 DELETE grants/s; DELETE credentials/c; DELETE owners/ann; DELETE admins/cat; DELETE sign-ins/x
-DELETE session; DELETE login";
+DELETE session; DELETE login; DELETE grants/s/servers/s";
 /// They only read, decide another person's request, or concern the caller's session or one node.
 const CHANGE_NO_ACCESS: &str = "POST policies/s/check; POST policies/s/rehearsal; POST audit/calls
 POST configuration/plan; POST audit/payloads; POST audit/openings; POST audit/census
@@ -108,6 +108,7 @@ fn try_every_route(choose_token: fn(&Office, String) -> String) {
     server.lock().pages = vec![json!([tool("a", "changed")])];
     agent.list();
     office.apply("open", &json!({"a": {}}));
+    office.server("other", &[json!([])]);
     office.run("credential set c --from env:VALUE", 0);
     office.person("gone", "reader");
     office.run("user remove gone", 0);

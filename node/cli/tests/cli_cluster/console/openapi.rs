@@ -37,7 +37,11 @@ GET audit/log; GET audit/log/checkpoint; GET audit/proofs/0; GET audit/report; G
 GET backup/segments/0; POST audit/openings {"grant":"s","call":"CALL","path":"args"}
 POST audit/erasures {"grant":"s","day":"DAY"}; DELETE owners/ann; POST owners/ann/allow
 POST audit/prunings {"before_us":9000000000000000,"sure":false}; GET cluster; POST cluster/tokens
-GET audit/capture; PUT audit/capture {"level":"all"}
+GET audit/capture; PUT audit/capture {"level":"all"}; GET audit/retention
+PUT audit/retention {"retention":"1d"}; POST audit/holds {"name":"n","reason":"r"}; GET audit/holds
+DELETE audit/holds/n; PUT destinations/d {"type":"http","url":"URL"}; GET destinations
+POST destinations/d/test; DELETE destinations/d
+DELETE grants/h/servers/s; POST grants/h/servers {"server":"s","prefix":"other"}
 POST cluster/nodes/n1/promote; POST cluster/authority; DELETE cluster/nodes/n2
 POST cluster/transfer {}; POST cluster/drain; POST me/token"#;
 

@@ -179,9 +179,14 @@ impl Office {
     /// An agent of `ann`, under a policy and a grant that are named like its server.
     pub(crate) fn agent(&self, name: &str, tools: &Value) -> Agent {
         self.apply(name, tools);
-        let grant = self.json(&format!(
-            "grant create {name} --server {name} --policy {name} --owner ann"
-        ));
+        self.granted(&format!(
+            "{name} --server {name} --policy {name} --owner ann"
+        ))
+    }
+
+    /// An agent at the first server's own endpoint. `words` are the grant's name and flags.
+    pub(crate) fn granted(&self, words: &str) -> Agent {
+        let grant = self.json(&format!("grant create {words}"));
         let [endpoint, token] = ["endpoint", "token"].map(|key| grant[key].as_str().unwrap());
         let (host, path) = endpoint
             .strip_prefix("http://")
@@ -276,6 +281,13 @@ impl Agent {
         }
     }
 
+    pub(crate) fn to(&self, path: &str) -> Self {
+        Self {
+            path: path.into(),
+            ..self.clone()
+        }
+    }
+
     pub(crate) fn with(&self, header: &str) -> Self {
         Self {
             headers: format!("{}{header}\r\n", self.headers),
@@ -295,6 +307,15 @@ impl Agent {
 
     /// The whole response as it came, or as much as came before the node died.
     pub(crate) fn send(&self, method: &str, body: &str) -> String {
+        let mut response = String::new();
+        drop(
+            self.begin(method, body)
+                .and_then(|mut stream| stream.read_to_string(&mut response)),
+        );
+        response
+    }
+
+    pub(crate) fn begin(&self, method: &str, body: &str) -> std::io::Result<TcpStream> {
         let (
             Self {
                 host,
@@ -307,13 +328,10 @@ impl Agent {
             "{method} /{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}\
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
         );
-        let mut response = String::new();
-        drop(TcpStream::connect(host).and_then(|mut stream| {
-            stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-            stream.write_all(request.as_bytes())?;
-            stream.read_to_string(&mut response)
-        }));
-        response
+        let mut stream = TcpStream::connect(host)?;
+        stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+        stream.write_all(request.as_bytes())?;
+        Ok(stream)
     }
 
     pub(crate) fn ask(&self, method: &str, params: &Value) -> String {

@@ -102,9 +102,13 @@ pub struct PolicyConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GrantConfig {
-    /// The server's name.
+    /// The server's name, if the grant has one server.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub server: String,
-    /// The policy's name. Without one, every call is denied.
+    /// In place of `server`: the grant's servers, by name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub servers: Option<BTreeMap<String, GrantServerConfig>>,
+    /// The policy's name, for each server that names none. Without one, every call is denied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
     /// The user who owns the grant.
@@ -113,6 +117,18 @@ pub struct GrantConfig {
     /// A date or time. A duration, `90d` by default, counts only when the grant is created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
+}
+
+/// One of a grant's servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct GrantServerConfig {
+    /// The policy's name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<String>,
+    /// What the names of its tools begin with at `/mcp/`. The default is made from its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
 }
 
 /// A role assignment. It has no token until one is issued with `tollbook role rotate`.

@@ -41,7 +41,7 @@ pub(in crate::admin) async fn page(
         .map_err(|_| AdminRefusal::ReadersBusy)?;
     let (filter, size) = plane.replica.read(|state| {
         (
-            Filter::new(asked, state.grants(), state.servers()),
+            Filter::new(asked, state),
             state.head().map_or(0, Head::size),
         )
     });

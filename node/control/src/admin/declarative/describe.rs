@@ -8,8 +8,8 @@ use serde_json::Value;
 use tollbook_audit::hex;
 use tollbook_state::command::{
     AdminCommand, CaptureSetting, Command, ConsoleCommand, ExportCommand, GrantId, GrantPut,
-    Micros, OAuthCommand, OnChange, PolicyPut, ProposedChange, ServerId, ServerPut, Staff,
-    ToolCommand, ToolHashes, Upstream, VaultCommand,
+    Micros, OAuthCommand, OnChange, PartCommand, PolicyPut, ProposedChange, ServerId, ServerPut,
+    Staff, ToolCommand, ToolHashes, Upstream, VaultCommand,
 };
 use tollbook_state::{Account, State};
 
@@ -25,12 +25,20 @@ const DAY_US: u64 = 86_400_000_000;
 struct Describer<'a> {
     state: &'a State,
     new_servers: BTreeMap<ServerId, &'a str>,
+    new_grants: BTreeMap<GrantId, &'a str>,
 }
 
 pub(in crate::admin) fn plan(state: &State, commands: &[Command]) -> Vec<PlanItem> {
     let puts = commands.iter().filter_map(servers::put_by);
+    let grants = commands.iter().filter_map(|one| {
+        let Command::GrantPut(put) = one else {
+            return None;
+        };
+        Some((put.grant, &*put.label))
+    });
     let describer = Describer {
         state,
+        new_grants: grants.collect(),
         new_servers: puts.map(|(put, _)| (put.server, &*put.name)).collect(),
     };
     let items = commands.iter().filter_map(|one| describer.command(one));
@@ -179,6 +187,7 @@ impl Describer<'_> {
             Command::OAuth(inner) => self.oauth(inner),
             Command::Admin(inner) => self.admin(inner),
             Command::Export(inner) => self.export(inner),
+            Command::Parts(inner) => self.part(inner)?,
             Command::Vault(VaultCommand::CredentialRemove { name, .. }) => weakening(
                 Remove,
                 "credential",
@@ -347,9 +356,9 @@ impl Describer<'_> {
 
     fn grant_name(&self, id: &GrantId) -> String {
         let by_id = || String::from_utf8_lossy(&id.0).into_owned();
-        self.state
-            .grant(id)
-            .map_or_else(by_id, |one| one.label.clone())
+        let stored = self.state.grant(id).map(|one| &*one.label);
+        let name = stored.or_else(|| self.new_grants.get(id).copied());
+        name.map_or_else(by_id, str::to_owned)
     }
 
     /// Any other definition counts as widening, because credentials go where it says.
@@ -410,17 +419,53 @@ impl Describer<'_> {
     fn grant(&self, put: &GrantPut) -> PlanItem {
         let old = self.state.grant(&put.grant);
         let new = GrantConfig {
-            server: self.server_name(&put.server).to_owned(),
+            server: Some(&put.server)
+                .filter(|id| **id != ServerId::ALL)
+                .map_or("", |id| self.server_name(id))
+                .to_owned(),
+            servers: None,
             policy: put.policy.clone(),
             owner: put.owner.clone(),
             expires: put.expires.map(time),
         };
         let is_wider = old.is_none_or(|old| old.policy != put.policy || put.expires > old.expires);
-        let old = old.map(|old| export::grant(self.state, old));
+        let old = old.map(|old| export::own_terms(self.state, old));
         PlanItem {
             widens: is_wider && put.policy.is_some(),
             ..compared("grant", &put.label, old.as_ref(), &new)
         }
+    }
+
+    fn part(&self, command: &PartCommand) -> Option<PlanItem> {
+        let name =
+            |grant, server| format!("{}: {}", self.grant_name(grant), self.server_name(server));
+        Some(match command {
+            PartCommand::Add {
+                grant,
+                part,
+                prefix,
+                ..
+            } => {
+                let (action, mut details) = (
+                    if part.id == *grant { Change } else { Add },
+                    vec![format!("prefix: {prefix}")],
+                );
+                details.extend(part.policy.iter().map(|policy| format!("policy: {policy}")));
+                PlanItem {
+                    widens: action == Add && part.policy.is_some(),
+                    ..item(
+                        action,
+                        "server of grant",
+                        &name(grant, &part.server),
+                        details,
+                    )
+                }
+            }
+            PartCommand::Remove { grant, server, .. } => {
+                item(Remove, "server of grant", &name(grant, server), Vec::new())
+            }
+            PartCommand::SsoServers { .. } => return None,
+        })
     }
 
     fn role(&self, staff: &Staff, servers: &[String]) -> PlanItem {

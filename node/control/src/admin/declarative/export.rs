@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use tollbook_audit::hex;
 use tollbook_gate::units::{write_duration, write_size};
+use tollbook_state::command::ServerId;
 use tollbook_state::command::{
     CaptureSetting, Micros, OnChange, Staff, ToolHashes, Transport, Upstream,
 };
-use tollbook_state::{Grant, State};
+use tollbook_state::{Grant, State, default_prefix};
 
 use super::secrets;
 use crate::admin::api::{
-    self, CaptureConfig, Configuration, ExportedConfiguration, GrantConfig, PolicyConfig,
-    RoleConfig, ServerConfig, SettingsConfig,
+    self, CaptureConfig, Configuration, ExportedConfiguration, GrantConfig, GrantServerConfig,
+    PolicyConfig, RoleConfig, ServerConfig, SettingsConfig,
 };
 use crate::admin::operations::{destinations, retention};
 use crate::times;
@@ -90,7 +91,7 @@ pub(super) fn configuration(state: &State, now: Micros) -> ExportedConfiguration
 
 /// The grants that files describe: those that have a token and are not revoked.
 pub(super) fn managed_grants(state: &State) -> impl Iterator<Item = &Grant> {
-    state.grants_after("").filter(|one| !one.is_of_sign_ins())
+    state.grants_after("").filter(|one| one.has_token())
 }
 
 pub(super) fn is_active(grant: &Grant, now: Micros) -> bool {
@@ -141,10 +142,32 @@ fn tools(hashes: &ToolHashes) -> BTreeMap<String, Vec<String>> {
         .collect()
 }
 
+/// A grant with all its servers.
 pub(super) fn grant(state: &State, grant: &Grant) -> GrantConfig {
+    let servers = state.parts_of(grant).filter_map(|(prefix, part)| {
+        let name = state.server(&part.server)?.name.clone();
+        let prefix = (prefix != default_prefix(&name)).then(|| prefix.into());
+        let policy = part.policy.clone();
+        Some((name, GrantServerConfig { policy, prefix }))
+    });
+    let own = own_terms(state, grant);
+    if !state.has_parts(&grant.id) && grant.server != ServerId::ALL {
+        return own;
+    }
+    GrantConfig {
+        server: String::new(),
+        servers: Some(servers.collect()),
+        policy: None,
+        ..own
+    }
+}
+
+/// A grant without its further servers.
+pub(super) fn own_terms(state: &State, grant: &Grant) -> GrantConfig {
     let server = state.server(&grant.server);
     GrantConfig {
         server: server.map(|one| one.name.clone()).unwrap_or_default(),
+        servers: None,
         policy: grant.policy.clone(),
         owner: grant.owner.clone(),
         expires: grant.expires.map(times::time),

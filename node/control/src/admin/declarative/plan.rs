@@ -2,6 +2,7 @@
 //! close the gap. It reports all errors at once, each with the place that it is about.
 
 mod access;
+mod grant_servers;
 mod monitoring;
 mod objects;
 

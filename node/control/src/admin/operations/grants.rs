@@ -88,7 +88,19 @@ pub(in crate::admin) fn find<'s>(state: &'s State, text: &str) -> Result<&'s Gra
     found.ok_or_else(|| unknown(text.to_owned()))
 }
 
-/// A grant that can still be changed, and its revision.
+/// A grant whose token and servers can still be changed, and its revision.
+pub(in crate::admin) fn with_token(
+    state: &State,
+    name: &str,
+) -> Result<(Grant, u64), AdminRefusal> {
+    let (grant, revision) = unrevoked(state, name)?;
+    if grant.is_part() {
+        return Err(AdminRefusal::GrantIsPart(grant.label));
+    }
+    Ok((grant, revision))
+}
+
+/// A grant, or a part of one, that can still be changed, and its revision.
 pub(in crate::admin) fn unrevoked(state: &State, name: &str) -> Result<(Grant, u64), AdminRefusal> {
     let grant = find(state, name)?;
     if grant.revoked_at.is_some() {

@@ -61,6 +61,9 @@ impl AdminRefusal {
             Self::NotHandedOver { .. } => ("TB-CLUSTER-NOT-HANDED-OVER", S::SERVICE_UNAVAILABLE),
             Self::Overlap { .. } => ("TB-ADMIN-OVERLAP", S::BAD_REQUEST),
             Self::Owner => ("TB-ADMIN-OWNER", S::BAD_REQUEST),
+            Self::GrantIsPart(_) | Self::GrantServers(_) => {
+                ("TB-ADMIN-GRANT-SERVERS", S::BAD_REQUEST)
+            }
             Self::GrantOfSignIns => ("TB-SIGN-IN-GRANT", S::CONFLICT),
             Self::OAuth(OAuthError::NoRules) | Self::SignInUnknown => {
                 ("TB-SIGN-IN-UNKNOWN", S::NOT_FOUND)

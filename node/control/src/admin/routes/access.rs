@@ -213,6 +213,21 @@ pub(super) fn grant_routes() -> Vec<AdminRoute> {
         .returns::<api::Grant>()
         .may_wait(),
         post(
+            "grants/{name}/servers",
+            Administer,
+            grants::add_server,
+            "Add a server to a grant",
+        )
+        .returns::<api::Grant>()
+        .may_wait(),
+        delete(
+            "grants/{name}/servers/{server}",
+            Administer,
+            grants::remove_server,
+            "Remove a server from a grant",
+        )
+        .returns::<api::Grant>(),
+        post(
             "grants/{name}/rotate",
             Administer,
             grants::rotate,

@@ -217,15 +217,15 @@ impl Broker for TokenBroker {
         Box::pin(async move {
             let found = self.store.replica.read(|state| {
                 let sign_in = state.sign_in(&sign_in)?;
-                Some((
-                    sign_in.clone(),
-                    state.grant(&sign_in.grant)?.policy.clone()?,
-                ))
+                let parts = state.parts_of(state.grant(&sign_in.grant)?);
+                let parts = parts.map(|(_, part)| Some((part.server, part.policy.clone()?)));
+                Some((sign_in.clone(), parts.collect::<Option<Vec<_>>>()?))
             });
-            let Some((sign_in, policy)) = found else {
+            let Some((sign_in, parts)) = found else {
                 return false;
             };
-            matches!(self.admit_again(&sign_in).await, Ok(Some(now)) if now.policy == policy)
+            let now = self.admit_again(&sign_in).await;
+            matches!(now, Ok(Some(now)) if parts.iter().all(|part| now.servers.contains(part)))
         })
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollbook_state::command::{OAuthCommand, ServerId, SignInEnd, SignInId, Subject};
-use tollbook_state::{GATE_ACTOR, Micros, SignIn};
+use tollbook_state::{GATE_ACTOR, Micros, SignIn, limits};
 
 use super::{TOKENS_WITHIN, TokenBroker};
 use crate::oauth::client::Tokens;
@@ -20,7 +20,11 @@ const UNASKED_FOR: Duration = Duration::from_hours(12);
 /// What a person gets at a server.
 #[derive(Debug)]
 pub(crate) struct Admission {
+    pub(crate) owner: String,
+    /// Empty in a sign-in for all servers.
     pub(crate) policy: String,
+    /// What the rules allow of what was asked for: each server with its policy.
+    pub(crate) servers: Vec<(ServerId, String)>,
     /// Revision of the rules that say so.
     pub(crate) rules: u64,
     /// When an access token ends that is issued now.
@@ -127,18 +131,40 @@ impl TokenBroker {
         if !is_rechecked {
             ends = ends.min(after(created, UNASKED_FOR));
         }
-        Ok(
-            match rules.decide(&self.server_name(&server), self.is_user(owner), &groups) {
-                None => Err(SignInEnd::Denied),
-                Some(_) if ends <= now => Err(SignInEnd::Expired),
-                Some((_, rule)) => Ok(Admission {
-                    policy: rule.policy.clone(),
-                    rules: provider.revision,
-                    access_ends: after(now, rules.access.min(self.people.access_max)).min(ends),
-                    ends,
-                }),
-            },
-        )
+        let servers = self.allowed(&provider, server, (owner, &groups));
+        let policy = servers.iter().find(|(id, _)| *id == server);
+        Ok(match servers.first() {
+            None => Err(SignInEnd::Denied),
+            Some(_) if ends <= now => Err(SignInEnd::Expired),
+            Some(_) => Ok(Admission {
+                owner: owner.to_owned(),
+                policy: policy.map(|(_, policy)| policy.clone()).unwrap_or_default(),
+                servers,
+                rules: provider.revision,
+                access_ends: after(now, rules.access.min(self.people.access_max)).min(ends),
+                ends,
+            }),
+        })
+    }
+
+    /// The server if the rules allow it, or for [`ServerId::ALL`] each that they allow.
+    pub(crate) fn allowed(
+        &self,
+        provider: &Provider,
+        server: ServerId,
+        (owner, groups): (&str, &[String]),
+    ) -> Vec<(ServerId, String)> {
+        let asked: Vec<(ServerId, String)> = self.store.replica.read(|state| {
+            let all = state
+                .servers()
+                .filter(|one| server == ServerId::ALL || one.id == server);
+            all.map(|one| (one.id, one.name.clone())).collect()
+        });
+        let allowed = asked.into_iter().filter_map(|(id, name)| {
+            let (_, rule) = provider.rules.decide(&name, self.is_user(owner), groups)?;
+            Some((id, rule.policy.clone()))
+        });
+        allowed.take(limits::GRANT_SERVERS).collect()
     }
 
     /// Tells whether a name in a rule means this user.

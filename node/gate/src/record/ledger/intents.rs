@@ -5,8 +5,8 @@ use tollbook_state::limits::PAYLOAD_BYTES;
 
 use crate::call::Call;
 use crate::commitments::{Committer, WantedEvidence};
-use crate::decide::grants::Grant;
 use crate::decide::policies::Decided;
+use crate::grants::Grant;
 
 /// The intent for a cluster of this version. The three lists have an item for each call.
 pub(super) fn command(

@@ -10,7 +10,7 @@ use tollbook_state::{CommandResult, State};
 
 use super::{Admitted, Ended, Ledger};
 use crate::answer::refusal::Refusal;
-use crate::decide::grants::Grant;
+use crate::grants::Grant;
 use crate::inspect::Inspector;
 
 impl Ledger {

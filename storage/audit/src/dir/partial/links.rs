@@ -200,7 +200,12 @@ impl<'a> GrantNames<'a> {
     /// Whether the record shows that the grant has this name or ID, and this owner.
     pub(crate) fn matches(&self, grant: Option<&str>, user: Option<&str>) -> bool {
         let owner = self.owner.as_deref();
-        grant.is_none_or(|grant| self.id == grant || self.label.as_deref() == Some(grant))
+        let is_named = |grant| {
+            self.label
+                .iter()
+                .any(|label| crate::is_of_grant(label, grant))
+        };
+        grant.is_none_or(|grant| self.id == grant || is_named(grant))
             && user.is_none_or(|user| owner.is_some_and(|owner| is_same_user(owner, user)))
     }
 

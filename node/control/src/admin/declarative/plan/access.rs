@@ -14,6 +14,7 @@ use tollbook_state::{Grant, UserKey};
 use super::Planner;
 use crate::admin::api::{GrantConfig, IssuedGrant, RoleConfig};
 use crate::admin::declarative::export;
+use crate::admin::operations::grant_servers::{PartPlan, PartTerms};
 use crate::admin::operations::grants::{self, GrantTerms};
 use crate::admin::operations::{KeysNeeded, checks, roles, sso};
 use crate::admin::problem::AdminRefusal;
@@ -71,17 +72,14 @@ impl Planner<'_> {
             .filter_map(|one| Some((&*one.label, one.revoked_at?)));
         let revoked: BTreeMap<&str, Micros> = revoked.collect();
         for (name, wanted) in &self.wanted.grants {
-            let server = self.server(&["grants", name, "server"], &wanted.server);
-            if let Some(policy) = &wanted.policy {
-                self.policy(&["grants", name, "policy"], policy);
-            }
+            let servers = self.wanted_servers(name, wanted);
             let expiry = WantedExpiry::read(wanted.expires.as_deref(), self.context.now);
             let expiry = self.at(&["grants", name, "expires"], expiry);
-            let Some((server, expiry)) = server.zip(expiry) else {
+            let Some((servers, expiry)) = servers.zip(expiry) else {
                 continue;
             };
             match (self.state.grant_by_label(name), revoked.get(&**name)) {
-                (Some(old), _) => self.change_grant(old, wanted, server, expiry),
+                (Some(old), _) => self.change_grant(old, wanted, &servers, expiry),
                 (None, when) => {
                     if let Some(when) = when.filter(|_| self.context.now < expiry.at) {
                         self.warn(format!(
@@ -90,26 +88,39 @@ impl Planner<'_> {
                             time(*when)
                         ));
                     }
-                    self.create_grant(name, wanted, server, expiry);
+                    self.create_grant(name, wanted, &servers, expiry);
                 }
             }
         }
     }
 
-    fn change_grant(&mut self, old: &Grant, wanted: &GrantConfig, id: ServerId, end: WantedExpiry) {
+    fn change_grant(
+        &mut self,
+        old: &Grant,
+        wanted: &GrantConfig,
+        servers: &[PartTerms<'_>],
+        end: WantedExpiry,
+    ) {
         let name = &old.label;
-        if old.is_of_sign_ins() {
-            self.at::<()>(&["grants", name], Err(AdminRefusal::GrantOfSignIns));
+        if self
+            .at(&["grants", name], grants::with_token(self.state, name))
+            .is_none()
+        {
             return;
         }
         let has_same_owner = match &wanted.owner {
             Some(owner) => self.state.is_owned_by(old.owner.as_deref(), owner),
             None => old.owner.is_none(),
         };
-        // Whoever has the token must not act as another user, or on another server.
-        if old.server != id || !has_same_owner {
+        // Whoever has the token must not act as another user, or on a server in place of theirs.
+        let has = |one: &PartTerms<'_>| {
+            self.state
+                .parts_of(old)
+                .any(|(_, it)| it.server == one.server)
+        };
+        if !has_same_owner || (wanted.servers.is_none() && !servers.iter().all(has)) {
             self.push(self.revocation(old.id));
-            return self.create_grant(name, wanted, id, end);
+            return self.create_grant(name, wanted, servers, end);
         }
         let expires = if end.is_fixed {
             Some(end.at)
@@ -122,14 +133,24 @@ impl Planner<'_> {
                  extend {name}`"
             ));
         }
-        if (&wanted.policy, expires) != (&old.policy, old.expires) {
+        self.change_policies(old, servers);
+        let own = servers.iter().find(|one| one.server == old.server);
+        let policy = own.map_or(old.policy.as_deref(), |own| own.policy);
+        if (policy, expires) != (old.policy.as_deref(), old.expires) {
             self.push(grants::update(&self.context.actor, old, |put| {
-                (put.policy, put.expires) = (wanted.policy.clone(), expires);
+                (put.policy, put.expires) = (policy.map(str::to_owned), expires);
             }));
         }
+        self.change_servers(old, servers);
     }
 
-    fn create_grant(&mut self, name: &str, wanted: &GrantConfig, id: ServerId, end: WantedExpiry) {
+    fn create_grant(
+        &mut self,
+        name: &str,
+        wanted: &GrantConfig,
+        servers: &[PartTerms<'_>],
+        end: WantedExpiry,
+    ) {
         let context = self.context;
         if end.at <= context.now {
             return self.warn(format!(
@@ -145,10 +166,11 @@ impl Planner<'_> {
                            `tollbook user allow`";
             return self.error(&["grants", name, "owner"], message.to_owned());
         }
+        let own = servers.first().filter(|first| first.prefix.is_none());
         let terms = GrantTerms {
             name,
-            server: id,
-            policy: wanted.policy.as_deref(),
+            server: own.map_or(ServerId::ALL, |own| own.server),
+            policy: own.and_then(|own| own.policy),
             owner,
             expires: end.at,
         };
@@ -157,10 +179,15 @@ impl Planner<'_> {
             return;
         };
         self.push(command);
+        let plan = PartPlan::of_new(&context.actor, GrantId(token.id()), owner, own);
+        self.add_servers(name, plan, servers.iter().skip(own.iter().len()));
         let base = context.data_url.trim_end_matches('/');
         let mut issued = IssuedGrant {
             name: name.to_owned(),
-            endpoint: format!("{base}/mcp/{}/", wanted.server),
+            endpoint: match wanted.servers {
+                Some(_) => format!("{base}/mcp/"),
+                None => format!("{base}/mcp/{}/", wanted.server),
+            },
             token: (!self.request.collect).then(|| token.expose().to_owned()),
             link: None,
         };
@@ -179,11 +206,15 @@ impl Planner<'_> {
     fn unlisted_grants(&mut self) {
         let (state, wanted) = (self.state, self.wanted);
         for grant in state.grants_after("") {
-            let server = state.server(&grant.server);
-            let keeps_server = server.is_some_and(|one| wanted.servers.contains_key(&one.name));
-            let mut policy = grant.policy.iter();
-            let keeps_policy = policy.all(|name| wanted.policies.contains_key(name));
-            if wanted.grants.contains_key(&grant.label) {
+            let own = state.parts_of(grant).map(|(_, part)| part);
+            let own: Vec<_> = own
+                .filter(|part| part.id == grant.id || part.is_part())
+                .collect();
+            let mut servers = own.iter().filter_map(|part| state.server(&part.server));
+            let keeps_server = servers.all(|one| wanted.servers.contains_key(&one.name));
+            let mut policies = own.iter().filter_map(|part| part.policy.as_ref());
+            let keeps_policy = policies.all(|name| wanted.policies.contains_key(name));
+            if wanted.grants.contains_key(&grant.label) || grant.is_part() {
                 continue;
             } else if !grant.is_of_sign_ins() && export::is_active(grant, self.context.now) {
                 self.unlisted("grant", &grant.label, self.revocation(grant.id));

@@ -1,0 +1,180 @@
+//! The endpoints for all servers of a grant: `/mcp/`, and tool search.
+//!
+//! [`rewrite`] turns a request into the one that a server's own endpoint would have received. That
+//! is parsed again and takes the same steps, so policies, quotas and records do not differ. The
+//! gateway answers the rest itself: the handshake, merged lists, and its own stream.
+
+mod client;
+mod handshake;
+mod lists;
+mod notices;
+mod relay;
+mod resources;
+mod search;
+mod servers;
+mod stream;
+mod tool_lists;
+mod tools;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::StatusCode;
+
+use tollbook_mcp::edit::{self, JsonEdits};
+use tollbook_mcp::headers::METHOD_NOT_FOUND;
+use tollbook_mcp::methods::{LISTEN, TOOLS_CALL, TOOLS_LIST};
+use tollbook_mcp::{Era, MalformedKind, Message, MessageHead, reply};
+
+pub(crate) use self::client::{AggregateClient, Rewritten};
+use self::lists::MergedList;
+pub use self::tool_lists::{ListStatus, list_status};
+use crate::answer::refusal::{Asker, Refusal};
+use crate::answer::reply::{Answer, Reply};
+use crate::call::{Call, CallKind};
+use crate::gate::Gate;
+use crate::read::Received;
+
+const SWEEP_EVERY: Duration = Duration::from_secs(10);
+
+/// The call for one server, or the gateway's own reply. `answer` gets the filter for its response.
+pub(crate) async fn rewrite(
+    mut client: AggregateClient,
+    received: Received,
+    answer: &mut Answer,
+) -> Rewritten {
+    let (asker, rewritten) = match received {
+        Received::Batch(_) => (
+            Asker::UNREAD,
+            Err(Refusal::Malformed(MalformedKind::Batch.at(0))),
+        ),
+        Received::Call(call) => {
+            let (asker, rewritten) = (call.asker(), route(&mut client, &call, answer).await);
+            // The next message is read in this one's memory.
+            drop(call.into_body(&client.gate.readers));
+            (asker, rewritten)
+        }
+    };
+    rewritten.unwrap_or_else(|refusal| {
+        client.gate.note_refusal(&client.whole, &refusal);
+        Rewritten::Reply(refusal.reply(&asker))
+    })
+}
+
+async fn route(
+    client: &mut AggregateClient,
+    call: &Call,
+    answer: &mut Answer,
+) -> Result<Rewritten, Refusal> {
+    client.enter(call)?;
+    let client = &*client;
+    let Some(message) = call.message() else {
+        if call.is_get() {
+            return Box::pin(stream::get(client, answer)).await;
+        }
+        client
+            .session
+            .iter()
+            .for_each(|it| client.gate.sessions.merged.remove(it));
+        Box::pin(servers::end_all(&client.gate)).await;
+        return Ok(Rewritten::Reply(Reply::empty(StatusCode::OK)));
+    };
+    match message.head() {
+        MessageHead::Request { method, .. } if method == TOOLS_CALL => {
+            tools::call(client, message, answer).await
+        }
+        MessageHead::Request { method, .. } => {
+            Box::pin(request(client, method, message, answer)).await
+        }
+        MessageHead::Notification { .. } if call.kind() == CallKind::Dropped => {
+            Ok(Rewritten::accepted())
+        }
+        MessageHead::Notification { .. } | MessageHead::Response { .. } => {
+            Box::pin(notices::route(client, message, answer)).await
+        }
+    }
+}
+
+async fn request(
+    client: &AggregateClient,
+    method: &str,
+    message: &Message,
+    answer: &mut Answer,
+) -> Result<Rewritten, Refusal> {
+    let own = match method {
+        "initialize" => handshake::initialize(client, message).await,
+        "server/discover" => handshake::discover(client).await,
+        "ping" => client.check_active().map(|_| client.result("", None)),
+        "logging/setLevel" => handshake::set_level(client, message).await,
+        TOOLS_LIST => tools::list(client, message).await,
+        LISTEN if client.era() == Era::Modern => stream::listen(client, message, answer).await,
+        _ => return judged(client, method, message, answer).await,
+    };
+    own.map(Rewritten::Reply)
+}
+
+/// The methods that a policy allows or denies as a whole.
+async fn judged(
+    client: &AggregateClient,
+    method: &str,
+    message: &Message,
+    answer: &mut Answer,
+) -> Result<Rewritten, Refusal> {
+    let (parts, text) = (client.check_active()?, message.json().text());
+    let allowing = client.allowing(&parts, method).await;
+    let found = match (MergedList::of(method), method) {
+        _ if allowing.is_empty() => None,
+        (Some(list), _) => {
+            return lists::merged(client, list, &allowing, message)
+                .await
+                .map(Rewritten::Reply);
+        }
+        (None, "prompts/get") => Some(resources::prompt(client, text, &["params", "name"]).await?),
+        (None, "completion/complete")
+            if edit::field(text, &["params", "ref", "name"]).is_some() =>
+        {
+            Some(resources::prompt(client, text, &["params", "ref", "name"]).await?)
+        }
+        (None, "completion/complete") => {
+            Some(resources::resource(client, &allowing, message, &["params", "ref", "uri"]).await?)
+        }
+        (None, "resources/read" | "resources/subscribe" | "resources/unsubscribe") => {
+            Some(resources::resource(client, &allowing, message, &["params", "uri"]).await?)
+        }
+        (None, "tasks/list") => None,
+        (None, _) => {
+            let task = message.handles().next().ok_or(Refusal::NotHanded)?;
+            Some((
+                resources::owner_of_task(client, &parts, &task).await?,
+                JsonEdits::of(text),
+                None,
+            ))
+        }
+    };
+    if let Some((part, edits, name)) = found {
+        return servers::send_on(client, part, (edits.finish(), name.as_deref()), answer).await;
+    }
+    // The first server's own endpoint rejects it, and records that.
+    match allowing.into_iter().chain(parts).next() {
+        Some(part) => client.unopened(part, text).await,
+        None => Ok(Rewritten::Reply(no_server(client))),
+    }
+}
+
+fn no_server(client: &AggregateClient) -> Reply {
+    let (id, text) = (client.asker.id.as_ref(), "this grant has no server");
+    reply::error(200, id, METHOD_NOT_FOUND, text, None).into()
+}
+
+/// Ends idle sessions and drops unused lists, until the node stops.
+pub(crate) async fn end_idle_sessions(gate: Arc<Gate>) {
+    while !gate.health.stops_within(SWEEP_EVERY).await {
+        let now = gate.clock.moment();
+        gate.sessions.merged.sweep(now);
+        gate.sessions.catalog.sweep(now);
+        gate.health
+            .stopping
+            .run_until_cancelled(servers::end_all(&gate))
+            .await;
+    }
+}

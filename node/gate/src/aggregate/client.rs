@@ -1,0 +1,195 @@
+//! One request to the endpoint for all servers: who asks, and how the gateway itself responds.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, StatusCode};
+use sha2::{Digest as _, Sha256};
+
+use tollbook_mcp::headers::INVALID_PARAMS;
+use tollbook_mcp::{Era, JsonReply, reply, sse};
+use tollbook_policy::{MethodVerdict, Policy};
+use tollbook_upstream::clock::Moment;
+use tollbook_upstream::headers::{EVENTS, Forms};
+
+use crate::answer::refusal::{Asker, Refusal};
+use crate::answer::reply::{Answer, Reply};
+use crate::call::Call;
+use crate::gate::Gate;
+use crate::grants::{self, Grant, GrantPart};
+use crate::inbound::{AggregatePath, Inbound};
+use crate::read::{self, RequestFacts};
+use crate::sessions::merged::{ClientSession, ServerSession};
+
+/// The steps that follow the rewriting. See `request.rs`.
+pub(crate) type CallSteps =
+    for<'a> fn(&'a Arc<Gate>, &'a Grant, Call, &'a mut Answer) -> BoxFuture<'a, Reply>;
+
+/// What becomes of a request.
+#[derive(Debug)]
+pub(crate) enum Rewritten {
+    /// A call for one server, under the grant's part for it.
+    Call(Box<Grant>, Box<Call>),
+    /// The gateway's own reply.
+    Reply(Reply),
+}
+
+impl Rewritten {
+    pub(super) fn accepted() -> Self {
+        Self::Reply(Reply::empty(StatusCode::ACCEPTED))
+    }
+}
+
+/// See the module. Clones serve the requests that outlast the client's own.
+#[derive(Clone, Debug)]
+pub(crate) struct AggregateClient {
+    pub(super) gate: Arc<Gate>,
+    pub(super) whole: Grant,
+    pub(super) is_searching: bool,
+    pub(super) headers: HeaderMap,
+    pub(super) asker: Asker,
+    pub(super) session: Option<Arc<ClientSession>>,
+    pub(super) steps: CallSteps,
+    from: Option<IpAddr>,
+    received: Moment,
+}
+
+impl AggregateClient {
+    /// Takes the request's headers.
+    pub(crate) fn new(
+        gate: &Arc<Gate>,
+        whole: Grant,
+        inbound: &mut Inbound,
+        steps: CallSteps,
+    ) -> Self {
+        Self {
+            gate: Arc::clone(gate),
+            whole,
+            is_searching: inbound.aggregate == Some(AggregatePath::Search),
+            from: inbound.from(),
+            headers: std::mem::take(&mut inbound.headers),
+            asker: Asker::UNREAD,
+            session: None,
+            steps,
+            received: inbound.received,
+        }
+    }
+
+    /// Notes whom the reply is for, and finds the call's session.
+    pub(super) fn enter(&mut self, call: &Call) -> Result<(), Refusal> {
+        self.asker = call.asker();
+        if let Some(own) = call.session() {
+            let (all, now) = (&self.gate.sessions.merged, call.received());
+            let found = all.find(self.whole.id, &own.upstream_id, now);
+            self.session = Some(found.ok_or(Refusal::SessionUnknown)?);
+        }
+        Ok(())
+    }
+
+    pub(super) const fn era(&self) -> Era {
+        self.asker.era
+    }
+
+    pub(super) const fn facts<'h>(&self, headers: &'h HeaderMap, era: Era) -> RequestFacts<'h> {
+        RequestFacts {
+            headers,
+            era,
+            from: self.from,
+            received: self.received,
+        }
+    }
+
+    /// The grant's servers, if the gateway may answer by itself now.
+    pub(super) fn check_active(&self) -> Result<Vec<GrantPart>, Refusal> {
+        self.gate.health.check_quorum()?;
+        grants::parts(&self.gate.replica, &self.whole)
+    }
+
+    pub(super) fn part(&self, prefix: &str) -> Result<Option<GrantPart>, Refusal> {
+        grants::part(&self.gate.replica, &self.whole, prefix)
+    }
+
+    /// A session's server as it is now. The token that opened the session may have been replaced.
+    pub(super) fn current(&self, server: &ServerSession) -> Option<GrantPart> {
+        let part = self.part(&server.part.prefix).ok()??;
+        (part.grant.id == server.part.grant.id).then_some(part)
+    }
+
+    /// The client's headers that the server's definition passes on.
+    pub(super) fn passed(&self, part: &GrantPart) -> HeaderMap {
+        let named = part.grant.upstream.passed();
+        let is_passed = |name: &str| named.iter().any(|it| it.eq_ignore_ascii_case(name));
+        let all = self
+            .headers
+            .iter()
+            .filter(|(name, _)| is_passed(name.as_str()));
+        all.map(|(name, value)| (name.clone(), value.clone()))
+            .collect()
+    }
+
+    /// Tells apart the callers of one grant, as far as the server can.
+    pub(super) fn passed_hash(&self, part: &GrantPart) -> [u8; 32] {
+        let mut hash = Sha256::new();
+        for (name, value) in &self.passed(part) {
+            hash.update([name.as_str().as_bytes(), b":", value.as_bytes(), b"\n"].concat());
+        }
+        hash.finalize().into()
+    }
+
+    /// None denies all, as does a policy that does not compile.
+    pub(super) async fn policy(&self, part: &GrantPart) -> Option<Arc<Policy>> {
+        let in_force = self.gate.policies.in_force(&part.grant).await;
+        in_force.ok().flatten().map(|(_, policy)| policy)
+    }
+
+    /// The servers whose policy allows a method.
+    pub(super) async fn allowing(&self, parts: &[GrantPart], method: &str) -> Vec<GrantPart> {
+        let mut allowing = Vec::new();
+        for part in parts {
+            let policy = self.policy(part).await;
+            if policy.is_some_and(|it| matches!(it.method(method), MethodVerdict::Allow(_))) {
+                allowing.push(part.clone());
+            }
+        }
+        allowing
+    }
+
+    /// A message that is certain to be rejected, so that no session is opened for it.
+    pub(super) async fn unopened(&self, part: GrantPart, text: &str) -> Result<Rewritten, Refusal> {
+        let (facts, message) = (
+            self.facts(&self.headers, self.era()),
+            (text.to_owned(), None),
+        );
+        let mut call = read::rewritten(&self.gate, &part.grant, facts, message).await?;
+        call.unsendable = Some(Box::new(Refusal::Stale));
+        Ok(Rewritten::Call(Box::new(part.grant), Box::new(call)))
+    }
+
+    /// The gateway's own result with these members.
+    pub(super) fn result(&self, members: &str, ttl_ms: Option<u32>) -> Reply {
+        self.own(|id| reply::result(self.era(), id, members, ttl_ms))
+    }
+
+    /// The gateway's own response, in the form that the client takes.
+    pub(super) fn own(&self, make: impl FnOnce(&tollbook_mcp::Id) -> JsonReply) -> Reply {
+        let Some(id) = &self.asker.id else {
+            return Reply::empty(StatusCode::ACCEPTED);
+        };
+        let reply = Reply::from(make(id));
+        if Forms::taken(&self.headers) != Forms::Events {
+            return reply;
+        }
+        let event = sse::frame(&reply.body);
+        reply.with(CONTENT_TYPE, EVENTS).body(event)
+    }
+}
+
+/// The rejection of parameters that name nothing.
+pub(super) fn invalid(text: impl Into<String>) -> Refusal {
+    Refusal::UnknownName {
+        code: INVALID_PARAMS,
+        text: text.into(),
+    }
+}

@@ -1,0 +1,229 @@
+//! Merged lists of prompts, resources and templates. Policies decide on these and filter them, so
+//! each server is asked through all steps, with an intent and an outcome.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use serde_json::json;
+
+use tollbook_mcp::Message;
+use tollbook_mcp::edit::{self, JsonEdits, quoted};
+use tollbook_mcp::headers::METHOD_NOT_FOUND;
+use tollbook_mcp::names::{qualified_uri, shown_name, split_uri};
+
+use super::client::{AggregateClient, invalid};
+use super::{servers, tool_lists};
+use crate::answer::refusal::Refusal;
+use crate::answer::reply::Reply;
+use crate::grants::GrantPart;
+use crate::sessions::catalog::FIRST_LIST_WAIT;
+
+const PAGES_MAX: usize = 64;
+
+/// One kind of list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct MergedList {
+    pub(super) method: &'static str,
+    /// The result's array, the member that identifies an entry, and the server's capability.
+    array: &'static str,
+    key: &'static str,
+    capability: &'static str,
+}
+
+impl MergedList {
+    pub(super) const PROMPTS: Self = Self {
+        method: "prompts/list",
+        array: "prompts",
+        key: "name",
+        capability: "prompts",
+    };
+    pub(super) const RESOURCES: Self = Self {
+        method: "resources/list",
+        array: "resources",
+        key: "uri",
+        capability: "resources",
+    };
+    pub(super) const TEMPLATES: Self = Self {
+        method: "resources/templates/list",
+        array: "resourceTemplates",
+        key: "uriTemplate",
+        capability: "resources",
+    };
+
+    pub(super) fn of(method: &str) -> Option<Self> {
+        let all = [Self::PROMPTS, Self::RESOURCES, Self::TEMPLATES];
+        all.into_iter().find(|list| list.method == method)
+    }
+
+    /// Whether a server has such things. None if that is not known, because it has not answered.
+    pub(super) fn is_offered(self, client: &AggregateClient, part: &GrantPart) -> Option<bool> {
+        let (list, _) = client
+            .gate
+            .sessions
+            .catalog
+            .known(&tool_lists::key(client, part))
+            .list?;
+        let capabilities = edit::field(
+            str::from_utf8(&list.greeting).ok()?,
+            &["result", "capabilities"],
+        )?;
+        Some(list.era <= client.era() && edit::field(capabilities, &[self.capability]).is_some())
+    }
+}
+
+/// A server's entries: each one's name or URI, and its JSON.
+type ListEntries = Vec<(String, String)>;
+
+pub(super) async fn merged(
+    client: &AggregateClient,
+    list: MergedList,
+    parts: &[GrantPart],
+    message: &Message,
+) -> Result<Reply, Refusal> {
+    if message
+        .params()
+        .and_then(|it| it.get("cursor"))
+        .is_some_and(|it| !it.is_null() && !it.is_str(""))
+    {
+        return Err(invalid(
+            "this list has only one page, so it takes no cursor",
+        ));
+    }
+    let lists = fetch_all(client, list, parts).await;
+    client.check_active()?;
+    let mut times = HashMap::<&str, usize>::new();
+    for (key, _) in lists.iter().flatten().flatten() {
+        *times.entry(key).or_default() += 1;
+    }
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    for (part, entries) in parts.iter().zip(&lists) {
+        let size: usize = entries.iter().flatten().map(|(_, json)| json.len()).sum();
+        if entries.is_none() || bytes + size > client.gate.limits.reply_bytes {
+            let reason = entries.as_ref().map_or("list_failed", |_| "too_large");
+            client
+                .gate
+                .sessions
+                .catalog
+                .count_left_out(part.grant.server, reason);
+            continue;
+        }
+        bytes += size;
+        for (key, json) in entries.iter().flatten() {
+            let shown = if list == MergedList::PROMPTS {
+                shown_name(&part.prefix, key)
+            // No server can list a URI in another's name.
+            } else if times.get(&**key) > Some(&1) || split_uri(key).is_some() {
+                qualified_uri(&part.prefix, key)
+            } else {
+                all.push((key.clone(), json.clone()));
+                continue;
+            };
+            let mut edits = JsonEdits::of(json);
+            edits.change(&[list.key], |_| quoted(&shown));
+            all.push((shown, edits.finish()));
+        }
+    }
+    all.sort_unstable();
+    all.dedup_by(|one, other| one.0 == other.0);
+    let all: Vec<&str> = all.iter().map(|(_, json)| &**json).collect();
+    Ok(client.result(&format!(r#""{}":[{}]"#, list.array, all.join(",")), Some(0)))
+}
+
+/// The names or URIs that each server has listed last. Those without a list are asked first.
+pub(super) async fn names(
+    client: &AggregateClient,
+    list: MergedList,
+    parts: &[GrantPart],
+) -> Vec<Arc<[String]>> {
+    let known = |part: &GrantPart| {
+        client
+            .gate
+            .sessions
+            .catalog
+            .names(part.grant.id, list.method)
+    };
+    let unknown: Vec<_> = parts
+        .iter()
+        .filter(|part| known(part).is_none())
+        .cloned()
+        .collect();
+    fetch_all(client, list, &client.allowing(&unknown, list.method).await).await;
+    parts
+        .iter()
+        .map(|part| known(part).map(|it| it.names).unwrap_or_default())
+        .collect()
+}
+
+/// Asks all servers at once. One that has failed lately is not waited for again.
+async fn fetch_all(
+    client: &AggregateClient,
+    list: MergedList,
+    parts: &[GrantPart],
+) -> Vec<Option<ListEntries>> {
+    let (gate, now) = (&client.gate, client.gate.clock.moment());
+    let each = parts.iter().map(|part| async move {
+        let (catalog, key) = (&gate.sessions.catalog, (part.grant.id, list.method));
+        if list.is_offered(client, part) == Some(false) {
+            return Some(Vec::new());
+        }
+        let has_failed = catalog
+            .known(&tool_lists::key(client, part))
+            .failure
+            .is_some();
+        let skipped_until = catalog.names(key.0, key.1).and_then(|it| it.skipped_until);
+        if has_failed || Some(now) < skipped_until {
+            return None;
+        }
+        // A call that is not waited for still runs to its outcome.
+        let (place, own, part) = (gate.take_place().ok()?, client.clone(), part.clone());
+        let fetched = async move {
+            let entries = Box::pin(fetch(&own, list, &part)).await;
+            let names = entries
+                .as_ref()
+                .map(|all| all.iter().map(|(key, _)| key.clone()).collect());
+            own.gate
+                .sessions
+                .catalog
+                .put_names(key, names, own.gate.clock.moment());
+            drop(place);
+            entries
+        };
+        let fetched = gate.tasks.spawn_on(fetched, &gate.places.elsewhere);
+        let fetched = tokio::time::timeout(FIRST_LIST_WAIT, fetched).await;
+        fetched
+            .inspect_err(|_| catalog.put_names(key, None, gate.clock.moment()))
+            .ok()?
+            .ok()?
+    });
+    join_all(each.collect::<Vec<_>>()).await
+}
+
+async fn fetch(
+    client: &AggregateClient,
+    list: MergedList,
+    part: &GrantPart,
+) -> Option<ListEntries> {
+    let (mut params, mut entries, mut bytes) = (json!({}), Vec::new(), 0);
+    for _ in 0..PAGES_MAX {
+        let reply = servers::ask(client, part, list.method, params).await.ok()?;
+        let text = str::from_utf8(&reply.body).ok()?;
+        bytes += text.len();
+        if edit::field(text, &["error", "code"]).and_then(|it| it.parse().ok())
+            == Some(METHOD_NOT_FOUND)
+        {
+            return Some(entries);
+        }
+        let result =
+            edit::field(text, &["result"]).filter(|_| bytes <= client.gate.limits.reply_bytes)?;
+        let page = edit::elements(edit::field(result, &[list.array])?)?.into_iter();
+        entries.extend(
+            page.filter_map(|json| Some((edit::string(json, &[list.key])?, json.to_owned()))),
+        );
+        match edit::string(result, &["nextCursor"]).filter(|cursor| !cursor.is_empty()) {
+            Some(cursor) => params = json!({"cursor": cursor}),
+            None => return Some(entries),
+        }
+    }
+    None
+}

@@ -1,0 +1,309 @@
+//! Changes what one server sends, so that a client of all servers can tell whose it is.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use memchr::memmem;
+use smol_str::SmolStr;
+
+use tollbook_mcp::edit::{self, JsonEdits, quoted};
+use tollbook_mcp::names::qualified_uri;
+use tollbook_mcp::sse::{self, Event, Splitter};
+use tollbook_mcp::{Era, Id, reply};
+use tollbook_state::command::ServerId;
+use tollbook_upstream::headers::{EVENTS, is_event_stream};
+
+use super::client::AggregateClient;
+use crate::answer::reply::{AnswerFilter, Reply};
+use crate::gate::Gate;
+use crate::grants::{self, Grant, GrantPart};
+use crate::sessions::merged::{ClientSession, MergedStream, ServerSession};
+use crate::sessions::pending::RequestKey;
+
+pub(super) const TOOLS_CHANGED: &str = "notifications/tools/list_changed";
+pub(super) const PROMPTS_CHANGED: &str = "notifications/prompts/list_changed";
+pub(super) const RESOURCES_CHANGED: &str = "notifications/resources/list_changed";
+pub(super) const ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged";
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct PartRelay {
+    gate: Arc<Gate>,
+    whole: Grant,
+    prefix: SmolStr,
+    server: ServerId,
+    id: Option<Id>,
+    era: Era,
+    /// The session that the request was made in.
+    pub(super) sessions: Option<(Arc<ClientSession>, Arc<ServerSession>)>,
+    /// Set if the client speaks 2026-07-28 and the server does not.
+    pub(super) bridged: Option<BridgedRequest>,
+    /// Set if the events join those of other servers.
+    pub(super) merged: Option<MergedStream>,
+    /// The qualified URIs that a listening client of 2026-07-28 has asked for.
+    pub(super) qualified: Vec<String>,
+    /// The tool's name at its server, and the one that the client used.
+    pub(super) tool: Option<(String, String)>,
+    /// A call's own stream passes one notification of changed tools.
+    has_told_change: AtomicBool,
+}
+
+/// What a response needs to become one of 2026-07-28.
+#[derive(Debug)]
+pub(super) struct BridgedRequest {
+    /// The client's own progress token.
+    pub(super) progress_token: Option<String>,
+    pub(super) is_cacheable: bool,
+    pub(super) wants_logs: bool,
+}
+
+/// Servers choose the same IDs and tokens, so the client gets them as strings with the prefix.
+pub(super) fn prefixed(prefix: &str, json: &str) -> String {
+    format!("{prefix}:{json}")
+}
+
+/// The prefix and the server's own ID or token in what [`prefixed`] has made.
+pub(super) fn unprefixed(text: &str) -> Option<(&str, &str)> {
+    let (prefix, json) = text.split_once(':')?;
+    let value: serde_json::Value = serde_json::from_str(json).ok()?;
+    (value.is_string() || value.is_number()).then_some((prefix, json))
+}
+
+impl PartRelay {
+    pub(super) fn new(client: &AggregateClient, part: &GrantPart) -> Self {
+        Self {
+            gate: Arc::clone(&client.gate),
+            whole: client.whole.clone(),
+            prefix: part.prefix.clone(),
+            server: part.grant.server,
+            id: client.asker.id.clone(),
+            era: client.era(),
+            sessions: None,
+            bridged: None,
+            merged: None,
+            qualified: Vec::new(),
+            tool: None,
+            has_told_change: AtomicBool::new(false),
+        }
+    }
+
+    /// A JSON string with the prefix before its text.
+    fn labelled(&self, json: &str) -> String {
+        match json.strip_prefix('"') {
+            Some(rest) => format!("\"{}: {rest}", self.prefix),
+            None => json.to_owned(),
+        }
+    }
+
+    fn event(&self, event: &Event) -> Option<Vec<u8>> {
+        let data = event.data.as_deref().filter(|data| !data.is_empty());
+        let edited = match data.map(str::from_utf8) {
+            Some(Ok(text)) => Some(self.message(text)?).filter(|edits| !edits.is_empty()),
+            Some(Err(_)) | None => None,
+        };
+        let edited =
+            edited.map(|edits| sse::one_reading(sse::with_data(event, edits.finish().as_bytes())));
+        let raw = edited.unwrap_or_else(|| event.raw.clone());
+        if event.id.is_none() && self.merged.is_none() {
+            return Some(raw);
+        }
+        // Only a call's own stream can be resumed, and only in a client's own session.
+        let resumes = self.merged.is_none() && self.era == Era::Legacy;
+        Some(sse::with_id_prefix(
+            &raw,
+            resumes.then(|| prefixed(&self.prefix, "")).as_deref(),
+        ))
+    }
+
+    /// None drops it.
+    fn message<'t>(&self, text: &'t str) -> Option<JsonEdits<'t>> {
+        let mut edits = JsonEdits::of(text);
+        match (edit::string(text, &["method"]), edit::field(text, &["id"])) {
+            (None, _) if self.merged.is_some() => return None,
+            (None, _) => self.response(text, &mut edits),
+            (Some(method), None) => self.notification(&method, text, &mut edits)?,
+            (Some(method), Some(id)) => {
+                let (session, _) = self.sessions.as_ref()?;
+                let own = prefixed(&self.prefix, id);
+                edits.set(id, quoted(&own));
+                let key = RequestKey::new(self.whole.id, &session.own, format!("\"{own}"));
+                self.gate.sessions.asked.put(key, ());
+                let token = |json: &str| quoted(&prefixed(&self.prefix, json));
+                edits.change(&["params", "_meta", "progressToken"], token);
+                if method == "elicitation/create" {
+                    edits.change(&["params", "message"], |json| self.labelled(json));
+                }
+            }
+        }
+        Some(edits)
+    }
+
+    fn notification<'t>(
+        &self,
+        method: &str,
+        text: &'t str,
+        edits: &mut JsonEdits<'t>,
+    ) -> Option<()> {
+        let list = [TOOLS_CHANGED, PROMPTS_CHANGED, RESOURCES_CHANGED].into_iter();
+        if let Some(notice) = list.into_iter().find(|notice| *notice == method) {
+            return self.passes_change(notice).then_some(());
+        }
+        match (method, &self.bridged) {
+            (ACKNOWLEDGED, _) => return None,
+            ("notifications/progress", Some(bridged)) => {
+                let token = bridged.progress_token.clone()?;
+                edits.change(&["params", "progressToken"], |_| token);
+            }
+            ("notifications/message", Some(bridged)) if bridged.wants_logs => {}
+            (_, Some(_)) => return None,
+            ("notifications/cancelled", None) => {
+                edits.change(&["params", "requestId"], |id| {
+                    quoted(&prefixed(&self.prefix, id))
+                });
+            }
+            ("notifications/resources/updated", None) => {
+                let uri = qualified_uri(&self.prefix, &edit::string(text, &["params", "uri"])?);
+                let in_session = self
+                    .sessions
+                    .iter()
+                    .any(|(it, _)| it.state.lock().qualified.contains(&uri));
+                if in_session || self.qualified.contains(&uri) {
+                    edits.change(&["params", "uri"], |_| quoted(&uri));
+                }
+            }
+            (_, None) => {}
+        }
+        Some(())
+    }
+
+    /// The gateway's own stream announces changes, at a rate that no server can raise.
+    fn passes_change(&self, notice: &'static str) -> bool {
+        if notice == TOOLS_CHANGED {
+            self.gate.sessions.catalog.outdate(self.server);
+        }
+        let listener = || self.sessions.as_ref()?.0.state.lock().listener.clone();
+        let stream = self.merged.clone().or_else(listener);
+        match stream.filter(|stream| !stream.ended.is_cancelled()) {
+            Some(stream) => {
+                // For tools it first checks that the client's list really differs.
+                stream
+                    .changed
+                    .lock()
+                    .extend((notice != TOOLS_CHANGED).then_some(notice));
+                false
+            }
+            None => self.bridged.is_none() && !self.has_told_change.swap(true, Ordering::Relaxed),
+        }
+    }
+
+    fn response<'t>(&self, text: &'t str, edits: &mut JsonEdits<'t>) {
+        if let Some(message) = edit::field(text, &["error", "message"]) {
+            let code = edit::field(text, &["error", "code"]).and_then(|it| it.parse().ok());
+            let unknown = |name| quoted(&format!("Unknown tool: {name}"));
+            match &self.tool {
+                Some((own, shown)) if message == unknown(own) => edits.set(message, unknown(shown)),
+                _ if matches!(
+                    code,
+                    Some(reply::UPSTREAM | reply::UNANSWERED | reply::UNAVAILABLE)
+                ) =>
+                {
+                    edits.set(message, self.labelled(message));
+                }
+                Some(_) | None => {}
+            }
+        }
+        let asked = edit::field(text, &["result", "inputRequests"]).map(edit::values);
+        for request in asked.into_iter().flatten() {
+            if let Some(message) = edit::field(request, &["params", "message"]) {
+                edits.set(message, self.labelled(message));
+            }
+        }
+        if let Some((bridged, id)) = self.bridged.as_ref().zip(self.id.as_ref()) {
+            edits.change(&["id"], |_| id.token().to_owned());
+            let all = [
+                ("resultType", r#""complete""#),
+                ("ttlMs", "0"),
+                ("cacheScope", r#""private""#),
+            ];
+            let (members, _) = all.split_at(if bridged.is_cacheable { 3 } else { 1 });
+            edit::field(text, &["result"]).inspect(|result| edits.add_missing(result, members));
+        }
+    }
+
+    /// A client takes 401 and 404 for the end of its grant or session. If they concern only one
+    /// server, it gets this error instead.
+    fn ended_part(&self, reply: &Reply) -> Option<&'static str> {
+        if reply.status == StatusCode::NOT_FOUND
+            && let Some((client, server)) = &self.sessions
+        {
+            client.forget(server);
+            return Some(
+                "the server has ended its session; the call did not run, so send it again",
+            );
+        }
+        let is_gone = matches!(reply.status.as_u16(), 401 | 404)
+            && matches!(
+                grants::part(&self.gate.replica, &self.whole, &self.prefix),
+                Ok(None)
+            );
+        is_gone.then_some("this server was removed from the grant")
+    }
+
+    /// Whether a response may need a change. Most do not, and are not read again.
+    fn may_change(&self, body: &[u8]) -> bool {
+        self.bridged.is_some()
+            || memmem::find(body, br#""error""#).is_some()
+            || memmem::find(body, br#""inputRequests""#).is_some()
+    }
+}
+
+impl AnswerFilter for PartRelay {
+    fn events(&self, raw: &[u8]) -> Bytes {
+        let events = Splitter::new(usize::MAX).push(raw).unwrap_or_default();
+        let edited = events.iter().filter_map(|event| self.event(event));
+        edited.collect::<Vec<_>>().concat().into()
+    }
+
+    fn end(&self, mut reply: Reply, has_begun: bool) -> Reply {
+        if let Some(why) = self.ended_part(&reply) {
+            let text = format!("{}: {why}", self.prefix);
+            return match &self.id {
+                Some(id) if !has_begun => reply::upstream_failed(200, id, &text).into(),
+                // A client that wanted the rest of a stream goes on without it.
+                Some(_) | None => Reply::empty(StatusCode::ACCEPTED).with(CONTENT_TYPE, EVENTS),
+            };
+        }
+        if has_begun || reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream) {
+            let mut events = self.events(&reply.body);
+            // This client cannot resume a stream that its server has broken off.
+            if let Some(id) = self
+                .id
+                .as_ref()
+                .filter(|_| self.bridged.is_some() && events.is_empty())
+            {
+                events = sse::frame(&reply::outcome_unknown(id).body).into();
+            }
+            return reply.body(events);
+        }
+        if !self.may_change(&reply.body) {
+            return reply;
+        }
+        let Ok(text) = str::from_utf8(&reply.body) else {
+            return reply;
+        };
+        let mut edits = JsonEdits::of(text);
+        self.response(text, &mut edits);
+        // Clients may take any other status for a failure of all servers.
+        if self.id.is_some() && reply.status.is_server_error() {
+            reply.status = StatusCode::OK;
+        }
+        if edits.is_empty() {
+            return reply;
+        }
+        let edited = edits.finish();
+        reply.body(edited)
+    }
+}

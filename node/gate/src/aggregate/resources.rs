@@ -1,0 +1,179 @@
+//! Finds the server that a prompt, a resource or a task belongs to. It never guesses.
+
+use tollbook_mcp::edit::{self, JsonEdits, quoted};
+use tollbook_mcp::headers::INVALID_PARAMS;
+use tollbook_mcp::names::{
+    fits_template, hash_in, qualified_uri, shown_name, split_name, split_uri,
+};
+use tollbook_mcp::{Era, Message};
+
+use super::client::{AggregateClient, invalid};
+use super::lists::{self, MergedList};
+use super::tool_lists;
+use crate::answer::refusal::Refusal;
+use crate::call::handle;
+use crate::grants::GrantPart;
+use crate::sessions::catalog::{FIRST_LIST_WAIT, LIST_FRESH_FOR};
+
+/// The code for an unknown resource before 2026-07-28.
+const NOT_FOUND: i32 = -32_002;
+/// Qualified URIs that a session remembers, and the bytes of one.
+const SUBSCRIPTIONS_MAX: usize = 256;
+const URI_BYTES_MAX: usize = 2048;
+
+/// The server that a request is for, the changes for it, and the name that a header must mirror.
+pub(super) type RoutedRequest<'t> = (GrantPart, JsonEdits<'t>, Option<String>);
+
+fn renamed<'t>(
+    part: GrantPart,
+    text: &'t str,
+    path: &[&'static str],
+    (shown, own): (&str, String),
+) -> RoutedRequest<'t> {
+    let mut edits = JsonEdits::of(text);
+    if shown != own {
+        edits.change(path, |_| quoted(&own));
+    }
+    (part, edits, Some(own))
+}
+
+/// For a request that names a prompt at `path`.
+pub(super) async fn prompt<'t>(
+    client: &AggregateClient,
+    text: &'t str,
+    path: &[&'static str],
+) -> Result<RoutedRequest<'t>, Refusal> {
+    let shown = edit::string(text, path).unwrap_or_default();
+    let unknown = || {
+        invalid(format!(
+            "Unknown prompt: {}",
+            shown.chars().take(256).collect::<String>()
+        ))
+    };
+    let (prefix, rest) = split_name(&shown).ok_or_else(unknown)?;
+    let part = client.part(prefix)?.ok_or_else(unknown)?;
+    let mut own = rest.to_owned();
+    if hash_in(rest).is_some() {
+        let names = lists::names(client, MergedList::PROMPTS, std::slice::from_ref(&part)).await;
+        let found = names.iter().flat_map(|all| all.iter());
+        own = only(found.filter(|name| shown_name(prefix, name) == shown))
+            .ok_or_else(unknown)?
+            .clone();
+    }
+    Ok(renamed(part, text, path, (&shown, own)))
+}
+
+/// For a request that names a URI at `path`. `parts` are those whose policy allows its method.
+pub(super) async fn resource<'t>(
+    client: &AggregateClient,
+    parts: &[GrantPart],
+    message: &'t Message,
+    path: &[&'static str],
+) -> Result<RoutedRequest<'t>, Refusal> {
+    let text = message.json().text();
+    let shown = edit::string(text, path).ok_or_else(|| invalid("`uri` must be a string"))?;
+    let (part, own) = owner_of_uri(client, parts, &shown).await?;
+    if let Some(session) = client.session.as_ref().filter(|_| own != shown) {
+        let qualified = &mut session.state.lock().qualified;
+        match message.method() {
+            Some("resources/subscribe")
+                if qualified.len() >= SUBSCRIPTIONS_MAX || shown.len() > URI_BYTES_MAX =>
+            {
+                return Err(invalid(
+                    "a session can subscribe to 256 qualified URIs of up to 2,048 bytes",
+                ));
+            }
+            Some("resources/subscribe") => drop(qualified.insert(shown.clone())),
+            Some("resources/unsubscribe") => drop(qualified.remove(&shown)),
+            Some(_) | None => {}
+        }
+    }
+    Ok(renamed(part, text, path, (&shown, own)))
+}
+
+/// The server of a URI, and that server's own URI: the one that the URI names, or else the only one
+/// that has resources, that lists it, or that has a template for it.
+pub(super) async fn owner_of_uri(
+    client: &AggregateClient,
+    parts: &[GrantPart],
+    uri: &str,
+) -> Result<(GrantPart, String), Refusal> {
+    if let Some((prefix, own)) = split_uri(uri) {
+        let part = client
+            .part(prefix)?
+            .ok_or_else(|| not_found(client, uri, &[]))?;
+        return Ok((part, own.to_owned()));
+    }
+    let mut parts = parts.to_vec();
+    if parts.len() > 1 {
+        tool_lists::refresh(client, &parts, LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
+        parts.retain(|part| MergedList::RESOURCES.is_offered(client, part) != Some(false));
+    }
+    for list in [MergedList::RESOURCES, MergedList::TEMPLATES] {
+        if parts.len() > 1 {
+            let fits = |name: &String| {
+                name == uri || list == MergedList::TEMPLATES && fits_template(name, uri)
+            };
+            let names = lists::names(client, list, &parts).await;
+            let listing = parts
+                .iter()
+                .zip(names)
+                .filter(|(_, names)| names.iter().any(fits));
+            let listing: Vec<_> = listing.map(|(part, _)| part.clone()).collect();
+            if !listing.is_empty() {
+                parts = listing;
+                break;
+            }
+        }
+    }
+    let part = only(parts.iter()).ok_or_else(|| not_found(client, uri, &parts))?;
+    Ok((part.clone(), uri.to_owned()))
+}
+
+fn not_found(client: &AggregateClient, uri: &str, candidates: &[GrantPart]) -> Refusal {
+    let uri: String = uri.chars().take(256).collect();
+    let forms: Vec<_> = candidates
+        .iter()
+        .take(8)
+        .map(|it| qualified_uri(&it.prefix, &uri))
+        .collect();
+    let advice =
+        (!forms.is_empty()).then(|| format!("; name its server, as in {}", forms.join(" or ")));
+    Refusal::UnknownName {
+        code: if client.era() == Era::Legacy {
+            NOT_FOUND
+        } else {
+            INVALID_PARAMS
+        },
+        text: format!("Resource not found: {uri}{}", advice.unwrap_or_default()),
+    }
+}
+
+/// The only server that has given the grant this task.
+pub(super) async fn owner_of_task(
+    client: &AggregateClient,
+    parts: &[GrantPart],
+    task: &str,
+) -> Result<GrantPart, Refusal> {
+    let (replica, task) = (&client.gate.replica, handle(task));
+    let find = || {
+        replica.read(|state| {
+            only(
+                parts
+                    .iter()
+                    .filter(|it| state.was_handed(&it.grant.id, &task)),
+            )
+            .cloned()
+        })
+    };
+    if let Some(part) = find() {
+        return Ok(part);
+    }
+    // It may have come through another node a moment ago.
+    replica.catch_up().await.map_err(|_| Refusal::NoQuorum)?;
+    find().ok_or(Refusal::NotHanded)
+}
+
+fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
+    all.next().filter(|_| all.next().is_none())
+}

@@ -1,0 +1,503 @@
+//! Makes the call for one server: opens the client's session with it, and translates for a server
+//! that is older than its client.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use http::header::{ACCEPT, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue, Method};
+use http_body_util::BodyExt as _;
+use serde_json::{Value, json};
+
+use tollbook_audit::hex;
+use tollbook_mcp::edit::{self, JsonEdits};
+use tollbook_mcp::headers::mirrored;
+use tollbook_mcp::{Era, Message, Version};
+use tollbook_upstream::headers::{EVENTS, LAST_EVENT_ID, PROTOCOL_VERSION, is_event_stream};
+
+use super::client::{AggregateClient, Rewritten};
+use super::relay::{BridgedRequest, PartRelay};
+use crate::answer::refusal::Refusal;
+use crate::answer::reply::{Answer, AnswerFilter as _, JSON, Reply};
+use crate::call::Call;
+use crate::forward;
+use crate::gate::Gate;
+use crate::grants::{self, Grant, GrantPart};
+use crate::inbound::SESSION_ID;
+use crate::read::{self, RequestFacts};
+use crate::sessions::merged::{
+    ClientSession, MergedStream, OpenedSession, ServerSession, ServerStream,
+};
+use crate::sessions::session::Session;
+
+/// For a server's session to open. A stdio server may have to be started for it.
+const OPEN_WITHIN: Duration = Duration::from_secs(30);
+/// For a server to say whether it speaks 2026-07-28. Some older ones never answer that.
+const DISCOVER_WITHIN: Duration = Duration::from_secs(5);
+/// For a server's own stream to open before the first call, which may cause a request on it.
+const STREAM_WITHIN: Duration = Duration::from_secs(2);
+const REOPEN_STREAM_AFTER: Duration = Duration::from_secs(5);
+const ENDED_AT_ONCE: usize = 16;
+
+const META: &str = "io.modelcontextprotocol/";
+/// From the next version on, a server may break off a response and expect its client to resume.
+const SHARED_VERSION: Version = Version::V2025_06_18;
+
+/// An ID that no other request of the gateway has, as JSON.
+fn own_id() -> String {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    format!("\"tollbook-{}\"", NEXT.fetch_add(1, Ordering::Relaxed))
+}
+
+fn own_request(method: &str, params: &str) -> String {
+    format!(
+        r#"{{"jsonrpc":"2.0","id":{},"method":"{method}","params":{params}}}"#,
+        own_id()
+    )
+}
+
+pub(super) fn own_info() -> Value {
+    json!({"name": "tollbook", "version": env!("CARGO_PKG_VERSION")})
+}
+
+/// The `_meta` of the gateway's own requests in the modern era.
+pub(super) fn own_meta() -> Value {
+    json!({
+        format!("{META}protocolVersion"): Version::V2026_07_28.name(),
+        format!("{META}clientCapabilities"): {},
+        format!("{META}clientInfo"): own_info(),
+    })
+}
+
+/// The client's headers for a request that the gateway makes on its behalf.
+fn own_headers(client: &AggregateClient, method: &'static str) -> HeaderMap {
+    let mut headers = client.headers.clone();
+    headers.remove("mcp-name");
+    headers.remove(LAST_EVENT_ID);
+    headers.insert("mcp-method", HeaderValue::from_static(method));
+    headers.insert(CONTENT_TYPE, JSON);
+    headers.insert(ACCEPT, JSON);
+    headers
+}
+
+/// Names the version that the server has chosen, which need not be the client's.
+fn set_version(headers: &mut Cow<'_, HeaderMap>, version: Option<&HeaderValue>) {
+    match version {
+        _ if headers.get(PROTOCOL_VERSION) == version => {}
+        Some(version) => drop(headers.to_mut().insert(PROTOCOL_VERSION, version.clone())),
+        None => drop(headers.to_mut().remove(PROTOCOL_VERSION)),
+    }
+}
+
+/// Sends the client's own message on. `name` is what `Mcp-Name` must say now.
+pub(super) async fn send_on(
+    client: &AggregateClient,
+    part: GrantPart,
+    (body, name): (String, Option<&str>),
+    answer: &mut Answer,
+) -> Result<Rewritten, Refusal> {
+    let (call, relay) = prepare(client, &part, body, named(client, name)).await?;
+    answer.filter = Some(Box::new(relay));
+    Ok(Rewritten::Call(Box::new(part.grant), Box::new(call)))
+}
+
+/// The client's headers, with another `Mcp-Name` if it has sent one.
+pub(super) fn named<'c>(client: &'c AggregateClient, name: Option<&str>) -> Cow<'c, HeaderMap> {
+    let mut headers = Cow::Borrowed(&client.headers);
+    let name = name.filter(|_| client.era() == Era::Modern && headers.contains_key("mcp-name"));
+    if let Some(Ok(name)) = name.map(|name| HeaderValue::try_from(&*mirrored(name))) {
+        headers.to_mut().insert("mcp-name", name);
+    }
+    headers
+}
+
+/// The call that a server's own endpoint would have read, and the filter for its response.
+pub(super) async fn prepare(
+    client: &AggregateClient,
+    part: &GrantPart,
+    mut body: String,
+    mut headers: Cow<'_, HeaderMap>,
+) -> Result<(Call, PartRelay), Refusal> {
+    let (mut relay, mut era) = (PartRelay::new(client, part), client.era());
+    let mut session = client.session.clone();
+    if era == Era::Modern && !speaks_modern(client, part).await {
+        (body, relay.bridged) = for_older_server(&client.gate, body)?;
+        (session, era) = (Some(shared_session(client, part)), Era::Legacy);
+        set_version(&mut headers, None);
+    }
+    let (mut upstream, mut unsendable) = (None, None);
+    if let Some(session) = session {
+        let server = session.server(part, client.gate.clock.moment());
+        if !server.opened.initialized() {
+            unsendable = Box::pin(open(client, part, &session, &server)).await.err();
+        }
+        if let Some(opened) = server.opened.get() {
+            set_version(&mut headers, opened.version.as_ref());
+            upstream.clone_from(&opened.session);
+        }
+        relay.sessions = Some((session, server));
+    }
+    let facts = client.facts(&headers, era);
+    let mut call = read::rewritten(&client.gate, &part.grant, facts, (body, upstream)).await?;
+    (call.takes_requests, call.unsendable) = (relay.bridged.is_none(), unsendable.map(Box::new));
+    Ok((call, relay))
+}
+
+/// Makes a request on the client's behalf, through all steps. Returns the response.
+pub(super) async fn ask(
+    client: &AggregateClient,
+    part: &GrantPart,
+    method: &'static str,
+    mut params: Value,
+) -> Result<Reply, Refusal> {
+    if let Some(params) = params
+        .as_object_mut()
+        .filter(|_| client.era() == Era::Modern)
+    {
+        params.insert("_meta".to_owned(), own_meta());
+    }
+    let (body, headers) = (
+        own_request(method, &params.to_string()),
+        own_headers(client, method),
+    );
+    let (call, relay) = prepare(client, part, body, Cow::Owned(headers)).await?;
+    let (mut answer, _pending) = Answer::pair();
+    let reply = (client.steps)(&client.gate, &part.grant, call, &mut answer).await;
+    Ok(relay.end(reply, false))
+}
+
+/// Sends a message that passes without a record, in a session that is open or being opened.
+async fn pass(
+    client: &AggregateClient,
+    grant: &Grant,
+    (method, body): (&'static str, String),
+    opened: Option<&OpenedSession>,
+) -> Result<Reply, Refusal> {
+    let (gate, mut headers) = (&client.gate, Cow::Owned(own_headers(client, method)));
+    let era = if method == "server/discover" {
+        Era::Modern
+    } else {
+        Era::Legacy
+    };
+    if era == Era::Legacy {
+        set_version(&mut headers, opened.and_then(|it| it.version.as_ref()));
+    }
+    let message = (body, opened.and_then(|it| it.session.clone()));
+    let call = read::rewritten(gate, grant, client.facts(&headers, era), message).await?;
+    gate.health.check_quorum()?;
+    let (grant, (mut answer, _pending)) = (grants::refresh(&gate.replica, grant)?, Answer::pair());
+    Box::pin(forward::pass(gate, &grant, call, &mut answer)).await
+}
+
+/// Sends such a message to every server of the client's session that `wants` it.
+pub(super) async fn tell_all(
+    client: &AggregateClient,
+    (method, params): (&'static str, Option<&str>),
+    wants: fn(&OpenedSession) -> bool,
+) {
+    let servers = client.session.iter().flat_map(|it| it.open_servers());
+    let told = servers.map(|server| async move {
+        let opened = server.opened.get().filter(|it| wants(it));
+        if let Some((opened, part)) = opened.zip(client.current(&server)) {
+            let body = params.map_or_else(|| notification(method), |it| own_request(method, it));
+            drop(pass(client, &part.grant, (method, body), Some(opened)).await);
+        }
+    });
+    let told: Vec<_> = told.collect();
+    drop(tokio::time::timeout(STREAM_WITHIN, futures_util::future::join_all(told)).await);
+}
+
+fn notification(method: &str) -> String {
+    format!(r#"{{"jsonrpc":"2.0","method":"{method}"}}"#)
+}
+
+async fn open(
+    client: &AggregateClient,
+    part: &GrantPart,
+    session: &Arc<ClientSession>,
+    server: &Arc<ServerSession>,
+) -> Result<(), Refusal> {
+    let opened = server
+        .opened
+        .get_or_try_init(|| initialize(client, session, &part.grant));
+    let late = Refusal::Unsent {
+        why: "it did not answer `initialize` within 30 seconds",
+    };
+    tokio::time::timeout(OPEN_WITHIN, opened)
+        .await
+        .map_err(|_| late)??;
+    drop(tokio::time::timeout(STREAM_WITHIN, listen(client, session, server)).await);
+    Ok(())
+}
+
+async fn initialize(
+    client: &AggregateClient,
+    session: &ClientSession,
+    grant: &Grant,
+) -> Result<OpenedSession, Refusal> {
+    let request = ("initialize", own_request("initialize", &session.greeting));
+    let reply = pass(client, grant, request, None).await?;
+    let text = str::from_utf8(&reply.body).unwrap_or_default();
+    let rejected = Refusal::Unsent {
+        why: "it does not accept this client's protocol version",
+    };
+    let version = edit::string(text, &["result", "protocolVersion"]).ok_or(rejected)?;
+    let sealed = reply
+        .headers
+        .get(SESSION_ID)
+        .and_then(|id| id.to_str().ok());
+    let opened = OpenedSession {
+        session: sealed.and_then(|id| client.gate.sessions.key.open(id, grant.id, grant.server)),
+        version: Version::of(&version).map(|known| HeaderValue::from_static(known.name())),
+        has_logging: edit::field(text, &["result", "capabilities", "logging"]).is_some(),
+    };
+    let begins = "notifications/initialized";
+    pass(client, grant, (begins, notification(begins)), Some(&opened)).await?;
+    let level = session.state.lock().log_level.clone();
+    if let Some(level) = level.filter(|_| opened.has_logging) {
+        let request = ("logging/setLevel", own_request("logging/setLevel", &level));
+        drop(pass(client, grant, request, Some(&opened)).await);
+    }
+    Ok(opened)
+}
+
+/// Whether a server is called in the client's own era. If it cannot be reached, the call says so.
+pub(super) async fn speaks_modern(client: &AggregateClient, part: &GrantPart) -> bool {
+    let (catalog, grant) = (&client.gate.sessions.catalog, &part.grant);
+    let era = match catalog.era(grant.server, grant.server_revision) {
+        Some(era) => Some(era),
+        None => Box::pin(find_era(client, part)).await.inspect(|era| {
+            catalog.put_era(
+                grant.server,
+                grant.server_revision,
+                *era,
+                client.gate.clock.moment(),
+            );
+        }),
+    };
+    era != Some(Era::Legacy)
+}
+
+async fn find_era(client: &AggregateClient, part: &GrantPart) -> Option<Era> {
+    let params = json!({"_meta": own_meta()}).to_string();
+    let request = ("server/discover", own_request("server/discover", &params));
+    let discovered =
+        tokio::time::timeout(DISCOVER_WITHIN, pass(client, &part.grant, request, None));
+    if let Ok(Ok(reply)) = discovered.await
+        && str::from_utf8(&reply.body).is_ok_and(|text| edit::field(text, &["result"]).is_some())
+    {
+        return Some(Era::Modern);
+    }
+    let session = shared_session(client, part);
+    let server = session.server(part, client.gate.clock.moment());
+    open(client, part, &session, &server)
+        .await
+        .ok()
+        .map(|()| Era::Legacy)
+}
+
+/// Clients share it unless they pass the server different headers.
+fn shared_session(client: &AggregateClient, part: &GrantPart) -> Arc<ClientSession> {
+    let id = format!("shared-{}", hex(&client.passed_hash(part)));
+    let (all, now) = (&client.gate.sessions.merged, client.gate.clock.moment());
+    all.find(client.whole.id, &id, now).unwrap_or_else(|| {
+        let protocol = SHARED_VERSION.name().to_owned();
+        let greeting =
+            json!({"protocolVersion": protocol, "capabilities": {}, "clientInfo": own_info()});
+        let own = Session {
+            upstream_id: id.clone(),
+            protocol,
+            owner: None,
+        };
+        all.insert(ClientSession::new(
+            client.whole.id,
+            own,
+            greeting.to_string(),
+            now,
+        ))
+    })
+}
+
+/// A request of 2026-07-28 as one in a session that many clients share: without the version in
+/// `_meta`, and with an ID and a progress token that no other has.
+fn for_older_server(
+    gate: &Gate,
+    body: String,
+) -> Result<(String, Option<BridgedRequest>), Refusal> {
+    let read = |body: String| {
+        let message = gate
+            .readers
+            .with_reader(|reader| reader.read(body.into_bytes()));
+        message.map_err(|refused| Refusal::Malformed(refused.malformed))
+    };
+    let message: Message = read(body)?;
+    let (id, text) = (own_id(), message.json().text());
+    let mut edits = JsonEdits::of(text);
+    edits.change(&["id"], |_| id.clone());
+    let is_of_era = |key: &str| {
+        key.strip_prefix(META)
+            .is_some_and(|name| name != "clientInfo")
+    };
+    message
+        .meta()
+        .inspect(|meta| edits.remove(*meta, is_of_era));
+    let bridged = BridgedRequest {
+        progress_token: message.progress_token().map(str::to_owned),
+        is_cacheable: message.method() == Some("resources/read"),
+        wants_logs: message
+            .meta()
+            .is_some_and(|meta| meta.get(&format!("{META}logLevel")).is_some()),
+    };
+    let mut body = edits.finish();
+    if bridged.progress_token.is_some() {
+        let mut edits = JsonEdits::of(&body);
+        edits.change(&["params", "_meta", "progressToken"], |_| id);
+        body = edits.finish();
+    }
+    Ok((body, Some(bridged)))
+}
+
+/// A GET in a session with a server. `last_event` asks for the rest of a call's stream.
+pub(super) fn get(
+    client: &AggregateClient,
+    server: &ServerSession,
+    last_event: Option<HeaderValue>,
+) -> Result<Call, Refusal> {
+    let opened = server.opened.get().ok_or(Refusal::NO_STREAM)?;
+    let mut headers = Cow::Owned(own_headers(client, "GET"));
+    set_version(&mut headers, opened.version.as_ref());
+    let all = headers.to_mut();
+    all.remove(CONTENT_TYPE);
+    all.insert(ACCEPT, EVENTS);
+    all.extend(last_event.map(|id| (LAST_EVENT_ID, id)));
+    let (facts, session) = (client.facts(all, Era::Legacy), opened.session.clone());
+    read::bodiless(
+        &client.gate,
+        &server.part.grant,
+        facts,
+        (&Method::GET, session),
+    )
+}
+
+/// Joins a server's own stream to the client's, if the client listens and that is due.
+pub(super) async fn listen(
+    client: &AggregateClient,
+    session: &Arc<ClientSession>,
+    server: &Arc<ServerSession>,
+) {
+    let Some(merged) = session.state.lock().listener.clone() else {
+        return;
+    };
+    let clock = client.gate.clock;
+    {
+        let mut stream = server.stream.lock();
+        match *stream {
+            ServerStream::Ended(again) if again <= clock.moment() => {}
+            ServerStream::Unopened => {}
+            ServerStream::Ended(_) | ServerStream::Open | ServerStream::Refused => return,
+        }
+        *stream = ServerStream::Open;
+    }
+    let mut relay = PartRelay::new(client, &server.part);
+    relay.sessions = Some((Arc::clone(session), Arc::clone(server)));
+    let (own, call) = (Arc::clone(server), get(client, server, None));
+    let ended = move |has_opened| {
+        *own.stream.lock() = match has_opened {
+            true => ServerStream::Ended(clock.moment().after(REOPEN_STREAM_AFTER)),
+            false => ServerStream::Refused,
+        };
+    };
+    match call.ok().zip(client.current(server)) {
+        Some((call, part)) => drop(join(client, &part.grant, (call, relay), merged, ended).await),
+        None => ended(false),
+    }
+}
+
+/// Takes a request for a stream through all steps, and passes its events on until either side ends.
+/// Returns whether it has opened. `ended` is told that too, at its end.
+pub(super) async fn join(
+    client: &AggregateClient,
+    grant: &Grant,
+    (call, mut relay): (Call, PartRelay),
+    merged: MergedStream,
+    ended: impl FnOnce(bool) + Send + 'static,
+) -> bool {
+    let (gate, grant, steps) = (Arc::clone(&client.gate), grant.clone(), client.steps);
+    let Ok(place) = gate.take_place() else {
+        ended(true);
+        return false;
+    };
+    let ((mut answer, pending), (opened, has_opened)) =
+        (Answer::pair(), tokio::sync::oneshot::channel());
+    relay.merged = Some(merged.clone());
+    answer.filter = Some(Box::new(relay));
+    let served = async move {
+        let reply = steps(&gate, &grant, call, &mut answer).await;
+        answer.finish(reply).await;
+    };
+    let passed = async move {
+        let Some(response) = merged.ended.run_until_cancelled(pending.response()).await else {
+            return true;
+        };
+        let is_stream = |it: &http::Response<_>| {
+            it.status() == 200 && it.headers().get(CONTENT_TYPE).is_some_and(is_event_stream)
+        };
+        let Some(mut body) = response.filter(is_stream).map(http::Response::into_body) else {
+            return false;
+        };
+        opened.send(()).unwrap_or_default();
+        let copy = async {
+            while let Some(Ok(Ok(events))) =
+                body.frame().await.map(|it| it.map(|it| it.into_data()))
+            {
+                merged.events.send(events).await.unwrap_or_default();
+            }
+        };
+        merged.ended.run_until_cancelled(copy).await;
+        true
+    };
+    let both = async move {
+        let ((), has_opened) = tokio::join!(Box::pin(served), Box::pin(passed));
+        ended(has_opened);
+        drop(place);
+    };
+    client
+        .gate
+        .tasks
+        .spawn_on(both, &client.gate.places.elsewhere);
+    has_opened.await.is_ok()
+}
+
+/// Ends the sessions with servers whose client has gone. A revoked grant sends nothing more.
+pub(super) async fn end_all(gate: &Arc<Gate>) {
+    let end = |server: Arc<ServerSession>| async move {
+        let (headers, session) = (HeaderMap::new(), server.opened.get()?.session.clone());
+        let grant = grants::refresh(&gate.replica, &server.part.grant).ok()?;
+        let facts = RequestFacts {
+            headers: &headers,
+            era: Era::Legacy,
+            from: None,
+            received: gate.clock.moment(),
+        };
+        let call = read::bodiless(gate, &grant, facts, (&Method::DELETE, session)).ok()?;
+        let (mut answer, _pending) = Answer::pair();
+        let ended = Box::pin(forward::pass(gate, &grant, call, &mut answer));
+        tokio::time::timeout(gate.deadlines().admit, ended)
+            .await
+            .ok()
+    };
+    let ended: Vec<_> = gate
+        .sessions
+        .merged
+        .take_ending()
+        .into_iter()
+        .map(end)
+        .collect();
+    stream::iter(ended)
+        .buffer_unordered(ENDED_AT_ONCE)
+        .count()
+        .await;
+}

@@ -1,0 +1,366 @@
+//! The gateway's own stream. It tells a client when its lists change, and carries what servers send
+//! by themselves.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use http::{HeaderValue, StatusCode};
+use serde_json::{Map, Value, json};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use tollbook_mcp::edit::JsonEdits;
+use tollbook_mcp::methods::LISTEN;
+use tollbook_mcp::{Message, sse};
+use tollbook_upstream::headers::{EVENTS, LAST_EVENT_ID};
+
+use super::client::{AggregateClient, Rewritten};
+use super::relay::{ACKNOWLEDGED, PROMPTS_CHANGED, PartRelay, RESOURCES_CHANGED, TOOLS_CHANGED};
+use super::{resources, servers, tool_lists};
+use crate::answer::refusal::Refusal;
+use crate::answer::reply::{Answer, Reply};
+use crate::grants::{self, GrantPart};
+use crate::sessions::merged::MergedStream;
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Of those checks, one in so many also looks at the servers' lists.
+const LISTS_CHECKED_EVERY: u64 = 2;
+/// The least time between two notifications of changed lists.
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(5);
+const EVENTS_QUEUED: usize = 16;
+/// Resources and tasks of one `subscriptions/listen`.
+const SUBSCRIBED_MAX: usize = 256;
+const SUBSCRIBE_WITHIN: Duration = Duration::from_secs(10);
+
+/// What a client of 2026-07-28 calls each notification in its request.
+const LISTS: [(&str, &str); 3] = [
+    ("toolsListChanged", TOOLS_CHANGED),
+    ("promptsListChanged", PROMPTS_CHANGED),
+    ("resourcesListChanged", RESOURCES_CHANGED),
+];
+
+fn new_stream() -> (MergedStream, mpsc::Receiver<Bytes>) {
+    let (events, received) = mpsc::channel(EVENTS_QUEUED);
+    let (changed, ended) = (Arc::default(), CancellationToken::new());
+    (
+        MergedStream {
+            events,
+            changed,
+            ended,
+        },
+        received,
+    )
+}
+
+fn begin(answer: &mut Answer) {
+    let head = Reply::empty(StatusCode::OK).with(CONTENT_TYPE, EVENTS);
+    answer.begin(head.with(CACHE_CONTROL, HeaderValue::from_static("no-cache")));
+}
+
+/// A GET: the rest of a call's stream, or the session's own stream, which replaces an older one.
+pub(super) async fn get(
+    client: &AggregateClient,
+    answer: &mut Answer,
+) -> Result<Rewritten, Refusal> {
+    let session = client.session.as_ref().ok_or(Refusal::NO_STREAM)?;
+    let last = client
+        .headers
+        .get(LAST_EVENT_ID)
+        .and_then(|id| id.to_str().ok()?.split_once(':'));
+    if let Some((prefix, id)) = last
+        && let Some(server) = session
+            .open_servers()
+            .into_iter()
+            .find(|it| it.part.prefix == prefix)
+        && let call = servers::get(client, &server, HeaderValue::try_from(id).ok())?
+        && call.rest_of().is_some()
+        && let Some(part) = client.current(&server)
+    {
+        let mut relay = PartRelay::new(client, &part);
+        relay.sessions = Some((Arc::clone(session), server));
+        answer.filter = Some(Box::new(relay));
+        return Ok(Rewritten::Call(Box::new(part.grant), Box::new(call)));
+    }
+    client.check_active()?;
+    let (stream, events) = new_stream();
+    let older = session.state.lock().listener.replace(stream.clone());
+    older.inspect(|older| older.ended.cancel());
+    begin(answer);
+    // Some clients and proxies wait for a first byte.
+    answer.chunk(Bytes::from_static(b":\n\n")).await;
+    follow(
+        client,
+        (&stream, events),
+        &LISTS.map(|(_, notice)| notice),
+        answer,
+    )
+    .await;
+    Ok(Rewritten::Reply(Reply::empty(StatusCode::OK)))
+}
+
+/// `subscriptions/listen`. Servers are asked only for the resources and tasks that it names.
+pub(super) async fn listen(
+    client: &AggregateClient,
+    message: &Message,
+    answer: &mut Answer,
+) -> Result<Reply, Refusal> {
+    let (parts, (stream, events)) = (client.check_active()?, new_stream());
+    let _ends = stream.ended.clone().drop_guard();
+    let wanted = LISTS
+        .into_iter()
+        .filter(|(key, _)| message.is_to_hear_of(key));
+    let mut honoured: Map<String, Value> = wanted
+        .clone()
+        .map(|(key, _)| (key.into(), true.into()))
+        .collect();
+    let subscriptions = subscriptions(client, &parts, message).await.into_values();
+    let opened = subscriptions
+        .map(|one| tokio::time::timeout(SUBSCRIBE_WITHIN, one.open(client, message, &stream)));
+    for (key, shown) in join_all(opened.collect::<Vec<_>>())
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
+        .flatten()
+    {
+        if let Value::Array(all) = honoured.entry(key).or_insert_with(|| json!([])) {
+            all.push(shown.into());
+        }
+    }
+    begin(answer);
+    let acknowledged = notice(
+        client,
+        ACKNOWLEDGED,
+        &format!(r#""notifications":{},"#, Value::from(honoured)),
+    );
+    answer.chunk(acknowledged).await;
+    follow(
+        client,
+        (&stream, events),
+        &wanted.map(|(_, notice)| notice).collect::<Vec<_>>(),
+        answer,
+    )
+    .await;
+    Ok(Reply::empty(StatusCode::OK))
+}
+
+/// What a client wants to hear of from one server.
+struct PartSubscription {
+    part: GrantPart,
+    /// The key in `notifications`, the client's URI or task ID, and the server's.
+    items: Vec<(&'static str, String, String)>,
+}
+
+async fn subscriptions(
+    client: &AggregateClient,
+    parts: &[GrantPart],
+    message: &Message,
+) -> BTreeMap<String, PartSubscription> {
+    let (allowing, mut all) = (client.allowing(parts, LISTEN).await, BTreeMap::new());
+    for key in ["resourceSubscriptions", "taskIds"] {
+        let named = message
+            .params()
+            .and_then(|params| params.get("notifications")?.get(key));
+        let named = named
+            .into_iter()
+            .flat_map(|it| it.elements())
+            .filter_map(|it| it.as_str());
+        for shown in named
+            .take(SUBSCRIBED_MAX)
+            .map(String::from)
+            .collect::<Vec<_>>()
+        {
+            let owner = match key {
+                "taskIds" => resources::owner_of_task(client, parts, &shown)
+                    .await
+                    .map(|it| (it, shown.clone())),
+                _ => resources::owner_of_uri(client, &allowing, &shown).await,
+            };
+            if let Ok((part, own)) = owner {
+                let entry = all.entry(part.prefix.to_string());
+                let new = || PartSubscription {
+                    part,
+                    items: Vec::new(),
+                };
+                entry.or_insert_with(new).items.push((key, shown, own));
+            }
+        }
+    }
+    all
+}
+
+impl PartSubscription {
+    /// Returns the keys and the client's own names, if the server's stream has opened.
+    async fn open(
+        self,
+        client: &AggregateClient,
+        message: &Message,
+        stream: &MergedStream,
+    ) -> Option<Vec<(&'static str, String)>> {
+        if !servers::speaks_modern(client, &self.part).await {
+            return None;
+        }
+        let mut wanted = BTreeMap::<&str, Vec<&str>>::new();
+        for (key, _, own) in &self.items {
+            wanted.entry(key).or_default().push(own);
+        }
+        let mut edits = JsonEdits::of(message.json().text());
+        edits.change(&["params", "notifications"], |_| json!(wanted).to_string());
+        let prepared = servers::prepare(
+            client,
+            &self.part,
+            edits.finish(),
+            Cow::Borrowed(&client.headers),
+        );
+        let (call, mut relay) = prepared.await.ok()?;
+        relay.qualified = self
+            .items
+            .iter()
+            .map(|(_, shown, _)| shown.clone())
+            .collect();
+        // The client learns of a lost subscription only by the end of its stream.
+        let all = stream.ended.clone();
+        let ended = move |has_opened: bool| {
+            if has_opened {
+                all.cancel();
+            }
+        };
+        let has_opened = servers::join(
+            client,
+            &self.part.grant,
+            (call, relay),
+            stream.clone(),
+            ended,
+        )
+        .await;
+        has_opened.then(|| {
+            self.items
+                .into_iter()
+                .map(|(key, shown, _)| (key, shown))
+                .collect()
+        })
+    }
+}
+
+/// In the modern era a notification names the request that wanted it.
+fn notice(client: &AggregateClient, method: &str, members: &str) -> Bytes {
+    let params = client.asker.id.as_ref().map(|id| {
+        let id = id.token();
+        format!(
+            r#","params":{{{members}"_meta":{{"io.modelcontextprotocol/subscriptionId":{id}}}}}"#
+        )
+    });
+    let message = format!(
+        r#"{{"jsonrpc":"2.0","method":"{method}"{}}}"#,
+        params.unwrap_or_default()
+    );
+    sse::one_reading(sse::frame(message.as_bytes())).into()
+}
+
+/// Runs until the client, its grant, its session or the node is gone.
+async fn follow(
+    client: &AggregateClient,
+    (stream, mut events): (&MergedStream, mpsc::Receiver<Bytes>),
+    wanted: &[&str],
+    answer: &Answer,
+) {
+    let (gate, _ends) = (&client.gate, stream.ended.clone().drop_guard());
+    let pass = async |bytes| {
+        tokio::time::timeout(gate.deadlines().body, answer.chunk(bytes)).await == Ok(true)
+    };
+    let relayed = async {
+        while let Some(bytes) = events.recv().await
+            && pass(bytes).await
+        {}
+    };
+    let announced = async {
+        let (mut watch, mut quiet_until) = (ListWatch::default(), gate.clock.moment());
+        while Box::pin(watch.check(client, stream)).await.is_some() {
+            if quiet_until <= gate.clock.moment() {
+                let changed = std::mem::take(&mut *stream.changed.lock());
+                for method in changed.into_iter().filter(|it| wanted.contains(it)) {
+                    pass(notice(client, method, "")).await;
+                    quiet_until = gate.clock.moment().after(ANNOUNCE_EVERY);
+                }
+            }
+            tokio::time::sleep(CHECK_EVERY).await;
+        }
+    };
+    tokio::select! {
+        () = relayed => {}
+        () = announced => {}
+        () = answer.gone() => {}
+        () = stream.ended.cancelled() => {}
+        () = gate.health.stopping.cancelled() => {}
+    }
+}
+
+/// Digests of what a client was last told of.
+#[derive(Default)]
+struct ListWatch {
+    servers: Option<u64>,
+    tools: Option<u64>,
+    checks: u64,
+}
+
+impl ListWatch {
+    /// Notes the lists that have changed. None ends the stream.
+    async fn check(&mut self, client: &AggregateClient, stream: &MergedStream) -> Option<()> {
+        let gate = &client.gate;
+        let parts = grants::parts(&gate.replica, &client.whole).ok()?;
+        // A client that only listens never refreshes, so nobody else would check its account.
+        if let Some((under, until)) = client.whole.sign_in()
+            && until <= gate.replica.now()
+            && !gate.servers.broker.confirm(under.id).await
+        {
+            return None;
+        }
+        let servers = tool_lists::digest(gate, &parts, &[]);
+        if self
+            .servers
+            .replace(servers)
+            .is_some_and(|told| told != servers)
+        {
+            stream.changed.lock().insert(TOOLS_CHANGED);
+            for (method, notice) in [
+                ("prompts/list", PROMPTS_CHANGED),
+                ("resources/list", RESOURCES_CHANGED),
+            ] {
+                let is_allowed = !client.allowing(&parts, method).await.is_empty();
+                stream.changed.lock().extend(is_allowed.then_some(notice));
+            }
+        }
+        self.checks += 1;
+        if !client.is_searching && self.checks % LISTS_CHECKED_EVERY == 1 {
+            let known =
+                tool_lists::refresh(client, &parts, gate.deadlines().tools, Duration::ZERO).await;
+            let tools = tool_lists::digest(gate, &parts, &known);
+            let told = match &client.session {
+                Some(session) => session
+                    .state
+                    .lock()
+                    .listed
+                    .as_mut()
+                    .map(|it| std::mem::replace(it, tools)),
+                None => self.tools.replace(tools),
+            };
+            stream
+                .changed
+                .lock()
+                .extend(told.filter(|told| *told != tools).map(|_| TOOLS_CHANGED));
+        }
+        if let Some(session) = &client.session {
+            let open = session.open_servers();
+            let listening = open
+                .iter()
+                .map(|server| servers::listen(client, session, server));
+            drop(tokio::time::timeout(CHECK_EVERY, join_all(listening.collect::<Vec<_>>())).await);
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,319 @@
+//! Fills the catalog, and finds the tools in it that a client may see now.
+
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use sha2::{Digest as _, Sha256};
+
+use tollbook_mcp::Era;
+use tollbook_mcp::names::{hash_in, name_hash, shown_name};
+use tollbook_policy::Policy;
+use tollbook_state::command::{GrantId, PolicyDigest};
+use tollbook_state::{State, ToolState};
+
+use super::client::AggregateClient;
+use crate::answer::refusal::Refusal;
+use crate::gate::Gate;
+use crate::grants::{self, GrantPart};
+use crate::inventory;
+use crate::record::ledger::Listed;
+use crate::sessions::catalog::{
+    CatalogKey, CatalogTool, KnownList, ListFailure, ServerList, ToolText,
+};
+use crate::tool_poll::{self, SurveyTerms, SurveyedList};
+
+/// What a node knows of one server's tools.
+#[derive(Debug)]
+pub struct ListStatus {
+    /// How many the server has listed, and how long ago.
+    pub list: Option<(usize, Duration)>,
+    /// Why the last attempt failed.
+    pub failure: Option<String>,
+}
+
+/// The status of the list from which a grant's part is served.
+pub fn list_status(gate: &Gate, state: &State, part: &tollbook_state::Grant) -> ListStatus {
+    let revision = state.server(&part.server).map_or(0, |it| it.revision);
+    let known = gate
+        .sessions
+        .catalog
+        .known_to(part.server, revision, part.id);
+    let age = |at| gate.clock.moment().left(at);
+    ListStatus {
+        list: known.list.map(|(list, at)| (list.tools.len(), age(at))),
+        failure: known.failure.map(|failure| failure.cause),
+    }
+}
+
+/// A server that can tell its callers apart has a list for each grant.
+pub(super) fn key(client: &AggregateClient, part: &GrantPart) -> CatalogKey {
+    let grant = &part.grant;
+    let is_personal = !grant.upstream.passed().is_empty()
+        || client
+            .gate
+            .replica
+            .read(|state| inventory::is_personal(state, grant.server));
+    let caller = is_personal.then(|| (grant.id, client.passed_hash(part)));
+    CatalogKey {
+        server: grant.server,
+        revision: grant.server_revision,
+        caller,
+    }
+}
+
+/// Asks, all at once, the servers whose list is older than `age_max`. Waits for none of them longer
+/// than `wait_max`, and not at all for one that has failed before.
+pub(super) async fn refresh(
+    client: &AggregateClient,
+    parts: &[GrantPart],
+    age_max: Duration,
+    wait_max: Duration,
+) -> Vec<KnownList> {
+    let (gate, now) = (&client.gate, client.gate.clock.moment());
+    let keys: Vec<CatalogKey> = parts.iter().map(|part| key(client, part)).collect();
+    let mut waits = Vec::new();
+    // Without a policy nothing of a server is shown, so it is not asked.
+    for (part, key) in parts
+        .iter()
+        .zip(&keys)
+        .filter(|(part, _)| part.grant.policy.is_some())
+    {
+        let plan = gate.sessions.catalog.plan(*key, age_max, now);
+        waits.extend(plan.wait);
+        if plan.fetches {
+            let own = gate.replica.read(|state| grants::own(state, key.server));
+            let own = own.filter(|_| key.caller.is_none());
+            let terms = SurveyTerms {
+                is_own: own.is_some(),
+                grant: own.unwrap_or_else(|| part.grant.clone()),
+                passed: client.passed(part),
+                wants_greeting: true,
+            };
+            gate.tasks
+                .spawn_on(fetch(Arc::clone(gate), *key, terms), &gate.places.elsewhere);
+        }
+    }
+    for (ended, until) in waits {
+        let left = until.min(now.after(wait_max)).left(gate.clock.moment());
+        drop(tokio::time::timeout(left, ended.cancelled()).await);
+    }
+    keys.iter()
+        .map(|key| gate.sessions.catalog.known(key))
+        .collect()
+}
+
+async fn fetch(gate: Arc<Gate>, key: CatalogKey, terms: SurveyTerms) {
+    let result = match Box::pin(tool_poll::fetch(&gate, terms)).await {
+        Ok(surveyed) if surveyed.is_whole => Ok(stored(surveyed)),
+        Ok(_) => Err(ListFailure {
+            label: "too_large",
+            cause: "has more than 1,024 pages of tools, or more than `limits.reply_bytes`".into(),
+        }),
+        Err(failure) => Err(ListFailure {
+            label: failure.label,
+            cause: failure.cause,
+        }),
+    };
+    gate.sessions
+        .catalog
+        .finish(key, result, gate.clock.moment());
+}
+
+fn stored(surveyed: SurveyedList) -> ServerList {
+    let tools = surveyed.tools.into_iter().map(|tool| CatalogTool {
+        pin: (tool.hash, tool.shape),
+        text: ToolText::new(tool.definition.text().to_owned()),
+        name: tool.name,
+    });
+    let (tools, mut by_hash): (Vec<_>, HashMap<_, _>) = (tools.collect(), HashMap::new());
+    for (at, tool) in tools.iter().enumerate() {
+        by_hash
+            .entry(name_hash(&tool.name))
+            .and_modify(|it| *it = None)
+            .or_insert(Some(at));
+    }
+    ServerList {
+        hash: array_hash(tools.iter().map(|tool| &*tool.text)),
+        // The words for search take about as much room as the definitions.
+        bytes: surveyed.greeting.len()
+            + tools
+                .iter()
+                .map(|it| 2 * it.text.json.len() + 256)
+                .sum::<usize>(),
+        tools,
+        by_hash,
+        greeting: surveyed.greeting,
+        era: surveyed.era,
+    }
+}
+
+fn array_hash<'t>(definitions: impl Iterator<Item = &'t ToolText>) -> [u8; 32] {
+    let mut hash = Sha256::new_with_prefix("[");
+    for (at, text) in definitions.enumerate() {
+        hash.update(if at > 0 { "," } else { "" });
+        hash.update(&text.json);
+    }
+    hash.chain_update("]").finalize().into()
+}
+
+/// One tool as a client is shown it. Its definition still has the server's own name.
+#[derive(Debug)]
+pub(super) struct ShownTool {
+    pub(super) name: String,
+    pub(super) text: Arc<ToolText>,
+}
+
+/// What a client sees of one server.
+#[derive(Debug)]
+pub(super) struct ServerView {
+    pub(super) part: GrantPart,
+    pub(super) tools: Vec<ShownTool>,
+    /// For the audit log.
+    pub(super) listed: Listed,
+}
+
+/// The views of the servers that have a list, and those that are left out, with the reason.
+pub(super) async fn views(
+    client: &AggregateClient,
+    parts: Vec<GrantPart>,
+    known: Vec<KnownList>,
+) -> Result<(Vec<ServerView>, Vec<(GrantPart, &'static str)>), Refusal> {
+    let (mut lists, mut left_out) = (Vec::new(), Vec::new());
+    for (part, known) in parts.into_iter().zip(known) {
+        let in_force = client.gate.policies.in_force(&part.grant).await;
+        match (in_force, known.list) {
+            (Ok(None), _) => {}
+            (Err(_), _) => left_out.push((part, "policy")),
+            (_, None) => left_out.push((part, known.failure.map_or("slow", |it| it.label))),
+            (_, Some((list, _))) if list.era > client.era() => {
+                left_out.push((part, "client_too_old"));
+            }
+            (Ok(Some(policy)), Some((list, _))) => lists.push((part, policy, list)),
+        }
+    }
+    let (turn, replica) = (
+        client.gate.places.lists.acquire().await,
+        client.gate.replica.clone(),
+    );
+    let views = tokio::task::spawn_blocking(move || {
+        let views = lists.into_iter().map(|(part, policy, list)| {
+            let accepted = replica.read(|state| accepted(state, &part, &policy.1, &list));
+            view(part, &policy, &list, accepted)
+        });
+        views.collect()
+    });
+    let views = views.await.map_err(|_panicked| Refusal::ListUnreadable)?;
+    drop(turn);
+    Ok((views, left_out))
+}
+
+/// The tools that neither the policy hides nor pinning quarantines, as of now.
+fn accepted<'l>(
+    state: &State,
+    part: &GrantPart,
+    policy: &Policy,
+    list: &'l ServerList,
+) -> Vec<(&'l str, Arc<ToolText>)> {
+    let (server, grant): (_, GrantId) = (part.grant.server, part.grant.id);
+    let shown = list.tools.iter().filter(|tool| policy.shows(&tool.name));
+    // A newer list than the cached one may have changed a tool.
+    let shown = shown.filter(|tool| !state.pin_for(server, &tool.name, &grant).0.is_held());
+    let texts = shown.filter_map(|tool| {
+        let text = match state.standing(server, state.tool(server, &tool.name), Some(tool.pin)) {
+            (ToolState::Accepted, _) => Arc::clone(&tool.text),
+            (ToolState::Reworded, accepted) => ToolText::new(accepted?.text.clone()?),
+            (ToolState::New | ToolState::Changed | ToolState::Unlisted, _) => return None,
+        };
+        Some((&*tool.name, text))
+    });
+    texts.collect()
+}
+
+fn view(
+    part: GrantPart,
+    (digest, policy): &(PolicyDigest, Arc<Policy>),
+    list: &ServerList,
+    accepted: Vec<(&str, Arc<ToolText>)>,
+) -> ServerView {
+    let tools = accepted.into_iter().filter_map(|(own, text)| {
+        let name = shown_name(&part.prefix, own);
+        // Of two tools with one shown name, a call could mean either.
+        let is_unique = list.by_hash.get(&name_hash(own)) != Some(&None)
+            || hash_in(&name).is_none()
+                && list.tools.iter().filter(|it| it.name == own).count() == 1;
+        let edited = policy
+            .changes_listed(own)
+            .then(|| policy.listed_tool(own, &text.json));
+        let text = edited.flatten().map_or(text, ToolText::new);
+        is_unique.then_some(ShownTool { name, text })
+    });
+    let tools: Vec<ShownTool> = tools.collect();
+    let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
+    let listed = Listed {
+        policy: Some(*digest),
+        offered: count(list.tools.len()),
+        shown: count(tools.len()),
+        // A cached list is not evidence of what the server offers now.
+        is_whole: false,
+        offered_hash: list.hash,
+        shown_hash: array_hash(tools.iter().map(|tool| &*tool.text)),
+    };
+    ServerView {
+        part,
+        tools,
+        listed,
+    }
+}
+
+/// Commits a `list` record for each view, and drops those whose part has changed meanwhile.
+pub(super) async fn record<'v>(
+    client: &AggregateClient,
+    views: Vec<&'v ServerView>,
+) -> Result<Vec<&'v ServerView>, Refusal> {
+    let ledger = &client.gate.ledger;
+    let records = views
+        .iter()
+        .map(|view| ledger.record_list(&view.part.grant, &view.listed));
+    let results = futures_util::future::join_all(records.collect::<Vec<_>>()).await;
+    client.check_active()?;
+    let mut recorded = Vec::new();
+    for (view, result) in views.into_iter().zip(results) {
+        match result {
+            Ok(()) => recorded.push(view),
+            Err(Refusal::Stale | Refusal::Unauthenticated(_)) => {
+                client
+                    .gate
+                    .sessions
+                    .catalog
+                    .count_left_out(view.part.grant.server, "stale");
+            }
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    Ok(recorded)
+}
+
+/// A digest of the grant's servers and policies. With `known`, also of all that decides its tools.
+pub(super) fn digest(gate: &Gate, parts: &[GrantPart], known: &[KnownList]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    gate.replica.read(|state| {
+        for part in parts {
+            let policy = part
+                .grant
+                .policy
+                .as_ref()
+                .and_then(|name| state.policy(name));
+            (&part.prefix, part.grant.id, policy.map(|it| it.digest.0)).hash(&mut hasher);
+        }
+        for (part, known) in parts.iter().zip(known) {
+            let list = known
+                .list
+                .as_ref()
+                .map(|(list, _)| (list.hash, list.era == Era::Modern));
+            (list, state.inventory(part.grant.server).decisions).hash(&mut hasher);
+        }
+    });
+    hasher.finish()
+}

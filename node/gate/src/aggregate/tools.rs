@@ -1,0 +1,237 @@
+//! `tools/list` and `tools/call` at the endpoint for all servers.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use serde_json::json;
+
+use tollbook_mcp::edit::{JsonEdits, WrappedCall, quoted};
+use tollbook_mcp::names::{hash_in, shown_name, split_name};
+use tollbook_mcp::{Era, Message, ParamHeaders, reply};
+use tollbook_policy::ToolDefinition;
+
+use super::client::{AggregateClient, Rewritten, invalid};
+use super::search::{self, CALL, FIND};
+use super::{servers, tool_lists};
+use crate::answer::refusal::Refusal;
+use crate::answer::reply::{Answer, Reply};
+use crate::forward;
+use crate::grants::GrantPart;
+use crate::sessions::catalog::{FIRST_LIST_WAIT, LIST_FRESH_FOR, ServerList};
+
+/// Stands in for the tools of a server that lists none before its user has connected an account.
+const CONNECT: &str = "connect_account";
+/// A call uses a cached list of any age, unless that lacks its tool.
+const ANY_AGE: Duration = Duration::from_hours(24);
+
+/// The merged list, or the two tools of the search endpoint.
+pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<Reply, Refusal> {
+    let (gate, parts) = (&client.gate, client.check_active()?);
+    if message
+        .params()
+        .and_then(|it| it.get("cursor"))
+        .is_some_and(|it| !it.is_null() && !it.is_str(""))
+    {
+        return Err(invalid(
+            "this list has only one page, so it takes no cursor",
+        ));
+    }
+    if client.is_searching {
+        return Ok(client.result(
+            &format!(r#""tools":{}"#, search::definitions(&parts)),
+            Some(0),
+        ));
+    }
+    gate.health.check_writable()?;
+    let known = tool_lists::refresh(client, &parts, LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
+    let digest = tool_lists::digest(gate, &parts, &known);
+    let (mut views, mut left_out) = tool_lists::views(client, parts, known).await?;
+    // The largest lists are the ones that do not fit.
+    let bytes = |view: &tool_lists::ServerView| -> usize {
+        view.tools
+            .iter()
+            .map(|tool| tool.text.json.len() + tool.name.len())
+            .sum()
+    };
+    views.sort_by_cached_key(bytes);
+    let mut total = 0;
+    let too_large = views.extract_if(.., |view| {
+        total += bytes(view);
+        total > gate.limits.reply_bytes
+    });
+    left_out.extend(too_large.map(|view| (view.part, "too_large")));
+    let recorded = tool_lists::record(client, views.iter().collect()).await?;
+    let is_whole = left_out.is_empty() && recorded.len() == views.len();
+    let shown = recorded.iter().flat_map(|view| &view.tools);
+    let mut tools: Vec<_> = shown
+        .map(|tool| (tool.name.clone(), search::renamed(tool)))
+        .collect();
+    for (part, reason) in &left_out {
+        gate.sessions
+            .catalog
+            .count_left_out(part.grant.server, reason);
+        tools.extend((*reason == "no_token").then(|| connect_tool(part)));
+    }
+    tools.sort_unstable();
+    client
+        .session
+        .iter()
+        .for_each(|it| it.state.lock().listed = Some(digest));
+    let tools: Vec<&str> = tools.iter().map(|(_, json)| &**json).collect();
+    let ttl_ms = u32::try_from(LIST_FRESH_FOR.as_millis())
+        .ok()
+        .filter(|_| is_whole);
+    Ok(client.result(
+        &format!(r#""tools":[{}]"#, tools.join(",")),
+        ttl_ms.or(Some(0)),
+    ))
+}
+
+fn connect_tool(part: &GrantPart) -> (String, String) {
+    let (name, prefix) = (shown_name(&part.prefix, CONNECT), &part.prefix);
+    let description = format!(
+        "The tools of {prefix} appear once an account is connected. Call this to get the link for \
+         the user."
+    );
+    let tool = json!({"name": name, "description": description, "inputSchema": {"type": "object"}});
+    (name, tool.to_string())
+}
+
+/// Rewrites a call for the server that its name begins with.
+pub(super) async fn call(
+    client: &AggregateClient,
+    message: &Message,
+    answer: &mut Answer,
+) -> Result<Rewritten, Refusal> {
+    let call = message.tool_call().ok_or(Refusal::NotRun)?;
+    let wrapped = match &*call.name {
+        FIND if client.is_searching => {
+            return Box::pin(search::find(client, call.arguments))
+                .await
+                .map(Rewritten::Reply);
+        }
+        CALL if client.is_searching => {
+            let read = |parser: &mut _| WrappedCall::read(parser, call.arguments);
+            Some(client.gate.readers.with_parser(read).map_err(invalid)?)
+        }
+        _ => None,
+    };
+    let shown = wrapped.as_ref().map_or(&call.name, |wrapped| &wrapped.name);
+    let unknown = || {
+        invalid(format!(
+            "Unknown tool: {}",
+            shown.chars().take(256).collect::<String>()
+        ))
+    };
+    let (prefix, rest) = split_name(shown).ok_or_else(unknown)?;
+    let part = client.part(prefix)?.ok_or_else(unknown)?;
+    if rest == CONNECT
+        && let Some(reply) = Box::pin(connect(client, &part)).await
+    {
+        return Ok(Rewritten::Reply(reply));
+    }
+    let tool = match hash_in(rest) {
+        Some(hash) => Box::pin(unhashed(client, &part, hash)).await,
+        None => Some(rest.to_owned()),
+    };
+    let tool = tool
+        .filter(|tool| tool == rest || shown_name(prefix, tool) == **shown)
+        .ok_or_else(unknown)?;
+    let mut headers = servers::named(client, Some(&tool));
+    let body = match &wrapped {
+        Some(wrapped) => {
+            if client.era() == Era::Modern {
+                Box::pin(mirror_arguments(
+                    client,
+                    &part,
+                    (&tool, wrapped),
+                    headers.to_mut(),
+                ))
+                .await;
+            }
+            wrapped.unwrapped(message, &tool)
+        }
+        None => message
+            .params()
+            .and_then(|params| params.get("name"))
+            .map(|name| {
+                let mut edits = JsonEdits::of(message.json().text());
+                edits.set(name.raw(), quoted(&tool));
+                edits.finish()
+            }),
+    };
+    let (rewritten, mut relay) =
+        servers::prepare(client, &part, body.ok_or_else(unknown)?, headers).await?;
+    relay.tool = Some((tool, shown.to_string()));
+    answer.filter = Some(Box::new(relay));
+    Ok(Rewritten::Call(Box::new(part.grant), Box::new(rewritten)))
+}
+
+async fn cached(
+    client: &AggregateClient,
+    part: &GrantPart,
+    age_max: Duration,
+) -> Option<Arc<ServerList>> {
+    let parts = std::slice::from_ref(part);
+    let known = tool_lists::refresh(client, parts, age_max, FIRST_LIST_WAIT).await;
+    Some(known.into_iter().next()?.list?.0)
+}
+
+/// The name whose hash this is. Hidden tools count, so that calling one is recorded as a denial.
+async fn unhashed(client: &AggregateClient, part: &GrantPart, hash: &str) -> Option<String> {
+    for age_max in [ANY_AGE, Duration::ZERO] {
+        let list = cached(client, part, age_max).await?;
+        if let Some(at) = list.by_hash.get(hash) {
+            return Some(list.tools.get((*at)?)?.name.clone());
+        }
+    }
+    None
+}
+
+/// Adds the `Mcp-Param-*` headers, which a client of `tools_call` cannot know of.
+async fn mirror_arguments(
+    client: &AggregateClient,
+    part: &GrantPart,
+    (tool, call): (&str, &WrappedCall<'_>),
+    headers: &mut HeaderMap,
+) -> Option<()> {
+    let list = cached(client, part, ANY_AGE).await?;
+    let text = &list.tools.iter().find(|one| one.name == tool)?.text.json;
+    let definition = text
+        .contains("x-mcp-header")
+        .then(|| ToolDefinition::read(text.clone()))??;
+    let arguments = Cow::as_ref(call.arguments.as_ref()?).as_bytes().to_vec();
+    let arguments = client
+        .gate
+        .readers
+        .with_parser(|parser| parser.parse(arguments))
+        .ok()?;
+    for (name, value) in ParamHeaders::of(definition.input_schema()?).mirror(arguments.root()) {
+        headers.insert(
+            HeaderName::try_from(name).ok()?,
+            HeaderValue::try_from(value).ok()?,
+        );
+    }
+    Some(())
+}
+
+/// Answers the stand-in. None if the server has a tool of that name, or needs no account.
+async fn connect(client: &AggregateClient, part: &GrantPart) -> Option<Reply> {
+    let (prefix, era) = (&part.prefix, client.era());
+    if let Err(Refusal::NoToken(why)) = forward::get_credentials(&client.gate, &part.grant).await {
+        return Some(client.own(|id| reply::tool_error(era, id, &format!("{prefix}: {}", why.0))));
+    }
+    let list = cached(client, part, ANY_AGE).await?;
+    let is_stand_in = part.grant.is_connected && list.tools.iter().all(|tool| tool.name != CONNECT);
+    let text = quoted(&format!(
+        "{prefix}: the account is connected; list the tools again"
+    ));
+    is_stand_in.then(|| {
+        client.result(
+            &format!(r#""content":[{{"type":"text","text":{text}}}]"#),
+            None,
+        )
+    })
+}

@@ -1,0 +1,240 @@
+//! Sessions over all servers of a grant. One lives on the node where it began, and has a session
+//! with each server that its client has called.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::HeaderValue;
+use parking_lot::Mutex;
+use tokio::sync::{OnceCell, mpsc};
+use tokio_util::sync::CancellationToken;
+
+use tollbook_state::command::GrantId;
+use tollbook_upstream::clock::Moment;
+
+use crate::grants::GrantPart;
+use crate::sessions::session::Session;
+
+/// Sessions on one node, and of one grant there. The one that was idle longest makes room.
+const SESSIONS_MAX: usize = 16_384;
+const SESSIONS_OF_GRANT_MAX: usize = 256;
+const CLIENT_IDLE_MAX: Duration = Duration::from_hours(24);
+const SERVER_IDLE_MAX: Duration = Duration::from_mins(30);
+
+/// A client's session. The clients of 2026-07-28 have none, so those of one grant share one that
+/// the gateway holds with older servers.
+#[derive(Debug)]
+pub(crate) struct ClientSession {
+    pub(crate) grant: GrantId,
+    /// What its encrypted ID contains.
+    pub(crate) own: Session,
+    /// The `params` of its `initialize`, which each server gets too.
+    pub(crate) greeting: String,
+    pub(crate) state: Mutex<ClientState>,
+}
+
+/// What changes during a session.
+#[derive(Debug)]
+pub(crate) struct ClientState {
+    used: Moment,
+    servers: BTreeMap<GrantId, Arc<ServerSession>>,
+    /// The `params` of its last `logging/setLevel`.
+    pub(crate) log_level: Option<String>,
+    /// Its open GET stream.
+    pub(crate) listener: Option<MergedStream>,
+    /// A digest of the tools that it was last told of.
+    pub(crate) listed: Option<u64>,
+    /// The resources that it has subscribed to by a qualified URI.
+    pub(crate) qualified: BTreeSet<String>,
+}
+
+/// Where the events of several servers go.
+#[derive(Clone, Debug)]
+pub(crate) struct MergedStream {
+    pub(crate) events: mpsc::Sender<Bytes>,
+    /// The notifications of changed lists that are due.
+    pub(crate) changed: Arc<Mutex<BTreeSet<&'static str>>>,
+    pub(crate) ended: CancellationToken,
+}
+
+/// A client's session with one server.
+#[derive(Debug)]
+pub(crate) struct ServerSession {
+    pub(crate) part: GrantPart,
+    pub(crate) opened: OnceCell<OpenedSession>,
+    used: Mutex<Moment>,
+    pub(crate) stream: Mutex<ServerStream>,
+}
+
+/// What a server has answered to `initialize`.
+#[derive(Debug)]
+pub(crate) struct OpenedSession {
+    /// None for a server without sessions.
+    pub(crate) session: Option<Session>,
+    pub(crate) version: Option<HeaderValue>,
+    pub(crate) has_logging: bool,
+}
+
+/// The state of the GET stream from a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ServerStream {
+    Unopened,
+    Open,
+    /// It has ended, and is opened again from this time on.
+    Ended(Moment),
+    /// The server or the policy offers none.
+    Refused,
+}
+
+impl ClientSession {
+    pub(crate) fn new(grant: GrantId, own: Session, greeting: String, now: Moment) -> Arc<Self> {
+        let state = Mutex::new(ClientState {
+            used: now,
+            servers: BTreeMap::new(),
+            log_level: None,
+            listener: None,
+            listed: None,
+            qualified: BTreeSet::new(),
+        });
+        Arc::new(Self {
+            grant,
+            own,
+            greeting,
+            state,
+        })
+    }
+
+    /// Its session with a server, which may still have to be opened.
+    pub(crate) fn server(&self, part: &GrantPart, now: Moment) -> Arc<ServerSession> {
+        let mut state = self.state.lock();
+        let new = || {
+            Arc::new(ServerSession {
+                part: part.clone(),
+                opened: OnceCell::new(),
+                used: Mutex::new(now),
+                stream: Mutex::new(ServerStream::Unopened),
+            })
+        };
+        let server = state.servers.entry(part.grant.id).or_insert_with(new);
+        *server.used.lock() = now;
+        Arc::clone(server)
+    }
+
+    pub(crate) fn open_servers(&self) -> Vec<Arc<ServerSession>> {
+        let state = self.state.lock();
+        let open = state.servers.values().filter(|it| it.opened.initialized());
+        open.cloned().collect()
+    }
+
+    /// Drops a session that its server has ended, so that the next call opens another.
+    pub(crate) fn forget(&self, server: &Arc<ServerSession>) {
+        self.state
+            .lock()
+            .servers
+            .retain(|_, it| !Arc::ptr_eq(it, server));
+    }
+}
+
+/// All of them on this node, by grant and ID.
+#[derive(Debug, Default)]
+pub(crate) struct MergedSessions(Mutex<SessionTable>);
+
+#[derive(Debug, Default)]
+struct SessionTable {
+    by_grant: BTreeMap<GrantId, BTreeMap<String, Arc<ClientSession>>>,
+    /// Sessions with servers that wait for their DELETE.
+    ending: Vec<Arc<ServerSession>>,
+}
+
+impl SessionTable {
+    fn len(&self) -> usize {
+        self.by_grant.values().map(BTreeMap::len).sum()
+    }
+
+    fn remove(&mut self, session: &ClientSession) {
+        if let Some(all) = self.by_grant.get_mut(&session.grant) {
+            all.remove(&session.own.upstream_id);
+        }
+        let mut state = session.state.lock();
+        state
+            .listener
+            .take()
+            .inspect(|stream| stream.ended.cancel());
+        let room = SESSIONS_MAX.saturating_sub(self.ending.len());
+        self.ending
+            .extend(std::mem::take(&mut state.servers).into_values().take(room));
+    }
+}
+
+impl MergedSessions {
+    pub(crate) fn len(&self) -> usize {
+        self.0.lock().len()
+    }
+
+    pub(crate) fn find(&self, grant: GrantId, id: &str, now: Moment) -> Option<Arc<ClientSession>> {
+        let session = Arc::clone(self.0.lock().by_grant.get(&grant)?.get(id)?);
+        session.state.lock().used = now;
+        Some(session)
+    }
+
+    /// Adds a session, unless one of this ID exists. Returns the one that is stored.
+    pub(crate) fn insert(&self, session: Arc<ClientSession>) -> Arc<ClientSession> {
+        let mut table = self.0.lock();
+        let own = table
+            .by_grant
+            .get(&session.grant)
+            .filter(|all| all.len() >= SESSIONS_OF_GRANT_MAX);
+        // When the node is full, the grant with the most sessions gives one up.
+        let largest = || table.by_grant.values().max_by_key(|all| all.len());
+        let full = own.or_else(|| (table.len() >= SESSIONS_MAX).then(largest).flatten());
+        let idlest = full.and_then(|all| all.values().min_by_key(|it| it.state.lock().used));
+        if let Some(idlest) = idlest.cloned() {
+            table.remove(&idlest);
+        }
+        let own = table.by_grant.entry(session.grant).or_default();
+        Arc::clone(
+            own.entry(session.own.upstream_id.clone())
+                .or_insert(session),
+        )
+    }
+
+    pub(crate) fn remove(&self, session: &ClientSession) {
+        self.0.lock().remove(session);
+    }
+
+    /// Takes the sessions with servers that are to be ended.
+    pub(crate) fn take_ending(&self) -> Vec<Arc<ServerSession>> {
+        std::mem::take(&mut self.0.lock().ending)
+    }
+
+    /// Ends idle sessions. One with a call in flight or an open stream is shared, and stays.
+    pub(crate) fn sweep(&self, now: Moment) {
+        let mut table = self.0.lock();
+        let all: Vec<_> = table
+            .by_grant
+            .values()
+            .flat_map(BTreeMap::values)
+            .cloned()
+            .collect();
+        for session in all {
+            let mut state = session.state.lock();
+            let is_idle = |_: &GrantId, it: &mut Arc<ServerSession>| {
+                Arc::strong_count(it) == 1 && it.used.lock().after(SERVER_IDLE_MAX) < now
+            };
+            table
+                .ending
+                .extend(state.servers.extract_if(.., is_idle).map(|(_, it)| it));
+            let is_listening = state
+                .listener
+                .as_ref()
+                .is_some_and(|it| !it.ended.is_cancelled());
+            if !is_listening && state.used.after(CLIENT_IDLE_MAX) < now {
+                drop(state);
+                table.remove(&session);
+            }
+        }
+        table.by_grant.retain(|_, all| !all.is_empty());
+    }
+}

@@ -1,0 +1,121 @@
+//! The names under which one endpoint shows the tools, prompts and resources of several servers.
+
+use sha2::{Digest as _, Sha256};
+
+/// Some clients drop a tool if its name and that of their entry have 60 characters together.
+pub const SHOWN_BYTES_MAX: usize = 48;
+/// `--` and eight hex digits.
+const HASH_BYTES: usize = 10;
+const SCHEME: &str = "tollbook://";
+
+fn is_allowed(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || letter == '_' || letter == '-'
+}
+
+/// `PREFIX_NAME`. A name that model APIs would reject is shortened, and ends in its hash.
+pub fn shown_name(prefix: &str, name: &str) -> String {
+    let room = SHOWN_BYTES_MAX.saturating_sub(prefix.len() + 1);
+    if name.len() <= room && name.chars().all(is_allowed) && !is_hashed(name) {
+        return [prefix, name].join("_");
+    }
+    let head = name
+        .chars()
+        .map(|letter| if is_allowed(letter) { letter } else { '_' });
+    let head: String = head.take(room.saturating_sub(HASH_BYTES)).collect();
+    format!("{prefix}_{head}--{}", name_hash(name))
+}
+
+/// The eight hex digits in which a shortened name ends.
+pub fn name_hash(name: &str) -> String {
+    let [a, b, c, d, ..]: [u8; 32] = Sha256::digest(name).into();
+    format!("{:08x}", u32::from_be_bytes([a, b, c, d]))
+}
+
+/// The prefix of a shown name, and the rest. No prefix has an underscore.
+pub fn split_name(shown: &str) -> Option<(&str, &str)> {
+    shown.split_once('_').filter(|(_, rest)| !rest.is_empty())
+}
+
+/// The hash in which a name ends, if it has the form of a shortened one.
+pub fn hash_in(name: &str) -> Option<&str> {
+    let hash = name
+        .get(name.len().checked_sub(HASH_BYTES)?..)?
+        .strip_prefix("--")?;
+    let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    hash.bytes().all(is_digit).then_some(hash)
+}
+
+fn is_hashed(name: &str) -> bool {
+    hash_in(name).is_some()
+}
+
+/// A URI that names its server.
+pub fn qualified_uri(prefix: &str, uri: &str) -> String {
+    format!("{SCHEME}{prefix}/{uri}")
+}
+
+/// The prefix and the server's own URI in a qualified one.
+pub fn split_uri(uri: &str) -> Option<(&str, &str)> {
+    uri.strip_prefix(SCHEME)?.split_once('/')
+}
+
+/// Whether a URI has the literal parts of an RFC 6570 template, in their order.
+pub fn fits_template(template: &str, uri: &str) -> bool {
+    let mut pieces = template.split('{');
+    let Some(mut rest) = uri.strip_prefix(pieces.next().unwrap_or_default()) else {
+        return false;
+    };
+    let mut literals = pieces.map(|piece| piece.split_once('}').map_or("", |(_, text)| text));
+    let Some(last) = literals.next_back() else {
+        return rest.is_empty();
+    };
+    for literal in literals {
+        let Some((_, after)) = rest.split_once(literal) else {
+            return false;
+        };
+        rest = after;
+    }
+    rest.ends_with(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_name_is_kept_unless_clients_would_reject_it() {
+        assert_eq!(shown_name("shop", "create_refund"), "shop_create_refund");
+        assert_eq!(
+            shown_name("google-workspace", "calendar.respondToEvent"),
+            "google-workspace_calendar_respondToEve--e710e881"
+        );
+        assert_ne!(shown_name("a", "b--0123abcd"), "a_b--0123abcd");
+    }
+
+    #[test]
+    fn a_template_needs_its_literal_parts() {
+        assert!(fits_template(
+            "db://{table}/rows/{id}.json",
+            "db://a/rows/7.json"
+        ));
+        assert!(fits_template("file:///{+path}", "file:///a/b"));
+        assert!(!fits_template("db://{table}/rows", "db://a/columns"));
+        assert!(!fits_template("db://a", "db://ab"));
+    }
+
+    proptest! {
+        #[test]
+        fn every_shown_name_is_accepted_by_model_apis(
+            prefix in "[a-z][a-z0-9-]{0,15}",
+            name in ".{1,70}|[a-z_-]{1,40}",
+        ) {
+            let shown = shown_name(&prefix, &name);
+            prop_assert!(shown.len() <= SHOWN_BYTES_MAX && shown.chars().all(is_allowed));
+            let (found, rest) = split_name(&shown).unwrap();
+            prop_assert_eq!(found, &prefix);
+            prop_assert!(hash_in(rest).map_or(rest == name, |hash| hash == name_hash(&name)));
+        }
+    }
+}
