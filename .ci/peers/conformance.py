@@ -1,5 +1,5 @@
 """The official conformance suite, against a server alone and against the same server behind the gate,
-over HTTP and as a program: check by check the same, but for what stands in EXPECTED. Started by `run`."""
+over HTTP, as a program and at `/mcp/`: check by check the same, but for what stands in EXPECTED. Started by `run`."""
 
 import json
 import pathlib
@@ -34,6 +34,11 @@ EXPECTED = {
     "server-sse-polling": "a program's messages have no ids to go on from",
     "http-custom-header-server-validation": "the gate does not read a program's schemas, by which "
     "arguments are mirrored; no such header reaches a program",
+}
+# Scenario: why its checks may differ at `/mcp/`.
+EXPECTED_MERGED = {
+    "server-sse-multiple-streams": "the gateway answers `tools/list` itself, as JSON and not as a stream",
+    "tasks-capability-negotiation": "the gateway offers tasks if a policy allows them; this server does not",
 }
 
 
@@ -84,20 +89,25 @@ def main():
         gate.run("server", "add", "program", "--on-change=note", "--stdio", last=[NODE, server, "stdio"])
         gate.policy("all", ALLOW)
         ports = {"direct": direct}
-        for name in ["http", "program"]:
-            grant = gate.grant(name, name, "all")
+        grants = {name: gate.grant(name, name, "all") for name in ["http", "program"]}
+        # Its second server shows no tools, so that the suite sees the same lists.
+        grants["merged"] = gate.grant("merged", "http", "all")
+        gate.run("grant", "add-server", "merged", "program")
+        for name, grant in grants.items():
             ports[name] = free_port()
-            adds = [NODE, str(PEERS / "token.mjs"), str(ports[name]), grant["endpoint"], grant["token"]]
+            url, prefix = (grant["address"], "http") if name == "merged" else (grant["endpoint"], "")
+            adds = [NODE, str(PEERS / "token.mjs"), str(ports[name]), url, grant["token"], prefix]
             started.append(subprocess.Popen(adds))
             listens(ports[name])
         for revision in REVISIONS:
             alone = checks(direct, revision, work, "direct")
-            for name in ["http", "program"]:
+            for name in grants:
                 seen = checks(ports[name], revision, work, name)
                 good = sum(status == "SUCCESS" for status in seen.values())
                 differ = [key for key in sorted({*alone, *seen}) if alone.get(key) != seen.get(key)]
                 new = [key for key in differ if key.rsplit(" ", 1)[0] not in EXPECTED_ALWAYS]
-                bad = [key for key in new if name == "http" or key.split(" ")[0] not in EXPECTED]
+                expected = {"http": {}, "program": EXPECTED, "merged": EXPECTED_MERGED}[name]
+                bad = [key for key in new if key.split(" ")[0] not in expected]
                 failed |= bool(bad)
                 print(f"{revision}, {name}: {good} of {len(seen)} checks pass, {len(differ)} differ", flush=True)
                 for key in differ:

@@ -189,6 +189,39 @@ def prepare(work):
     return f"http://127.0.0.1:{web.server_port}/"
 
 
+def all_at_once(gate: Gate, work: pathlib.Path, calls: dict[str, tuple[dict, str]]) -> list[list[str]]:
+    """Each client lists and calls the tools of all servers through one URL, and through tool search."""
+    first = next(iter(calls))
+    grant, secret = gate.grant("all", first, first), work / "all.token"
+    secret.touch(0o600)
+    secret.write_text(grant["token"])
+    gate.run("grant", "remove-server", "all", first)
+    direct = []
+    for at, (name, (works, _)) in enumerate(calls.items()):
+        gate.run("grant", "add-server", "all", name, "--policy", name, "--prefix", f"s{at}")
+        direct.append(call(f"s{at}_{works['call']}", **works["arguments"]))
+    names, texts = sorted(one["call"] for one in direct), [text for _, text in calls.values()]
+    wrapped = [call("tools_call", name=one["call"], arguments=one["arguments"]) for one in direct]
+    ways = {
+        "all of them at `/mcp/`": ("", names, direct, texts),
+        "all of them through tool search": (
+            "~search/", ["tools_call", "tools_find"],
+            [call("tools_find", query="what time is it"), *wrapped], ["get_current_time", *texts],
+        ),
+    }
+    rows = []
+    for title, (path, listed, steps, expected) in ways.items():
+        rows.append([title])
+        for kind in CLIENTS.values():
+            seen = client(kind, grant["address"] + path, grant["token"], secret, [{"list": True}, *steps])
+            results = zip(seen[1:], expected, strict=False)
+            wrong = [one for one, text in results if is_error(one) or text not in json.dumps(one)]
+            is_good = seen[0] == listed and len(seen) == 1 + len(steps) and not wrong
+            rows[-1].append("yes" if is_good else f"no: {json.dumps(wrong or seen)[:400]}")
+            print(f"{title}, {' '.join(kind)}: {rows[-1][-1]}", flush=True)
+    return rows
+
+
 def run(work):
     web = prepare(work)
     # Where server-memory keeps what it knows; by default beside its own code.
@@ -197,7 +230,7 @@ def run(work):
     known = {"type": "entity", "name": "Ada", "entityType": "person", "observations": ["counts"]}
     (memory / "graph.jsonl").write_text(json.dumps(known) + "\n")
     gate = Gate(TOLLBOOK, work, MEMORY=str(memory / "graph.jsonl"), SHELL_COMMANDS="cat")
-    rows = []
+    rows, calls, running = [], {}, []
     for name, (command, works, expected, fails, denied) in servers(work, web).items():
         title, name = name, name.split(",")[0] + ("-sse" if isinstance(command, Sse) else "")
         if isinstance(command, Sse):
@@ -218,8 +251,11 @@ def run(work):
             row.append(cell(seen, works, expected))
             print(f"{title}, {' '.join(kind)}: {row[-1]}", flush=True)
         rows.append(row)
-        if isinstance(command, Sse):
-            command.process.kill()
+        calls[name] = (works, expected)
+        running += [command.process] if isinstance(command, Sse) else []
+    rows += all_at_once(gate, work, calls)
+    for process in running:
+        process.kill()
     gate.stop()
     if any(cell != "yes" for row in rows for cell in row[1:]):
         sys.exit("".join(gate.log[-40:]))

@@ -117,8 +117,7 @@ def start_nodes() -> None:
         tollbook server add shop --url http://127.0.0.1:{SHOP}/mcp""")
 
 
-def clients_sign_in() -> None:
-    url = f"{GATE}/mcp/shop"
+def clients_sign_in(url: str, prefixes: list[str]) -> int:
     remote = str(PEERS / "node_modules/mcp-remote/dist/proxy.js")
     clients = {
         "TypeScript SDK 1": [*CLIENT, "legacy", url, CALLBACK],
@@ -129,10 +128,23 @@ def clients_sign_in() -> None:
     }
     for name, command in clients.items():
         said = run(*command)
-        assert set(said.splitlines()) == {TEXT}, said
-        print(f"{name} signed in and called", flush=True)
-    assert len(json.loads(shell("tollbook sso list --output json"))) == len(clients)
+        assert set(said.splitlines()) == {f"{it}test_simple_text: {TEXT}" for it in prefixes}, said
+        print(f"{name} signed in and called at {url.removeprefix(GATE)}", flush=True)
+    return len(clients)
+
+
+def clients_sign_in_for_one_server() -> None:
+    clients = clients_sign_in(f"{GATE}/mcp/shop", [""])
+    assert len(json.loads(shell("tollbook sso list --output json"))) == clients
     assert len(json.loads(shell("tollbook grant list --output json"))) == 1
+
+
+def clients_sign_in_for_all_servers() -> None:
+    rules = json.loads(Path("sso.json").read_text())
+    rules["grants"] += [{**rule, "server": "depot"} for rule in rules["grants"]]
+    Path("sso.json").write_text(json.dumps(rules))
+    shell(f"tollbook server add depot --url http://127.0.0.1:{SHOP}/mcp; tollbook sso apply sso.json")
+    clients_sign_in(f"{GATE}/mcp", ["depot_", "shop_"])
 
 
 def the_official_suite_passes() -> None:
@@ -224,7 +236,7 @@ def main() -> None:
     start_company()
     start_nodes()
     apply_sso_rules()
-    clients_sign_in()
+    clients_sign_in_for_one_server()
     the_official_suite_passes()
     assert "connected" in shell(example("upstream-oauth.md", "server add notes"))
     the_connected_server_is_called()
@@ -236,6 +248,7 @@ def main() -> None:
     assert json.loads(shell("tollbook sso list --output json")) == []
     wait_for("company", "revoked\nrevoked")
     print("the commands of the SSO and upstream OAuth guides work")
+    clients_sign_in_for_all_servers()
     roles_follow_groups()
 
 

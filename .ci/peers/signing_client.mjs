@@ -1,4 +1,4 @@
-// Clients of npm that are given an address and no token. Each signs in, calls, and prints the text.
+// Clients of npm that are given an address and no token. Each signs in, lists, calls, and prints.
 //   node signing_client.mjs legacy|modern URL CALLBACK      then again after a refresh
 //   node signing_client.mjs stdio COMMAND...                a bridge does the signing in
 import { execFileSync } from "node:child_process";
@@ -12,7 +12,10 @@ const sdk = kind === "modern"
 async function call(transport) {
   const client = new sdk.Client({ name: kind, version: "1" }, { versionNegotiation: { mode: "auto" } });
   await client.connect(transport);
-  console.log((await client.callTool({ name: "test_simple_text", arguments: {} })).content[0].text);
+  for (const { name } of (await client.listTools()).tools) {
+    if (!name.endsWith("test_simple_text")) continue;
+    console.log(`${name}: ${(await client.callTool({ name, arguments: {} })).content[0].text}`);
+  }
   await client.close();
 }
 

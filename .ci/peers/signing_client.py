@@ -58,7 +58,10 @@ async def main(url: str, callback: str) -> None:
         httpx2.AsyncClient(auth=auth, timeout=60, verify=ssl.create_default_context()) as http,
         Client(streamable_http_client(url, http_client=http)) as client,
     ):
-        print((await client.call_tool("test_simple_text", {})).content[0].model_dump()["text"])
+        for tool in (await client.list_tools()).tools:
+            if tool.name.endswith("test_simple_text"):
+                result = await client.call_tool(tool.name, {})
+                print(f"{tool.name}: {result.content[0].model_dump()['text']}")
 
 
 asyncio.run(main(*sys.argv[1:]))

@@ -11,7 +11,8 @@ from load import measure
 from machine import BenchmarkError, Machine, Unsupported, progress
 from monitoring import Monitoring
 from peers import PEERS, Gateway
-from results import FIGURE_NAMES, UNMONITORED, WITHOUT_CAPTURE, Cell, Results, Row
+from published import add_published
+from results import FIGURE_NAMES, OWN_ENDPOINT, UNMONITORED, WITHOUT_CAPTURE, Cell, Results, Row
 from workloads import SATURATING, WORKLOADS, Workload
 
 WARM_UP_SECONDS = 0.5
@@ -34,6 +35,8 @@ class Comparison:
             if workload.compares_monitoring:
                 monitors = [Monitoring(stack, self.machine) for _ in self.builds]
                 gateways = self.start_monitored(stack, workload, row, monitors)
+            elif workload.compares_endpoints:
+                gateways = self.start_merged(stack, workload, row)
             else:
                 gateways = self.start(stack, workload, row)
             if workload.load == "none":
@@ -97,6 +100,15 @@ class Comparison:
         for build in list(self.builds.values())[:1]:
             gateways[UNMONITORED] = Cluster(stack, self.machine, workload, build)
         row.cells.update({name: Cell() for name in gateways})
+        return gateways
+
+    def start_merged(self, stack: ExitStack, workload: Workload, row: Row) -> dict[str, Gateway]:
+        gateways: dict[str, Gateway] = {}
+        first = [(OWN_ENDPOINT, build) for build in self.builds.values()][:1]
+        for name, build in [*self.builds.items(), *first]:
+            cluster = Cluster(stack, self.machine, workload, build)
+            add_published(stack, self.machine, cluster, merged=name != OWN_ENDPOINT)
+            row.cells[name], gateways[name] = Cell(), cluster
         return gateways
 
     def round(

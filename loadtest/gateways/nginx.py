@@ -7,7 +7,16 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from machine import CACHE, BenchmarkError, Machine, Process, find_program, free_port
-from workloads import ARGUMENTS, SESSION_REVISION, TOOL, Endpoint, Workload, compact, filler
+from workloads import (
+    ARGUMENTS,
+    SESSION_REVISION,
+    STATELESS_REVISION,
+    TOOL,
+    Endpoint,
+    Workload,
+    compact,
+    filler,
+)
 
 ECHO_MODULE = "usr/lib/nginx/modules/ngx_http_echo_module.so"
 # nginx limits a configuration parameter to 4 KB, so a large result repeats a variable.
@@ -75,6 +84,9 @@ def server_configuration(listener: str, workload: Workload) -> str:
     delay = f"echo_sleep {workload.delay_seconds};" if workload.delay_seconds else ""
     initialized = response("result", INITIALIZE_RESULT)
     unknown = response("error", {"code": -32601, "message": "Method not found"})
+    # Without it, `/mcp/` would take the server for an older one, and translate each call.
+    discovered = response("result", {"supportedVersions": [STATELESS_REVISION]})
+    discover = f"if ($method = server/discover) {{ return 200 '{discovered}'; }}"
     return rf"""
         map "" $piece {{ default '{piece}'; }}
         map $head $id {{ '~"id":\s*("[^"]*"|\d+)' $1; }}
@@ -96,6 +108,7 @@ def server_configuration(listener: str, workload: Workload) -> str:
                 if ($is_call) {{ return 200 '{result}'; }}
                 if ($method = tools/list) {{ return 200 '{response("result", LIST_RESULT)}'; }}
                 if ($method = initialize) {{ return 200 '{initialized}'; }}
+                {discover if workload.compares_endpoints else ""}
                 if ($id != "") {{ return 200 '{unknown}'; }}
                 return 202;
             }}

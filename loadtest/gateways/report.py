@@ -6,7 +6,7 @@ from html import escape
 from pathlib import Path
 
 from machine import progress
-from results import FIGURE_NAMES, UNMONITORED, WITHOUT_CAPTURE, Results
+from results import FIGURE_NAMES, OWN_ENDPOINT, UNMONITORED, WITHOUT_CAPTURE, Results
 
 # Description, workload, figure, peer and target. Rates must reach the target, and all other
 # figures must stay below it.
@@ -19,6 +19,7 @@ TARGETS = [
     ("half of Envoy's highest rate: p99 ÷ Envoy's", "half-rate", "p99_us", "envoy", 3),
     ("calls a second ÷ the first build without capture", "capture", "rate", WITHOUT_CAPTURE, 0.9),
     ("calls a second ÷ the first build unmonitored", "monitoring", "rate", UNMONITORED, 0.85),
+    ("calls a second at /mcp/ ÷ own endpoint", "one-endpoint", "rate", OWN_ENDPOINT, 0.9),
 ]
 # The leader's consensus thread, as a share of its CPU time for a call that it receives itself.
 SERIAL_SHARE_MAX = 0.3
@@ -114,6 +115,7 @@ def print_results(results: Results) -> None:
         print(f"One write and fdatasync takes {statistics.median(results.sync_us):,.0f} µs.")
     columns = results.gateways + ([WITHOUT_CAPTURE] if "capture" in results.rows else [])
     columns += [UNMONITORED] if "monitoring" in results.rows else []
+    columns += [OWN_ENDPOINT] if "one-endpoint" in results.rows else []
     lines = [["workload", *columns]]
     for name, row in results.rows.items():
         for figure in row.figures:

@@ -21,6 +21,8 @@ FIGURE_NAMES = {
 WITHOUT_CAPTURE = "no capture"
 # The column of the first build with default settings, where the others are monitored.
 UNMONITORED = "unmonitored"
+# The column of the first build at the server's own endpoint, where the others serve `/mcp/`.
+OWN_ENDPOINT = "own endpoint"
 
 
 @dataclass

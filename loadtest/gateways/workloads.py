@@ -62,6 +62,8 @@ class Workload:
     compares_capture: bool = False
     # Whether Tollbook runs with metrics, traces and an export, and is also measured without them.
     compares_monitoring: bool = False
+    # Whether calls go to `/mcp/` with 39 servers, and for comparison to the server's own endpoint.
+    compares_endpoints: bool = False
     # The figures that the table shows.
     figures: tuple[str, ...] = ("rate",)
     # Whether it is also measured without a gateway.
@@ -100,6 +102,9 @@ WORKLOADS = {
     ),
     "monitoring": Workload(
         "with metrics, traces and an export", compares_monitoring=True, figures=("rate", "cpu_us")
+    ),
+    "one-endpoint": Workload(
+        "39 servers behind one URL", compares_endpoints=True, figures=("rate", "cpu_us")
     ),
 }
 
