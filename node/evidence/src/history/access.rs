@@ -133,7 +133,11 @@ impl History {
         for id in ids.flat_map(BTreeMap::keys) {
             match self.state(ObjectKind::Grant, id, index).0 {
                 // Its servers are all in its parts, which have rows of their own.
-                ObjectState::Exists(grant) if grant.get("server").is_none() => {}
+                ObjectState::Exists(grant)
+                    if matches!(
+                        ["name", "server", "policy"].map(|field| grant.get(field)),
+                        [Some(_), None, None]
+                    ) => {}
                 ObjectState::Exists(grant) => match grant.is_active_at(t) {
                     Ok(true) => table.grants.push(self.row(id, grant, index, &mut tools)),
                     Ok(false) => {}
