@@ -39,8 +39,10 @@ POST audit/erasures {"grant":"s","day":"DAY"}; DELETE owners/ann; POST owners/an
 POST audit/prunings {"before_us":9000000000000000,"sure":false}; GET cluster; POST cluster/tokens
 GET audit/capture; PUT audit/capture {"level":"all"}; GET audit/retention
 PUT audit/retention {"retention":"1d"}; POST audit/holds {"name":"n","reason":"r"}; GET audit/holds
-DELETE audit/holds/n; PUT destinations/d {"type":"http","url":"URL"}; GET destinations
-POST destinations/d/test; DELETE destinations/d
+DELETE audit/holds/n; PUT credentials/k {"value":"URL"}
+PUT destinations/d {"type":"slack","credential":"k","console_url":"https://console.example"}
+GET destinations; POST destinations/d/test
+DELETE destinations/d; DELETE credentials/k
 DELETE grants/h/servers/s; POST grants/h/servers {"server":"s","prefix":"other"}
 POST cluster/nodes/n1/promote; POST cluster/authority; DELETE cluster/nodes/n2
 POST cluster/transfer {}; POST cluster/drain; POST me/token"#;
