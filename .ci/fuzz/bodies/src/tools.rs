@@ -49,7 +49,9 @@ pub fn tools(data: &[u8]) {
         if let Delivery::Redacted(message) = &examined.delivery {
             assert!(Tree::read(message, DEPTH + 1).is_some());
         }
-        (examined.finds, examined.text_bytes)
+        // Counting stops at the first match that cannot be redacted, which depends on the order.
+        let is_withheld = matches!(examined.delivery, Delivery::Withheld(_));
+        (!is_withheld).then_some((examined.finds, examined.text_bytes))
     });
     assert_eq!(plain, odd);
 }
