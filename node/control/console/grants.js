@@ -19,8 +19,13 @@ import {
   time,
 } from "./dom.js";
 
-/** @type {(grant: Api["Grant"]) => Child} */
+/** @type {(grant: Api["Grant"] | Api["GrantServer"]) => Child} */
 const policyOf = ({ policy }) => (policy ? link(policy, "policies", { name: policy }) : "none");
+
+/** Its servers, unless it has only the one that it was created with.
+ * @type {(grant: Api["Grant"]) => Api["GrantServer"][]} */
+const severalServers = ({ id, servers = [] }) =>
+  servers.some((one) => one.grant_id !== id) ? servers : [];
 
 /** @type {Page} */
 export async function page(view) {
@@ -31,7 +36,7 @@ export async function page(view) {
   const rows = found.grants.map(({ grant, last_used, limits }) => [
     link(grant.name, "grants", { name: grant.name }),
     foreign(grant.owner),
-    grant.server,
+    severalServers(grant).length > 1 ? `${grant.servers?.length} servers` : grant.server,
     policyOf(grant),
     grant.status === "expired" ? "expired" : time(grant.expires),
     time(last_used) ?? "no calls in the last 30 days",
@@ -197,11 +202,15 @@ async function oneGrant({ query, me }) {
         Owner: foreign(owner),
         Server: grant.server,
         Policy: policyOf(grant),
-        Endpoint: grant.endpoint,
+        Endpoint: severalServers(grant).length > 0 ? grant.address : grant.endpoint,
         Expires: time(grant.expires),
         "Last used": time(used?.last_used),
         Limits: limitsLeft(used?.limits ?? []),
       }),
+      table(
+        ["Prefix", "Server", "Policy"],
+        severalServers(grant).map((one) => [one.prefix, one.server, policyOf(one)]),
+      ),
       link("View audit records", "audit-log", { grant: id }),
       table(["Signed-in client", "Signed in", "Last refreshed", "Action"], clients),
     ),

@@ -142,7 +142,7 @@ function card(own, token) {
     run: () => api(path("grants", grant.id), { method: "DELETE" }).then(() => show(false)),
   });
   return section(
-    `${grant.server}: ${grant.name}`,
+    `${grant.server || "All servers"}: ${grant.name}`,
     facts({
       [grant.status === "expired" ? "Expired" : "Expires"]: time(grant.expires),
       Limits: limitsLeft(limits),

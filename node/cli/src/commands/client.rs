@@ -72,12 +72,8 @@ pub(super) fn run(command: Clients, output: Output) -> Result<Exit, Failure> {
                 Some(SnippetEndpoint::Search) => ("tollbook", &*search),
                 Some(SnippetEndpoint::Server) | None => grant.client_entry(),
             };
-            let snippet = snippet(
-                asked.client,
-                name,
-                &link(name, endpoint.to_owned()),
-                System::HERE,
-            );
+            let link = link(grant.token_name(endpoint), endpoint.to_owned());
+            let snippet = snippet(asked.client, name, &link, System::HERE);
             match output {
                 Output::Table => out::text(&snippet.text)?,
                 Output::Json | Output::Jsonl => out::json(&serde_json::json!({

@@ -261,6 +261,16 @@ impl Grant {
             _ => ("tollbook", &self.address),
         }
     }
+
+    /// What the token's variable and file are named after, for a client of this endpoint.
+    #[must_use]
+    pub fn token_name(&self, endpoint: &str) -> &str {
+        if endpoint == self.endpoint && !self.server.is_empty() {
+            &self.server
+        } else {
+            &self.name
+        }
+    }
 }
 
 /// Whether a grant is valid.

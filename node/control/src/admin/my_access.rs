@@ -222,11 +222,12 @@ fn shown(plane: &Plane, grant: &Grant, system: System, now: Micros) -> OwnGrant 
         tools.remove(hidden);
     }
     let (server, endpoint) = usage.grant.client_entry();
+    let token = usage.grant.token_name(endpoint);
     let link = GateLink {
         endpoint: endpoint.to_owned(),
-        variable: variable(server),
+        variable: variable(token),
         program: "tollbook".to_owned(),
-        token_file: format!("/path/to/{server}.token"),
+        token_file: format!("/path/to/{token}.token"),
     };
     let clients = Client::ALL.map(|client| {
         let lines = snippet(client, server, &link, system);
