@@ -30,6 +30,9 @@ const VALUES: &str = r##"0|1|7|100|101|-1|1.0|1e2|1E-2|9007199254740993|"5"|null
 |[ "a" , "pro\u0064" ]|"#bot-test"|"\u0023bot-test"|"https://docs.acme.com/a"|"http://evil.example"
 |"é\n\"\\\ud83d\ude00"|{"name":"s_echo","arguments":{}}|{"a":1,"a":2}|"\ud800""##;
 
+/// Calls of one grant. Many more would exceed its budget of rejected requests.
+const CALLS: usize = 400;
+
 /// How a client reaches a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
@@ -111,12 +114,13 @@ fn respond(heard: &Heard) -> Act {
 }
 
 /// What the client read, what the server received, and what was recorded.
-async fn observe(gate: &Gate, server: &Fake, grant: &Granted, way: Way) -> [Vec<String>; 3] {
-    let count = if std::env::var_os("TOLLBOOK_CHAOS").is_some() {
-        10_000
-    } else {
-        400
-    };
+async fn observe(
+    gate: &Gate,
+    server: &Fake,
+    grant: &Granted,
+    way: Way,
+    round: usize,
+) -> [Vec<String>; 3] {
     let varying = Regex::new(r"Call ID: [\w-]+|\(at byte \d+\)").unwrap();
     let (session, mut client) = (
         gate.initialize(grant).await,
@@ -125,7 +129,7 @@ async fn observe(gate: &Gate, server: &Fake, grant: &Granted, way: Way) -> [Vec<
     let list = r#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#;
     client.ask(&Ask::legacy(grant, Some(&session), list)).await;
     let (records, heard, mut read) = (gate.size(), server.heard().len(), Vec::new());
-    for (tool, arguments, is_modern) in (0..count).map(generated) {
+    for (tool, arguments, is_modern) in (round * CALLS..).take(CALLS).map(generated) {
         let (name, arguments) = way.call("s", tool, &arguments);
         let ask = if is_modern {
             Ask::call(grant, &name, &arguments)
@@ -182,25 +186,28 @@ async fn all_three_ways_give_the_same_responses_bytes_at_the_server_and_records(
     let url = format!("http://{}/mcp", server.address);
     let id = gate.trial.put_server("s", url).await.unwrap();
     gate.trial.apply("p", POLICY).await.unwrap();
-    let mut own = None;
-    for way in [Way::Own, Way::All, Way::Search] {
-        let mut grant = gate
-            .trial
-            .grant(&format!("{way:?}"), id, Some("p"))
-            .await
-            .unwrap();
-        way.point(&mut grant);
-        let seen = observe(&gate, &server, &grant, way).await;
-        let [calls, sent, records] = seen.each_ref().map(Vec::len);
-        println!("{way:?}: {calls} calls, {sent} sent to the server, {records} records");
-        assert!(sent > calls / 10 && sent < calls / 2 && records > calls);
-        for (expected, found) in own.get_or_insert_with(|| seen.clone()).iter().zip(&seen) {
-            assert_eq!(
-                expected.iter().zip(found).find(|(one, other)| one != other),
-                None,
-                "{way:?}"
-            );
-            assert_eq!(expected.len(), found.len(), "{way:?}");
+    let rounds = std::env::var_os("TOLLBOOK_CHAOS").map_or(1, |_| 25);
+    for round in 0..rounds {
+        let mut own = None;
+        for way in [Way::Own, Way::All, Way::Search] {
+            let mut grant = gate
+                .trial
+                .grant(&format!("{way:?}{round}"), id, Some("p"))
+                .await
+                .unwrap();
+            way.point(&mut grant);
+            let seen = observe(&gate, &server, &grant, way, round).await;
+            let [calls, sent, records] = seen.each_ref().map(Vec::len);
+            println!("{way:?}: {calls} calls, {sent} sent to the server, {records} records");
+            assert!(sent > calls / 10 && sent < calls / 2 && records > calls);
+            for (expected, found) in own.get_or_insert_with(|| seen.clone()).iter().zip(&seen) {
+                assert_eq!(
+                    expected.iter().zip(found).find(|(one, other)| one != other),
+                    None,
+                    "{way:?}"
+                );
+                assert_eq!(expected.len(), found.len(), "{way:?}");
+            }
         }
     }
     gate.stop().await;
