@@ -20,7 +20,7 @@ END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --
 
 .PHONY: help setup build install packages demo test lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
-	deploy-test docs cli-reference generated openapi gateways slow-disk monitoring
+	deploy-test docs cli-reference generated openapi gateways slow-disk monitoring cedar
 
 help: ## List the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 14
@@ -122,6 +122,10 @@ comparison: setup ## A decision's cost compared with serde_json's and Cedar's (b
 	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/comparison \
 		$(CARGO) run --locked --release
 
+cedar: setup ## Random translations to and from Cedar, checked against the `cedar-policy` crate
+	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/comparison \
+		$(CARGO) run --locked --profile $(PROFILE) --bin translation -- 200000 $(or $(PROPTEST_RNG_SEED),1)
+
 instructions: setup ## Instructions of one decision and one call, by valgrind; fails if they rise
 	.ci/install valgrind valgrind
 	$(RELEASE) build --locked --release --workspace --bins
@@ -171,7 +175,7 @@ speed: setup ## Three nodes' times under load, compared with etcd: half an hour,
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),--figures docs/figures)
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade peers openapi monitoring fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade peers openapi monitoring cedar fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 $(CARGO) test --locked --workspace --test policy \
 		oracle -- --nocapture
 

@@ -7,11 +7,12 @@ use crate::tree::{self, File};
 
 /// Our crates that ship, and whom each may use. A crate exists because of something that it must
 /// not know, so a new edge is a change of the design.
-const EDGES: [(&str, &[&str]); 13] = [
+const EDGES: [(&str, &[&str]); 14] = [
     (
         "tollbook",
         &[
             "tollbook-audit",
+            "tollbook-authoring",
             "tollbook-clients",
             "tollbook-control",
             "tollbook-evidence",
@@ -29,6 +30,7 @@ const EDGES: [(&str, &[&str]); 13] = [
         "tollbook-control",
         &[
             "tollbook-audit",
+            "tollbook-authoring",
             "tollbook-clients",
             "tollbook-evidence",
             "tollbook-export",
@@ -61,6 +63,7 @@ const EDGES: [(&str, &[&str]); 13] = [
         &["tollbook-audit", "tollbook-state", "tollbook-upstream"],
     ),
     ("tollbook-audit", &[]),
+    ("tollbook-authoring", &["tollbook-policy"]),
     ("tollbook-clients", &["tollbook-policy"]),
     (
         "tollbook-evidence",

@@ -378,6 +378,7 @@ fn denied(entry: &FrameOrigin, gs: u64) -> Vec<u8> {
     let intent = IntentRecord {
         request: None,
         payload: None,
+        shadow: None,
         gs,
         grant: GRANT,
         label: "ci-bot",

@@ -39,6 +39,7 @@ mod policy;
 mod recover;
 mod role;
 mod run;
+mod sarif;
 mod seal;
 mod server;
 mod sso;
@@ -292,7 +293,7 @@ fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failu
         ProgramCommand::Server(server) => server::run(server, form.plain()?),
         ProgramCommand::Grant(grant) => grant::run(grant, form.plain()?),
         ProgramCommand::Credential(command) => credential::run(command, form.plain()?),
-        ProgramCommand::Client(command) => client::run(command, form.plain()?),
+        ProgramCommand::Client(command) => client::run(command, form),
         ProgramCommand::User(command) => credential::owner(command, form.plain()?),
         ProgramCommand::Role(command) => role::run(command, form.plain()?),
         ProgramCommand::Approval(command) => approval::run(command, form.plain()?),

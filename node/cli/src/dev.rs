@@ -14,7 +14,7 @@ use crate::dev_gateway::{Granted, Trial, TrialError, TrialPorts};
 use crate::serve::StopSignal;
 
 /// The policy of the grant that is made, and its name.
-const POLICY: &str = include_str!("../../../deploy/policies/refund-over-100.json");
+const POLICY: &str = include_str!("../../../deploy/policies/refund-over-100-unsafe.json");
 const NAME: &str = "refund-over-100";
 
 /// The file in the directory that holds [`LastStart`].

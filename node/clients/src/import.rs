@@ -115,6 +115,25 @@ impl Import<'_> {
             })
     }
 
+    /// Each entry with its part of the file.
+    pub(crate) fn entry_nodes(&self) -> impl Iterator<Item = (&ServerEntry, &TreeNode<'_>)> {
+        // Members are found through a map, so that many entries do not take quadratic time.
+        let mut children = HashMap::new();
+        self.entries.iter().filter_map(move |entry| {
+            let mut node = self.root.as_ref()?;
+            for name in &entry.at {
+                let by_name = children.entry(std::ptr::from_ref(node)).or_insert_with(|| {
+                    let members = node.members().iter();
+                    members
+                        .map(|it| (&*it.name, &it.node))
+                        .collect::<HashMap<_, _>>()
+                });
+                node = by_name.get(&**name)?;
+            }
+            Some((entry, node))
+        })
+    }
+
     /// Secrets in comments.
     pub fn in_comments(&self) -> &[CommentSecret] {
         &self.in_comments

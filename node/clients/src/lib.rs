@@ -2,6 +2,7 @@
 //!
 //! - [`read`] plans the import of each entry in a file: [`Import::entries`].
 //! - [`Import::edit`] returns the file with the imported entries pointing to the gateway.
+//! - [`Import::check`] finds the risks in the file.
 //! - [`snippet`] generates configuration to paste into a client's file.
 //! - [`files`] replaces a file and keeps a backup until it is restored or deleted. It is the only
 //!   module that accesses the disk.
@@ -29,6 +30,7 @@
 //! ```
 
 mod address;
+mod check;
 mod classify;
 mod client;
 mod edit;
@@ -37,6 +39,7 @@ mod error;
 pub mod files;
 mod import;
 mod json;
+mod launch;
 pub mod limits;
 mod search;
 mod secret;
@@ -45,6 +48,7 @@ mod snippet;
 mod toml;
 mod tree;
 
+pub use self::check::{CheckContext, ClientFinding, ClientRisk};
 pub use self::client::{Client, Folders, System, UnknownClient};
 pub use self::edit::{GateLink, variable};
 pub use self::entry::{Does, EntryTransport, Move, OpenSecret, ServerEntry, SkipReason};

@@ -47,6 +47,7 @@ const inWords = ({ conditions }) =>
       const subject = path
         .replace(/^args\./, "")
         .replace(/^seen\.(.*)/, "the $1 data that you received, in bytes,");
+      if (op === "integer") return `${subject} is ${value ? "an integer" : "a fraction"}`;
       return op === "exists"
         ? `${subject} is ${value === false ? "missing" : "given"}`
         : `${subject} ${OPERATORS[op] ?? op} ${JSON.stringify(value)}`;

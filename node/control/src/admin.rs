@@ -72,6 +72,7 @@ mod routes;
 mod seal;
 mod servers;
 pub(crate) mod sessions;
+mod shadows;
 mod sign_in;
 mod sso_roles;
 mod static_files;

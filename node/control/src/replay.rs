@@ -5,6 +5,7 @@
 pub(crate) mod arguments;
 mod files;
 pub(crate) mod report;
+pub(crate) mod shadow;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;

@@ -3,4 +3,5 @@
 pub mod approvals;
 pub mod policies;
 pub(crate) mod ruling;
+mod shadow;
 pub(crate) mod tools;

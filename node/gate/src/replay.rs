@@ -40,6 +40,11 @@ pub struct RecordedCall {
     resumes: Option<String>,
     status: Option<String>,
     payload_missing: Option<String>,
+    pub method: String,
+    reason: Option<String>,
+    request: Option<String>,
+    shadow: Option<String>,
+    shadow_rule: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -58,11 +63,23 @@ struct RecordedCharge {
 impl RecordedCall {
     /// Whether it is a call of a tool that was judged by the policy of this name.
     pub fn is_under(&self, name: &str) -> bool {
-        self.tool.is_some()
-            && self
-                .policy
-                .as_ref()
-                .is_some_and(|policy| policy.name == name)
+        self.tool.is_some() && self.names_policy(name)
+    }
+
+    /// The same for a call of any method.
+    pub fn names_policy(&self, name: &str) -> bool {
+        self.policy
+            .as_ref()
+            .is_some_and(|policy| policy.name == name)
+    }
+
+    /// `allow`, `deny`, or `ask` if the call needed approval, whether or not it had it.
+    pub fn decision(&self) -> &'static str {
+        match (&self.rule, self.reason.as_deref()) {
+            (None, _) if self.request.is_none() => "allow",
+            (None, _) | (Some(_), Some("ask" | "refused")) => "ask",
+            (Some(_), _) => "deny",
+        }
     }
 }
 
@@ -138,6 +155,33 @@ impl<'p> Rehearser<'p> {
         };
         self.recount.charge(call, permit.charges(), doubt.is_none());
         doubt.map_or(DraftVerdict::Passes, DraftVerdict::Unknown)
+    }
+
+    /// Takes the next call's recorded shadow decision, and counts the limits of the draft, which is
+    /// that shadow. Gives the decision and its rule; none if the shadow did not evaluate the call.
+    pub fn shadowed(&mut self, call: &RecordedCall) -> Option<(String, Option<String>)> {
+        let charges = call
+            .tool
+            .as_deref()
+            .map(|tool| self.draft.possible_charges(tool));
+        let (charges, decision) = (charges.unwrap_or_default(), call.shadow.as_deref());
+        if decision != Some("allow") {
+            if decision != Some("deny") {
+                self.recount.charge(call, &charges, false);
+            }
+            return Some((decision?.to_owned(), call.shadow_rule.clone()));
+        }
+        let (counted, unread): (Vec<_>, Vec<_>) =
+            charges.iter().partition(|it| it.amount.is_some());
+        let rule = |limit| Some(self.draft.explain_limit(limit, LimitCause::Spent).rule);
+        let doubt = match self.recount.room(call, &counted) {
+            Room::None(limit) => return Some(("deny".to_owned(), rule(limit))),
+            Room::Unknown => unread.iter().chain(&counted).next(),
+            Room::Enough => unread.first(),
+        };
+        let rule = doubt.and_then(|charge| rule(charge.limit));
+        self.recount.charge(call, &charges, doubt.is_none());
+        Some((doubt.map_or("allow", |_| "unknown").to_owned(), rule))
     }
 
     fn decide(

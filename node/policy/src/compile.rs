@@ -12,8 +12,8 @@ use crate::finding::{Finding, push_token};
 use crate::json::Value;
 use crate::methods::MethodVerdict;
 use crate::model::{
-    Amount, Ask, Condition, DefaultAction, Document, Limit, Methods, ResultRule, Rule, SchemaMode,
-    Scope, ToolRules, Window,
+    Amount, Ask, Condition, DefaultAction, Document, LanguageVersion, Limit, Methods, ResultRule,
+    Rule, SchemaMode, Scope, ToolRules, Window,
 };
 use crate::path::{Found, read};
 
@@ -36,8 +36,7 @@ pub struct Policy {
     /// Its text, if it has a word of tool control.
     source: Option<Box<str>>,
     inspects_named_tools: bool,
-    names_secrets_v2: bool,
-    names_approvers: bool,
+    language: LanguageVersion,
 }
 
 /// One place of the policy that can deny, as plain data. A denial names it by its row.
@@ -198,14 +197,9 @@ impl Policy {
         self.source.is_some()
     }
 
-    /// Whether it names the detector `secrets_v2`, which release 0.2 does not know.
-    pub fn names_secrets_v2(&self) -> bool {
-        self.names_secrets_v2
-    }
-
-    /// Whether its text uses the field `approvers`, which release 0.2 knows only as `people`.
-    pub fn names_approvers(&self) -> bool {
-        self.names_approvers
+    /// The oldest version of the language that has all of its words.
+    pub fn language(&self) -> LanguageVersion {
+        self.language
     }
 
     /// The text of such a policy: it judges the tasks that it admitted even after it is replaced.
@@ -280,8 +274,7 @@ pub(crate) fn compile(
         methods,
         mut audit,
         controls_tools,
-        names_secrets_v2,
-        names_approvers,
+        language,
     } = document;
     hide.sort_unstable_by(|one, two| by_length(one, two));
     tools.sort_unstable_by(|one, two| one.name.cmp(&two.name));
@@ -304,8 +297,7 @@ pub(crate) fn compile(
     Policy {
         default,
         source: controls_tools.then(|| text.into()),
-        names_secrets_v2,
-        names_approvers,
+        language,
         inspects_named_tools: plans.iter().any(|(_, plan)| plan.inspects()),
         hide: hide.into(),
         tools: plans.into(),

@@ -84,6 +84,11 @@ pub(crate) fn number(value: Value<'_>) -> Option<Decimal> {
 }
 
 impl Value<'_> {
+    /// Whether this is a number that all servers read alike, so that conditions can compare it.
+    pub fn is_exact_number(self) -> bool {
+        number(self).is_some()
+    }
+
     /// Whether a text without quotes says this string, boolean or number; `42.0` says 42.
     pub fn is_said_by(self, text: &str) -> bool {
         match (self.kind(), number(self)) {

@@ -310,6 +310,9 @@ pub(crate) fn judge_value(test: &Predicate, value: Value<'_>) -> Option<bool> {
         }
         Predicate::Greater(bound) => constant::number(value).map(|number| number > *bound),
         Predicate::Less(bound) => constant::number(value).map(|number| number < *bound),
+        Predicate::Integer(wanted) => {
+            constant::number(value).map(|number| number.is_integer() == *wanted)
+        }
         Predicate::MemberOf(members) => members.has(value),
         Predicate::Contains(constant) => contains(constant, value),
         Predicate::Matches(regex) => {

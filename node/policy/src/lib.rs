@@ -52,7 +52,8 @@ pub use self::finding::{Finding, Severity, codes, pointer_of};
 pub use self::fold::{folded, folds_to};
 pub use self::layout::layout;
 pub use self::methods::{MethodVerdict, method_without_policy};
-pub use self::model::{Ask, DefaultAction, Scope, Window};
+pub use self::model::{Ask, DefaultAction, LanguageVersion, Scope, Window};
+pub use self::path::{PathPart, path_parts};
 pub use self::results::{
     Delivery, Examined, Inspection, LABELS_KEY, LabelsPlace, ResultReader, write_labels,
 };

@@ -23,6 +23,18 @@ pub enum DefaultAction {
     Deny,
 }
 
+/// A stage of the policy language. Each has all words of the earlier ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LanguageVersion {
+    /// What release 0.2 knows.
+    #[default]
+    Initial,
+    /// The detector `secrets_v2`, and `approvers` in place of `people`.
+    SecretsV2,
+    /// The operator `integer`.
+    Integer,
+}
+
 /// The whole document.
 #[derive(Debug, Default)]
 pub(crate) struct Document {
@@ -33,8 +45,7 @@ pub(crate) struct Document {
     pub(crate) audit: AuditSection,
     /// It has a word that nodes from before tool control do not know.
     pub(crate) controls_tools: bool,
-    pub(crate) names_secrets_v2: bool,
-    pub(crate) names_approvers: bool,
+    pub(crate) language: LanguageVersion,
 }
 
 /// One entry of `tools`.
@@ -154,6 +165,7 @@ pub(crate) enum Operator {
     Gte,
     Has,
     In,
+    Integer,
     Lt,
     Lte,
     Neq,
@@ -166,7 +178,7 @@ pub(crate) enum Operator {
 }
 
 impl Operator {
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Eq,
         Self::Neq,
         Self::Lt,
@@ -183,6 +195,7 @@ impl Operator {
         Self::UrlIn,
         Self::PathIn,
         Self::Has,
+        Self::Integer,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -194,6 +207,7 @@ impl Operator {
             Self::Gte => "gte",
             Self::Has => "has",
             Self::In => "in",
+            Self::Integer => "integer",
             Self::Lt => "lt",
             Self::Lte => "lte",
             Self::Neq => "neq",
@@ -223,6 +237,8 @@ pub(crate) enum Predicate {
     Exists(bool),
     Greater(Decimal),
     Has(Detector),
+    /// A number without a fraction, or with one if false.
+    Integer(bool),
     Less(Decimal),
     Matches(Arc<GoRegex>),
     MemberOf(ScalarSet),

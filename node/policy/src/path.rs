@@ -94,6 +94,34 @@ impl Path {
     }
 }
 
+/// One step of a path, for programs that translate policies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PathPart {
+    /// A field of an object.
+    Key(String),
+    /// One element of an array.
+    Index(usize),
+    /// `[*]`
+    Every,
+}
+
+/// The steps after `args`; none if the text is not such a path.
+pub fn path_parts(text: &str) -> Option<Vec<PathPart>> {
+    let part = |step: PathStep| match step {
+        PathStep::Key { exact, .. } => PathPart::Key(exact.into()),
+        PathStep::Index(index) => PathPart::Index(index),
+        PathStep::Every => PathPart::Every,
+    };
+    Some(
+        Path::parse(text)
+            .ok()?
+            .steps
+            .into_iter()
+            .map(part)
+            .collect(),
+    )
+}
+
 fn step(rest: &str) -> Result<(PathStep, &str), PathFault> {
     if let Some(bare) = rest.strip_prefix('.') {
         let end = bare

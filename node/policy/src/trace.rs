@@ -604,7 +604,10 @@ fn why_not_judged(test: &Predicate, value: Value<'_>) -> IndeterminateReason {
         Predicate::Equals(constant) if constant.kind() == value.kind() => {
             IndeterminateReason::AmbiguousNumber
         }
-        Predicate::Greater(_) | Predicate::Less(_) | Predicate::MemberOf(_)
+        Predicate::Greater(_)
+        | Predicate::Less(_)
+        | Predicate::Integer(_)
+        | Predicate::MemberOf(_)
             if value.kind() == Kind::Number =>
         {
             // A list without numbers does not judge one that all read alike either.
@@ -626,6 +629,7 @@ fn why_not_judged(test: &Predicate, value: Value<'_>) -> IndeterminateReason {
         | Predicate::Matches(_)
         | Predicate::MemberOf(_)
         | Predicate::Has(_)
+        | Predicate::Integer(_)
         | Predicate::Seen(_)
         | Predicate::PathIn(_)
         | Predicate::UrlIn(_) => IndeterminateReason::WrongType,

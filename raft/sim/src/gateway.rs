@@ -507,5 +507,6 @@ const fn name_of(command: &Command) -> &'static str {
         Command::Admin(_) => "admin",
         Command::Export(_) => "export",
         Command::Parts(_) => "parts",
+        Command::Shadow(_) => "shadow",
     }
 }

@@ -13,8 +13,8 @@ use alloc::vec::Vec;
 use crate::State;
 use crate::audit_log::{BatchProposer, Entry, PolicyName};
 use crate::command::{
-    Cause, Clear, Decision, Element, GrantId, Intent, IntentFrom, IntentParts, List, Micros,
-    PolicyDigest, Refused, Scope, ServerId, Window,
+    CallId, Cause, Clear, Decision, Element, GrantId, Intent, IntentFrom, IntentParts, List,
+    Micros, PolicyDigest, Refused, Scope, ServerId, Window,
 };
 use crate::effects::{
     AdmittedCall, Bound, CommandResult, Denial, DenialHint, DeniedBy, ElementResult, Rejection,
@@ -28,7 +28,7 @@ use crate::quota::{Held, LimitFailure, Spent, Tally};
 use crate::rows::tools::ApprovalRequest;
 use crate::rows::{Grant, Hold, OpenCall, Policy, Row};
 use crate::{text, windows};
-use tollbook_audit::record::{IntentRecord, Reservation, Verdict};
+use tollbook_audit::record::{IntentRecord, Reservation, ShadowVerdict, Verdict};
 use tollbook_audit::{self as audit, Record, hex};
 
 /// `source` of the `deny_auth` record of a grant that died between decision and commit: an intent
@@ -52,6 +52,12 @@ struct Revisions {
 struct Parties<'a> {
     grant: &'a Grant,
     policy: Option<&'a Policy>,
+}
+
+/// An intent, with the decisions of its shadow policy.
+struct RecordedIntent<'a> {
+    parts: &'a IntentParts,
+    shadows: Vec<(CallId, ShadowVerdict<'a>)>,
 }
 
 /// One element, judged but not yet recorded.
@@ -115,6 +121,12 @@ impl State {
             Ok(judged) => judged,
             Err(result) => return result,
         };
+        let shadowed = |ruling| Some((ruling, self.shadow_verdict(parties.grant, ruling)?));
+        let shadows = parts.shadows.iter().filter_map(shadowed);
+        let shadows = shadows
+            .map(|(ruling, verdict)| (ruling.call, verdict))
+            .collect();
+        let parts = &RecordedIntent { parts, shadows };
         if judged
             .iter()
             .any(|judged| matches!(judged, JudgedElement::Deny(_)))
@@ -271,10 +283,10 @@ impl State {
         &mut self,
         entry: &mut Entry,
         by: BatchProposer,
-        parts: &IntentParts,
+        recorded: &RecordedIntent<'_>,
         judged: Vec<JudgedElement>,
     ) -> CommandResult {
-        let intent = &parts.asked.intent;
+        let intent = &recorded.parts.asked.intent;
         let mut calls = Vec::with_capacity(judged.len());
         for (element, judged) in intent.elements.iter().zip(judged) {
             let (Held { kept, new }, request) = match judged {
@@ -282,7 +294,7 @@ impl State {
                 JudgedElement::Deny(_) => (Held::default(), None),
             };
             let verdict = (Verdict::Allow, request.as_deref());
-            let index = self.intent_record(entry, parts, element, verdict, &new);
+            let index = self.intent_record(entry, recorded, element, verdict, &new);
             if let Some(id) = request.filter(|_| !planted::is(Bug::KeepApproval)) {
                 self.request_use(entry, id, element.call);
             }
@@ -304,7 +316,7 @@ impl State {
                 frame: [0; 32],
             });
         }
-        self.round_over(entry, &parts.asked);
+        self.round_over(entry, &recorded.parts.asked);
         CommandResult::Admitted(calls)
     }
 
@@ -313,11 +325,11 @@ impl State {
     fn record_denials(
         &mut self,
         entry: &mut Entry,
-        parts: &IntentParts,
+        recorded: &RecordedIntent<'_>,
         judged: Vec<JudgedElement>,
     ) -> CommandResult {
         let mut results = Vec::with_capacity(judged.len());
-        for (element, judged) in parts.asked.intent.elements.iter().zip(judged) {
+        for (element, judged) in recorded.parts.asked.intent.elements.iter().zip(judged) {
             let call = element.call;
             let ruling = match judged {
                 JudgedElement::Allow(..) => {
@@ -333,7 +345,7 @@ impl State {
                 message: ruling.message.as_deref(),
             };
             let verdict = (verdict, ruling.request.as_ref().map(|request| &*request.id));
-            let index = self.intent_record(entry, parts, element, verdict, &[]);
+            let index = self.intent_record(entry, recorded, element, verdict, &[]);
             let Ruling {
                 by,
                 rule,
@@ -370,7 +382,7 @@ impl State {
     fn intent_record(
         &mut self,
         entry: &mut Entry,
-        parts: &IntentParts,
+        RecordedIntent { parts, shadows }: &RecordedIntent<'_>,
         element: &Element,
         (verdict, request): (Verdict<'_>, Option<&str>),
         held: &[Hold],
@@ -425,6 +437,9 @@ impl State {
             sign_in: sign_in.as_deref(),
             request,
             payload,
+            shadow: shadows
+                .iter()
+                .find_map(|(of, it)| (*of == element.call).then_some(*it)),
         });
         self.write(entry, Some(&element.call), &record)
     }

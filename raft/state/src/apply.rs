@@ -169,6 +169,7 @@ impl State {
             Command::Export(command) => self.export_command(entry, *command),
             Command::Console(command) => self.console_command(entry, *command),
             Command::Parts(command) => self.part_command(entry, *command),
+            Command::Shadow(command) => self.shadow_command(entry, *command),
             Command::GrantPut(put) => self.grant_put(entry, put),
             Command::GrantRevoke {
                 actor,

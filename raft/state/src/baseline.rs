@@ -198,6 +198,10 @@ impl State {
         let fields = self.policy_fields(name);
         self.describe(entry, ("policy", name, name), policy.revision, &fields);
         self.record_text(entry, "policy", &policy.digest.0, &policy.text);
+        if let Some(shadow) = self.shadow(name) {
+            self.describe(entry, ("shadow", name, name), 0, &self.shadow_fields(name));
+            self.record_text(entry, "policy", &shadow.digest.0, &shadow.text);
+        }
         let (next, _) = policies.next()?;
         Some(BaselineCursor::Policy(next.clone(), 0))
     }

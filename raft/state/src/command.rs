@@ -18,6 +18,7 @@ mod parts;
 mod policies;
 mod quota;
 mod servers;
+mod shadow;
 mod tools;
 mod vault;
 
@@ -57,6 +58,7 @@ pub use parts::{NewPart, PartCommand};
 pub use policies::{LimitRow, PolicyPut, RuleRow, Scope, Window};
 pub use quota::{Account, Counter, CounterKey};
 pub use servers::{ServerOption, ServerPut, Transport, Upstream};
+pub use shadow::{ShadowCommand, ShadowRule, ShadowRuling};
 pub use tools::{
     APPROVAL_TERMS, Controls, Definition, EARLY_COUNTS, ExactCall, Inspected, Inventory, Label,
     Labels, ListCaller, Listing, OnChange, OpenRule, Permission, Removal, Staff, StaffRole,
@@ -88,7 +90,9 @@ pub struct Batch {
 
 /// The highest version of commands that this program knows: what it says in its `NodeStart`. A
 /// state whose `version` is above it was changed in ways that this program cannot follow.
-pub const SPEAKS: u16 = 16;
+pub const SPEAKS: u16 = 17;
+/// From this cluster version on, a policy can have a shadow, and can use the operator `integer`.
+pub const SHADOWS: u16 = 17;
 /// From this cluster version on, there are destinations, a retention period and legal holds.
 pub const DESTINATIONS: u16 = 16;
 /// From this version on, a grant can cover several servers.
@@ -411,6 +415,14 @@ pub enum Command {
     Export(Box<ExportCommand>),
     /// See [`PartCommand`].
     Parts(Box<PartCommand>),
+    /// See [`ShadowCommand`].
+    Shadow(Box<ShadowCommand>),
+}
+
+impl From<ShadowCommand> for Command {
+    fn from(command: ShadowCommand) -> Self {
+        Self::Shadow(Box::new(command))
+    }
 }
 
 impl From<PartCommand> for Command {
@@ -497,6 +509,7 @@ impl Command {
             Self::Admin(_) => CHANGE_SETS,
             Self::Export(_) => DESTINATIONS,
             Self::Parts(_) => GRANT_PARTS,
+            Self::Shadow(_) => SHADOWS,
             Self::IntentControlled(..) | Self::OutcomeInspected { .. } => TOOL_CONTROL,
             Self::IntentWith(_, fields) => {
                 let versions = fields.iter().map(IntentField::version);

@@ -43,6 +43,7 @@ mod quota;
 mod retention;
 mod rows;
 mod servers;
+mod shadows;
 mod text;
 mod times;
 mod tools;
@@ -78,6 +79,7 @@ pub use rows::{
     MemberRole, Membership, NodeBoot, OpenCall, PastRevision, Policy, RenewalLease, Server,
     SettledCall, SignIn, SignInRules, VaultRow,
 };
+pub use shadows::ShadowPolicy;
 pub use tools::inventory::ToolState;
 pub use users::{NameCollision, USER_KEYS, UserKey};
 pub use vault::{SHARED, sealed_by};
@@ -150,6 +152,7 @@ pub struct State {
     retention: Option<retention::RetentionRow>,
     legal_holds: BTreeMap<String, LegalHold>,
     parts: parts::PartTables,
+    shadows: BTreeMap<String, ShadowPolicy>,
     /// Digest of all that was written, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }
@@ -181,6 +184,7 @@ impl State {
             destinations: self.destinations.clone(),
             retention: self.retention,
             parts: self.parts.clone(),
+            shadows: self.shadows.clone(),
             ..Self::default()
         }
     }

@@ -18,7 +18,7 @@ use crate::rows::{
     JoinToken, ManifestRow, MetaRow, NodeBoot, OpenCall, Policy, Row, Server, SettledCall,
 };
 use crate::text;
-use crate::{Destination, State};
+use crate::{Destination, ShadowPolicy, State};
 use tollbook_audit::head::HeadError;
 use tollbook_audit::{Head, hex};
 
@@ -230,6 +230,7 @@ impl State {
             Row::LegalHold(name) => encoded(self.legal_holds.get(name)),
             Row::Retention => encoded(self.retention.as_ref()),
             Row::Parts(grant) => encoded(self.parts.rows.get(grant)),
+            Row::Shadow(name) => encoded(self.shadows.get(name)),
             Row::Written => encoded(self.written.as_ref()),
         }
     }
@@ -297,6 +298,7 @@ impl State {
             .chain(self.legal_holds.keys().cloned().map(Row::LegalHold))
             .chain(self.retention.map(|_| Row::Retention))
             .chain(self.parts.rows.keys().copied().map(Row::Parts))
+            .chain(self.shadows.keys().cloned().map(Row::Shadow))
             .chain(written)
     }
 
@@ -470,6 +472,12 @@ impl State {
                 Row::LegalHold(name)
             }
             Some(rows::PARTS) => self.parts.insert(row.decode()?),
+            Some(rows::SHADOW) => {
+                let shadow: ShadowPolicy = row.decode()?;
+                let name = shadow.name.clone();
+                self.shadows.insert(name.clone(), shadow);
+                Row::Shadow(name)
+            }
             Some(rows::RETENTION) => {
                 self.retention = Some(row.decode()?);
                 Row::Retention

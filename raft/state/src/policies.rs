@@ -70,6 +70,12 @@ impl State {
         if let Some(policy) = self.policy(&put.name) {
             self.record_text(entry, "policy", &policy.digest.0, &policy.text);
         }
+        if self
+            .shadow(&put.name)
+            .is_some_and(|shadow| shadow.digest == put.digest)
+        {
+            self.shadow_remove(entry, &put.actor, &put.name);
+        }
         CommandResult::Put {
             revision,
             changed: true,
@@ -101,6 +107,7 @@ impl State {
                 count: others.saturating_add(1),
             };
         }
+        self.shadow_remove(entry, actor, &name);
         let row = Row::Policy(name.clone());
         let (before, old) = (self.row_digest(&row), self.policy_fields(&name));
         self.policies.remove(&name);

@@ -54,6 +54,7 @@
 //! | `W` | legal hold | name |
 //! | `X` | retention setting | |
 //! | `Y` | the parts of a grant | grant id |
+//! | `0` | [`ShadowPolicy`](crate::ShadowPolicy) | name |
 
 pub(crate) mod console;
 pub(crate) mod oauth;
@@ -569,6 +570,7 @@ pub(crate) enum Row {
     LegalHold(String),
     Retention,
     Parts(GrantId),
+    Shadow(String),
     Written,
 }
 
@@ -603,6 +605,7 @@ pub(crate) const LEGAL_HOLD: u8 = b'W';
 pub(crate) const RETENTION: u8 = b'X';
 pub(crate) const PARTS: u8 = b'Y';
 pub(crate) const CAPTURE: u8 = b'Z';
+pub(crate) const SHADOW: u8 = b'0';
 
 impl Row {
     /// Its key in the state family.
@@ -660,6 +663,7 @@ impl Row {
             Self::LegalHold(name) => joined(LEGAL_HOLD, name.as_bytes()),
             Self::Retention => joined(RETENTION, &[]),
             Self::Parts(grant) => joined(PARTS, &grant.0),
+            Self::Shadow(name) => joined(SHADOW, name.as_bytes()),
             Self::Written => joined(WRITTEN, &[]),
         }
     }

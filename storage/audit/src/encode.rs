@@ -355,6 +355,10 @@ fn intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
     w.optional("sign_in", record.sign_in, ID_BYTES_MAX);
     w.optional("request", record.request, WINDOW_BYTES_MAX);
     payload(w, record.payload);
+    if let Some(shadow) = record.shadow {
+        w.text("shadow", shadow.decision, WINDOW_BYTES_MAX);
+        w.optional("shadow_rule", shadow.rule, FIELD_BYTES_MAX);
+    }
 }
 
 fn payload(w: &mut RecordWriter<'_>, payload: Option<RecordedPayload<'_>>) {

@@ -565,6 +565,8 @@ fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
         c.optional("sign_in")?;
         c.optional("request")?;
         payload::read(c, view)?;
+        c.optional("shadow")?;
+        c.optional("shadow_rule")?;
     }
     Ok(())
 }

@@ -161,6 +161,17 @@ pub struct IntentRecord<'a> {
     pub request: Option<&'a str>,
     /// The captured arguments; absent if capture was off.
     pub payload: Option<RecordedPayload<'a>>,
+    /// What the shadow policy decided, if there is one. From version 2 on.
+    pub shadow: Option<ShadowVerdict<'a>>,
+}
+
+/// The decision of a policy that is evaluated but not enforced. Its limits are not counted.
+#[derive(Clone, Copy, Debug)]
+pub struct ShadowVerdict<'a> {
+    /// `allow`, `deny`, `ask` or `unknown`.
+    pub decision: &'a str,
+    /// The rule behind any decision but `allow`.
+    pub rule: Option<&'a str>,
 }
 
 /// What a record says about a payload that was to be captured. From version 2 on.

@@ -12,6 +12,7 @@ use tollbook_audit::payload::verify_with_payloads;
 use tollbook_audit::report::{Report, Strictness};
 use tollbook_audit::verify::{ClientReceipt, Depth};
 
+pub(super) use self::calls::{CallSource, CallSourceArgs, ProgressLine};
 use self::cursor::CursorFile;
 use super::{Exit, Failure, NodeArgs, Output, out};
 use crate::client::AdminClient;

@@ -1,6 +1,8 @@
-//! `tollbook client`: generates and imports MCP client configuration.
+//! `tollbook client`: generates, checks and imports MCP client configuration.
 
+mod check;
 mod import;
+mod locate;
 
 use std::path::PathBuf;
 
@@ -10,8 +12,11 @@ use tollbook_clients::{Client, GateLink, System, snippet, variable};
 use tollbook_control::admin::api;
 
 use self::import::ImportArgs;
-use super::{Exit, Failure, NodeArgs, Output, note, out};
+use super::{Exit, Failure, NodeArgs, Output, OutputForm, note, out};
+use crate::text::shown;
 
+/// Characters of a name or path that are printed.
+const SHOWN_CHARS_MAX: usize = 300;
 /// Where people's tokens are kept for their clients, in the home folder.
 const TOKENS: &str = ".tollbook";
 
@@ -20,6 +25,15 @@ pub(super) enum Clients {
     /// Print the configuration that an MCP client needs for a grant, without the token
     #[command(after_help = "Example:\n  tollbook client snippet ci-bot --for cursor")]
     Snippet(SnippetArgs),
+    /// Report the risks in MCP clients' configuration files (offline)
+    ///
+    /// Finds servers that bypass the gateway, plaintext secrets, unpinned packages, plain HTTP,
+    /// shell commands, files that others can change, and dangerous tools. It starts no program and
+    /// prints no secret. Exits with 3 if a finding is severe, or else with 4 if a file is unreadable.
+    #[command(after_help = "Examples:\n  \
+        tollbook client check\n  \
+        tollbook client check . --gateway gateway.example.com --output sarif")]
+    Check(check::ClientCheckArgs),
     /// Find secrets in MCP client configuration, and move its servers behind the gateway
     ///
     /// Changes nothing by default. Exits with 3 if a file contains a plaintext secret. The client
@@ -55,9 +69,11 @@ enum SnippetEndpoint {
     Search,
 }
 
-pub(super) fn run(command: Clients, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(command: Clients, form: OutputForm) -> Result<Exit, Failure> {
     match command {
+        Clients::Check(asked) => check::run(&asked, form),
         Clients::Snippet(asked) => {
+            let output = form.plain()?;
             let grant: api::Grant = asked.node.client()?.get(&["grants", &asked.grant])?;
             let search = [
                 grant.address.trim_end_matches("/mcp/"),
@@ -84,7 +100,7 @@ pub(super) fn run(command: Clients, output: Output) -> Result<Exit, Failure> {
             note(&snippet.token);
             Ok(Exit::Done)
         }
-        Clients::Import(asked) => import::run(asked, output),
+        Clients::Import(asked) => import::run(asked, form.plain()?),
     }
 }
 
@@ -106,4 +122,9 @@ fn token_file(server: &str) -> PathBuf {
 fn home() -> PathBuf {
     let home = std::env::var_os("HOME").or_else(|| std::env::var_os("USERPROFILE"));
     home.map_or_else(PathBuf::new, PathBuf::from)
+}
+
+/// A text from a client's file, safe for a terminal.
+fn harmless(text: &str) -> String {
+    shown(text, SHOWN_CHARS_MAX)
 }

@@ -102,6 +102,28 @@ pub(super) fn message(text: &str) {
 }
 
 fn table(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Result<(), Failure> {
+    text(&table_text(heads, rows))
+}
+
+/// Prints a table on stderr, where stdout has a file that the table explains.
+pub(super) fn summary(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) {
+    note(table_text(heads, rows).trim_end());
+}
+
+/// Prints one bar for each count, in proportion to their sum.
+pub(super) fn bars(counts: &[(&str, u64)]) -> Result<(), Failure> {
+    const BAR_CHARS: u64 = 40;
+    let all = counts.iter().map(|(_, count)| count).sum::<u64>().max(1);
+    let width = counts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+    counts.iter().try_for_each(|(name, count)| {
+        let bar: String = (0..(count * BAR_CHARS).div_ceil(all))
+            .map(|_| '█')
+            .collect();
+        line(format!("{name:width$}{count:>8}  {bar}").trim_end())
+    })
+}
+
+fn table_text(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table
         .load_preset(presets::NOTHING)
@@ -114,15 +136,9 @@ fn table(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Result<(), 
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
-    let lines: Vec<String> = table
+    table
         .lines()
-        .map(|line| line.trim_end().to_owned())
-        .collect();
-    text(
-        &lines
-            .iter()
-            .fold(String::new(), |all, line| all + line + "\n"),
-    )
+        .fold(String::new(), |all, line| all + line.trim_end() + "\n")
 }
 
 /// A value that may be missing, in a table.

@@ -16,12 +16,17 @@ use super::{Exit, Failure, NodeArgs, Output, OutputForm, findings, note, out};
 use crate::client::ClientError;
 
 mod call;
+mod cedar;
 mod check;
 mod diff;
 mod eval;
 mod fmt;
+mod generated;
+mod learn;
+mod recommend;
 mod replay;
 mod schema;
+mod shadow;
 mod test;
 mod trace;
 pub(super) mod two_person;
@@ -34,8 +39,60 @@ pub(super) enum PolicyCommand {
     /// Create or update a policy; it takes effect for all grants that use it
     ///
     /// Exits with 3 if the policy has errors, and 75 if the change needs two-person approval.
-    #[command(after_help = "Example:\n  tollbook policy apply refunds refunds.json")]
-    Apply(Apply),
+    #[command(after_help = "Examples:\n  \
+        tollbook policy apply refunds refunds.json\n  \
+        tollbook policy apply refunds draft.json --shadow")]
+    Apply {
+        #[command(flatten)]
+        policy: Apply,
+        /// Only evaluate and record it beside the active revision; see `policy shadow`
+        #[arg(long)]
+        shadow: bool,
+    },
+    /// Print a default-deny policy for a server's tools
+    ///
+    /// The policy goes to stdout, and a summary of what each tool may do to stderr.
+    #[command(after_help = "Examples:\n  \
+        tollbook policy recommend github > github.json\n  \
+        tollbook policy recommend --tools tools.json --read-only")]
+    Recommend(recommend::RecommendArgs),
+    /// List the ready policies for widely used servers, or print one (offline)
+    #[command(after_help = "Examples:\n  \
+        tollbook policy library\n  \
+        tollbook policy library github > github.json\n  \
+        tollbook policy library github --tests > github.test.json")]
+    Library(recommend::LibraryArgs),
+    /// Show what each tool can do: read, write, destroy, execute, send, money, secret (offline)
+    #[command(after_help = "Example:\n  tollbook policy classify --tools tools.json --output json")]
+    Classify(recommend::ClassifyArgs),
+    /// Print the smallest policy that allows the calls in the audit log
+    ///
+    /// Only the role `auditor` can learn the values of arguments. Exits with 4 if no call matches,
+    /// or if the arguments of some calls could not be read.
+    #[command(after_help = "Example:\n  \
+        tollbook policy learn --server shop --since 30d --token-file auditor.token > learned.json")]
+    Learn(learn::LearnArgs),
+    /// Show what a shadow policy would change, or enforce it
+    ///
+    /// Exits with 4 if not all calls were compared within 45 seconds, and with 75 if a change needs
+    /// two-person approval.
+    #[command(after_help = "Examples:\n  \
+        tollbook policy shadow refunds\n  \
+        tollbook policy shadow refunds --enforce")]
+    Shadow(shadow::ShadowArgs),
+    /// Translate a policy to Cedar (offline)
+    ///
+    /// Calls that depend on what Cedar cannot express are denied, and a warning names the place.
+    #[command(after_help = "Example:\n  \
+        tollbook policy export --cedar refunds.json --tools tools.json --out cedar")]
+    Export(cedar::PolicyExportArgs),
+    /// Translate Cedar policies to a policy (offline)
+    ///
+    /// Calls that depend on what a policy cannot express are denied, and a warning names the place.
+    #[command(
+        after_help = "Example:\n  tollbook policy import --cedar policies.cedar > refunds.json"
+    )]
+    Import(cedar::PolicyImportArgs),
     /// Submit a policy change for another user to approve
     ///
     /// Needs only the approver role. Prints the request ID and exits with 75.
@@ -155,6 +212,13 @@ pub(super) struct PolicyShowArgs {
     node: NodeArgs,
 }
 
+#[derive(Clone, Copy, Debug)]
+enum ApplyAs {
+    Active,
+    Proposal,
+    Shadow,
+}
+
 /// What is printed of a policy that was applied.
 #[derive(Serialize)]
 struct AppliedPolicy {
@@ -170,28 +234,25 @@ pub(super) fn run(
     asked: Option<OutputForm>,
 ) -> Result<Exit, Failure> {
     match policy {
-        PolicyCommand::Apply(apply) => self::apply(apply, false, form.plain()?),
-        PolicyCommand::Propose(apply) => self::apply(apply, true, form.plain()?),
+        PolicyCommand::Apply {
+            policy,
+            shadow: false,
+        } => apply(policy, ApplyAs::Active, form.plain()?),
+        PolicyCommand::Apply {
+            policy,
+            shadow: true,
+        } => apply(policy, ApplyAs::Shadow, form.plain()?),
+        PolicyCommand::Propose(policy) => apply(policy, ApplyAs::Proposal, form.plain()?),
+        PolicyCommand::Recommend(asked) => recommend::run(asked, form.plain()?),
+        PolicyCommand::Library(asked) => recommend::library(&asked, form.plain()?),
+        PolicyCommand::Classify(asked) => recommend::classify(&asked, form.plain()?),
+        PolicyCommand::Learn(asked) => learn::run(asked, form.plain()?),
+        PolicyCommand::Shadow(asked) => shadow::run(asked, form.plain()?),
+        PolicyCommand::Export(asked) => cedar::export(&asked, form.plain()?),
+        PolicyCommand::Import(asked) => cedar::import(&asked, form.plain()?),
         PolicyCommand::Replay(asked) => replay::run(asked, form.plain()?),
         PolicyCommand::SecondPerson(asked) => two_person::run(asked, form.plain()?),
-        PolicyCommand::List(PolicyListArgs { node }) => {
-            let output = form.plain()?;
-            let policies: Vec<api::Policy> = node.client()?.get(&["policies"])?;
-            out::list(
-                output,
-                &policies,
-                &["name", "revision", "digest", "applied"],
-                |policy| {
-                    vec![
-                        policy.name.clone(),
-                        policy.revision.to_string(),
-                        policy.digest.clone(),
-                        policy.applied.clone(),
-                    ]
-                },
-            )?;
-            Ok(Exit::Done)
-        }
+        PolicyCommand::List(PolicyListArgs { node }) => list(node, form.plain()?),
         PolicyCommand::Show { policy, revision } => show(policy, revision, form.plain()?),
         PolicyCommand::Rollback { policy, revision } => rollback(policy, revision, form.plain()?),
         PolicyCommand::History(PolicyShowArgs { name, node }) => {
@@ -218,6 +279,21 @@ pub(super) fn run(
     }
 }
 
+fn list(node: NodeArgs, output: Output) -> Result<Exit, Failure> {
+    let policies: Vec<api::Policy> = node.client()?.get(&["policies"])?;
+    let heads = ["name", "revision", "digest", "applied", "shadow"];
+    out::list(output, &policies, &heads, |policy| {
+        vec![
+            policy.name.clone(),
+            policy.revision.to_string(),
+            policy.digest.clone(),
+            policy.applied.clone(),
+            format!("{:.12}", out::or_dash(policy.shadow.as_deref())),
+        ]
+    })?;
+    Ok(Exit::Done)
+}
+
 /// The one in force is the last.
 fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
     let api::Policy {
@@ -227,6 +303,7 @@ fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
         applied,
         author,
         text: _,
+        shadow: _,
         mut past,
     } = policy;
     past.push(PolicyRevision {
@@ -250,7 +327,7 @@ fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
     )
 }
 
-fn apply(apply: Apply, proposes: bool, output: Output) -> Result<Exit, Failure> {
+fn apply(apply: Apply, kind: ApplyAs, output: Output) -> Result<Exit, Failure> {
     let text = read_text(&apply.file)?;
     let client = apply.node.client()?;
     let file = apply.file.display().to_string();
@@ -262,20 +339,31 @@ fn apply(apply: Apply, proposes: bool, output: Output) -> Result<Exit, Failure> 
         api_all(&found).iter().for_each(shown);
         return Ok(Exit::Negative);
     }
-    let applied = if proposes {
-        client.with(
-            http::Method::POST,
-            &["policies", &apply.name, "proposals"],
-            None,
-            text.clone().into(),
-        )
-    } else {
-        client.put_text::<PolicyApplied>(&["policies", &apply.name], None, text.clone())
+    let rejected = |error: &ClientError| {
+        if let ClientError::Problem(problem) = error {
+            problem.findings.iter().for_each(shown);
+        }
     };
-    if let Err(ClientError::Problem(problem)) = &applied {
-        problem.findings.iter().for_each(shown);
-    }
-    let applied = applied?;
+    let (name, body) = (&*apply.name, text.clone());
+    let applied = match kind {
+        ApplyAs::Active => client.put_text::<PolicyApplied>(&["policies", name], None, body),
+        ApplyAs::Proposal => client.with(
+            http::Method::POST,
+            &["policies", name, "proposals"],
+            None,
+            body.into(),
+        ),
+        ApplyAs::Shadow => {
+            let applied = client.put_text(&["policies", name, "shadow"], None, body);
+            let applied: api::Shadow = applied.inspect_err(rejected)?;
+            applied.warnings.iter().for_each(shown);
+            note(&format!(
+                "it is not enforced; `tollbook policy shadow {name}` shows what it would change"
+            ));
+            return shadow::print(&applied, "applied the shadow of", output);
+        }
+    };
+    let applied = applied.inspect_err(rejected)?;
     applied.warnings.iter().for_each(shown);
     report(applied, output)
 }

@@ -23,7 +23,7 @@ use crate::sample::Sample;
 
 /// For anything that a healthy cluster does in a fraction of it.
 const STEP_DONE_WITHIN: Duration = Duration::from_secs(30);
-const POLICY: &str = include_str!("../../../../deploy/policies/github-issues.json");
+const POLICY: &str = include_str!("../../../../deploy/policies/github-issues-unsafe.json");
 const CALL: (&str, &str) = ("list_issues", r#"{"owner":"policylayer","repo":"docs"}"#);
 
 /// One process.

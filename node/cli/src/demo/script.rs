@@ -14,7 +14,7 @@ pub(super) const ACTS: &[DemoStory] = &[
     DemoStory {
         title: "A refund of 500000 where the limit is 100",
         policy: "refund-over-100",
-        text: include_str!("../../../../deploy/policies/refund-over-100.json"),
+        text: include_str!("../../../../deploy/policies/refund-over-100-unsafe.json"),
         calls: &[
             ("create_refund", r#"{"charge_id":"ch_105","amount":50}"#),
             ("create_refund", r#"{"charge_id":"ch_105","amount":500000}"#),
@@ -27,7 +27,7 @@ pub(super) const ACTS: &[DemoStory] = &[
     DemoStory {
         title: "A prompt-injected agent posts the customer list to a paste site",
         policy: "http-egress",
-        text: include_str!("../../../../deploy/policies/http-egress.json"),
+        text: include_str!("../../../../deploy/policies/http-egress-unsafe.json"),
         calls: &[
             (
                 "http_request.post",
@@ -42,7 +42,7 @@ pub(super) const ACTS: &[DemoStory] = &[
     DemoStory {
         title: "A coding agent with a shell",
         policy: "shell-exec",
-        text: include_str!("../../../../deploy/policies/shell-exec.json"),
+        text: include_str!("../../../../deploy/policies/shell-exec-unsafe.json"),
         calls: &[
             ("execute_command", r#"{"command":"git status"}"#),
             ("execute_command", r#"{"command":"rm -rf /"}"#),
@@ -51,7 +51,7 @@ pub(super) const ACTS: &[DemoStory] = &[
     DemoStory {
         title: "A bot that posts to #general",
         policy: "slack-channels",
-        text: include_str!("../../../../deploy/policies/slack-channels.json"),
+        text: include_str!("../../../../deploy/policies/slack-channels-unsafe.json"),
         calls: &[
             (
                 "post_message",
@@ -67,7 +67,7 @@ pub(super) const ACTS: &[DemoStory] = &[
         title: "A Kubernetes agent: no production access, five deletions per hour, and a hidden \
                 tool",
         policy: "kubernetes-namespaces",
-        text: include_str!("../../../../deploy/policies/kubernetes-namespaces.json"),
+        text: include_str!("../../../../deploy/policies/kubernetes-namespaces-unsafe.json"),
         calls: &[
             (
                 "delete_pod",
@@ -85,7 +85,7 @@ pub(super) const ACTS: &[DemoStory] = &[
     DemoStory {
         title: "An issue tracker that is limited to one organisation",
         policy: "github-issues",
-        text: include_str!("../../../../deploy/policies/github-issues.json"),
+        text: include_str!("../../../../deploy/policies/github-issues-unsafe.json"),
         calls: &[
             (
                 "create_issue",

@@ -8,7 +8,7 @@ use crate::node::{Node, policy, text};
 fn with_grant() -> (Node, String) {
     let node = Node::start();
     node.json(&["server", "add", "s", "--url", "http://127.0.0.1:9/"]);
-    node.json(&["policy", "apply", "p", &policy("shell-exec.json")]);
+    node.json(&["policy", "apply", "p", &policy("shell-exec-unsafe.json")]);
     let made = node.json(&["grant", "create", "g", "--server", "s", "--policy", "p"]);
     (
         node,

@@ -9,6 +9,8 @@
 #[cfg(test)]
 mod aggregate;
 #[cfg(test)]
+mod authoring;
+#[cfg(test)]
 mod backups;
 #[path = "../binary/mod.rs"]
 mod binary;

@@ -291,7 +291,7 @@ fn a_change_of_another_revision_than_the_one_in_hand_is_refused() {
         node.json(&["server", "show", "s"])["url"],
         "http://127.0.0.1:10/"
     );
-    let text = fs::read_to_string(policy("shell-exec.json")).unwrap();
+    let text = fs::read_to_string(policy("shell-exec-unsafe.json")).unwrap();
     assert_eq!(ask("PUT", "policies/p", "\"1\"", &text).0, 412);
     assert_eq!(ask("PUT", "policies/p", "\"0\"", &text).0, 200);
     assert_eq!(ask("DELETE", "servers/s", "\"1\"", "").0, 412);
@@ -301,7 +301,7 @@ fn a_change_of_another_revision_than_the_one_in_hand_is_refused() {
 #[test]
 fn a_policy_that_is_no_text_is_refused_and_the_one_in_force_stays() {
     let node = Node::start();
-    node.json(&["policy", "apply", "p", &policy("shell-exec.json")]);
+    node.json(&["policy", "apply", "p", &policy("shell-exec-unsafe.json")]);
     let put = |body: &[u8]| {
         let head = format!(
             "PUT /api/v1/policies/p HTTP/1.1\r\nconnection: close\r\nhost: localhost\r\n\

@@ -103,7 +103,7 @@ fn a_grant_is_given_more_time_until_it_is_revoked() {
 fn a_policy_goes_once_no_live_grant_names_it() {
     let node = Node::start();
     changed(&node, "server add s --url http://127.0.0.1:9/");
-    node.json(&["policy", "apply", "p", &policy("shell-exec.json")]);
+    node.json(&["policy", "apply", "p", &policy("shell-exec-unsafe.json")]);
     changed(&node, "grant create g --server s --policy p");
     refused(&node, "policy remove p", 6, "TB-ADMIN-POLICY-IN-USE");
     changed(&node, "grant revoke g");

@@ -15,7 +15,7 @@ const HUNDRED_MEGABYTES: usize = 100 << 20;
 #[test]
 fn a_policy_that_is_refused_leaves_the_one_in_force() {
     let node = Node::start();
-    let good = policy("refund-over-100.json");
+    let good = policy("refund-over-100-unsafe.json");
     let applied = node.json(&["policy", "apply", "p", &good]);
     let space = TempDir::new().unwrap();
     let path = space.path().join("bad.json");

@@ -62,7 +62,7 @@ fn a_gate_is_made_used_and_closed_by_commands() {
     assert_eq!(server["name"], "pay");
     assert_eq!(server.as_object().unwrap().len(), 4, "{server}");
 
-    let file = policy("refund-over-100.json");
+    let file = policy("refund-over-100-unsafe.json");
     let applied = node.json(&["policy", "apply", "refunds", &file]);
     assert_eq!(applied["revision"], 1);
     assert_eq!(node.json(&["policy", "apply", "refunds", &file]), applied);
@@ -70,13 +70,13 @@ fn a_gate_is_made_used_and_closed_by_commands() {
         "policy",
         "apply",
         "refunds",
-        &policy("refund-over-1000.json"),
+        &policy("refund-over-1000-unsafe.json"),
     ]);
     assert_eq!(changed["revision"], 2);
     assert_eq!(changed.as_object().unwrap().len(), 3, "{changed}");
     history_is(&node, &[&applied, &changed]);
     let shown = node.run(&["policy", "show", "refunds"]);
-    let wanted = fs::read_to_string(policy("refund-over-1000.json")).unwrap();
+    let wanted = fs::read_to_string(policy("refund-over-1000-unsafe.json")).unwrap();
     assert_eq!(text(&shown.stdout).trim_end(), wanted.trim_end());
 
     let grant = [
@@ -276,7 +276,10 @@ fn each_refusal_has_its_exit_code_and_its_stable_code() {
             .success()
     );
     let bad = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cli/check/unknown_field.json");
-    let (bad, good) = (bad.to_str().unwrap().to_owned(), policy("shell-exec.json"));
+    let (bad, good) = (
+        bad.to_str().unwrap().to_owned(),
+        policy("shell-exec-unsafe.json"),
+    );
     for (arguments, exit, code) in REFUSALS {
         let fill = |word: &&'static str| match *word {
             "BAD" => bad.as_str(),

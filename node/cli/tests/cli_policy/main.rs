@@ -12,9 +12,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 #[cfg(test)]
+mod authoring;
+#[cfg(test)]
 mod bad_input;
 #[path = "../binary/mod.rs"]
 mod binary;
+#[cfg(test)]
+mod client_check;
 #[cfg(test)]
 mod fmt;
 #[cfg(test)]

@@ -223,8 +223,8 @@ fn coverage_is_demanded_only_where_it_is_asked_for() {
 fn a_policy_beside_its_published_self_differs_by_what_was_changed() {
     let folder = data("").join("../../../../deploy/policies");
     let (small, large) = (
-        folder.join("refund-over-100.json"),
-        folder.join("refund-over-1000.json"),
+        folder.join("refund-over-100-unsafe.json"),
+        folder.join("refund-over-1000-unsafe.json"),
     );
     let (small, large) = (small.to_str().unwrap(), large.to_str().unwrap());
     let output = run(&["policy", "diff", small, large, "--output", "json"]);

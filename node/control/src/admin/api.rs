@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 mod access;
 mod audit_log;
+mod authoring;
 mod capture;
 mod cluster;
 mod configuration;
@@ -26,6 +27,7 @@ pub use self::audit_log::{
     BookFile, BookFiles, CallCounts, CensusRequest, CensusTaken, CountRow, LiveCall, LiveCalls,
     RecordPage,
 };
+pub use self::authoring::{ServerRecommendation, Shadow, ShadowChange, ShadowReport};
 pub use self::capture::{CaptureChange, CaptureStatus};
 pub use self::cluster::{
     AuthorityRenewed, ClusterNode, ClusterRole, ClusterStatus, Drained, JoinTokenMade,
@@ -392,6 +394,9 @@ pub struct Policy {
     /// Who wrote this revision; absent for one from before version 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<String>,
+    /// Hex digest of its shadow policy, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shadow: Option<String>,
     /// The document as it was applied; not in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,

@@ -164,6 +164,7 @@ fn shown(state: &ClusterState, policy: &Policy) -> api::Policy {
         author: state
             .policy_author(&policy.name, policy.revision)
             .map(str::to_owned),
+        shadow: state.shadow(&policy.name).map(|it| hex(&it.digest.0)),
         text: None,
         past: Vec::new(),
     }

@@ -205,6 +205,15 @@ pub(super) enum AdminRefusal {
     PathUnknown,
     #[error("no policy is named `{name}`; see `tollbook policy list`")]
     PolicyUnknown { name: String },
+    #[error("the policy `{name}` has no shadow; add one with `tollbook policy apply --shadow`")]
+    ShadowUnknown { name: String },
+    #[error(
+        "the server `{name}` has no accepted tools; `tollbook server tools {name}` says why, and \
+         `--tools FILE` takes a saved list"
+    )]
+    NoAcceptedTools { name: String },
+    #[error(transparent)]
+    Unwritable(#[from] tollbook_authoring::UnwritablePolicy),
     #[error("`If-Match` must be `\"<revision>\"`; send the value of the `ETag` header")]
     PreconditionInvalid,
     #[error("the object is at revision {revision}, which does not match `If-Match`; read it again")]

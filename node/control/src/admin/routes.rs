@@ -29,6 +29,7 @@ fn all() -> Vec<AdminRoute> {
         operation::cluster_routes(),
         access::server_routes(),
         access::policy_routes(),
+        access::authoring_routes(),
         access::approval_routes(),
         access::grant_routes(),
         access::credential_routes(),

@@ -6,18 +6,22 @@ use std::sync::Arc;
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use tollbook_audit::hex;
+use tollbook_authoring::recommend::{classify_all, recommend};
+use tollbook_authoring::tools::DescribedTool;
 use tollbook_state::command::{
     Definition, ServerId, TOOL_CONTROL, TOOL_VARIANTS, Tool, ToolCommand,
 };
 use tollbook_state::{CommandResult, State as ClusterState};
 
-use super::api::{Acceptance, ServerTool, ServerToolVariant, ServerTools};
+use super::api::{Acceptance, ServerRecommendation, ServerTool, ServerToolVariant, ServerTools};
 use super::guard::Actor;
 use super::operations::servers::find;
 use super::problem::{self, AdminRefusal};
-use super::respond::JsonBody;
+use super::respond::{JsonBody, Queried};
 use super::submit::{self, check_version};
 use super::{Plane, respond, servers};
 use crate::times;
@@ -30,7 +34,7 @@ pub(super) async fn list(
     Path(name): Path<String>,
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
-    let listed = plane.replica.read(|state| {
+    let mut listed = plane.replica.read(|state| {
         find(state, &name).map(|server| ServerTools {
             server: server.name.clone(),
             on_change: state.inventory(server.id).on_change,
@@ -48,7 +52,67 @@ pub(super) async fn list(
                 .collect(),
         })
     })?;
-    respond::object(StatusCode::OK, &listed, None)
+    let listed = respond::blocking(move || {
+        let described = listed.tools.iter().map(|tool| {
+            DescribedTool::pinned(
+                &tool.name,
+                tool.offered.as_deref().or(tool.accepted.as_deref()),
+            )
+        });
+        let classified = classify_all(&Vec::from_iter(described));
+        for (tool, found) in listed.tools.iter_mut().zip(classified) {
+            (tool.classes, tool.reasons) = (found.classes, found.reasons);
+        }
+        listed
+    });
+    respond::object(StatusCode::OK, &listed.await?, None)
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RecommendationWanted {
+    /// Deny every tool that changes something.
+    #[serde(default)]
+    read_only: bool,
+}
+
+pub(super) async fn recommendation(
+    State(plane): State<Arc<Plane>>,
+    Path(name): Path<String>,
+    Queried(asked): Queried<RecommendationWanted>,
+) -> Result<Response, AdminRefusal> {
+    respond::catch_up(&plane).await?;
+    let (mut accepted, mut quarantined) = (Vec::new(), Vec::new());
+    plane.replica.read(|state| {
+        for tool in state.tools_of(find(state, &name)?.id) {
+            let before = accepted.len();
+            accepted.extend(
+                state
+                    .accepted_of(tool)
+                    .map(|it| (tool.name.clone(), it.text.clone())),
+            );
+            quarantined.extend((accepted.len() == before).then(|| tool.name.clone()));
+        }
+        Ok::<_, AdminRefusal>(())
+    })?;
+    if accepted.is_empty() {
+        return Err(AdminRefusal::NoAcceptedTools { name });
+    }
+    let recommendation = respond::blocking(move || {
+        let tools = accepted
+            .iter()
+            .map(|(name, text)| DescribedTool::pinned(name, text.as_deref()));
+        recommend(&Vec::from_iter(tools), asked.read_only)
+    });
+    let recommendation = recommendation.await??;
+    respond::object(
+        StatusCode::OK,
+        &ServerRecommendation {
+            recommendation,
+            quarantined,
+        },
+        None,
+    )
 }
 
 pub(super) async fn accept(
@@ -164,6 +228,8 @@ fn shown(state: &ClusterState, tool: &Tool) -> Option<ServerTool> {
         state: standing.name().to_owned(),
         hash: hex(&listed.hash),
         findings: listed.findings.clone(),
+        classes: BTreeSet::new(),
+        reasons: Vec::new(),
         first_seen: times::time(tool.first_seen),
         changed: tool.changed.map(times::time),
         accepted: accepted.and_then(|one| one.text.clone()),

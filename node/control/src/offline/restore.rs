@@ -13,7 +13,7 @@ use thiserror::Error;
 use tollbook_state::command::{
     AdminCommand, Command, ConsoleCommand, ExportCommand, Genesis, GrantId, GrantPut, GrantRotate,
     Micros, NewPart, OAuthCommand, PartCommand, PolicyPut, SPEAKS, ScopedRole, ServerPut,
-    ToolCommand,
+    ShadowCommand, ToolCommand,
 };
 use tollbook_state::{Account, CommandResult, Counter, Grant, RowKind, State, UserKey, limits};
 use tollbook_upstream::clock::Clock;
@@ -202,6 +202,7 @@ impl RestoreSource<'_> {
             RowKind::Server => ("a server", state.servers().map(server).collect()),
             RowKind::Inventory => ("a server's tools", inventories(state)),
             RowKind::Policy => ("a policy", state.policies().map(policy).collect()),
+            RowKind::Shadow => ("a shadow policy", state.shadows().map(shadow).collect()),
             RowKind::Grant => ("a grant", self.live_grants()),
             RowKind::DayKey => ("a day key", self.day_keys()),
             RowKind::Counter => ("a quota", quotas(&self.counters())),
@@ -297,6 +298,15 @@ fn policy(policy: &tollbook_state::Policy) -> Command {
         rules: policy.rules.clone(),
         limits: policy.limits.clone(),
         expected: Some(0),
+    })
+}
+
+fn shadow(shadow: &tollbook_state::ShadowPolicy) -> Command {
+    Command::from(ShadowCommand::Put {
+        actor: ACTOR.to_owned(),
+        name: shadow.name.clone(),
+        digest: shadow.digest,
+        text: shadow.text.clone(),
     })
 }
 

@@ -96,6 +96,15 @@ pub struct CallRow {
     pub approved_call: Option<String>,
     /// The earlier call that this one continues.
     pub resumes: Option<String>,
+    /// The decision of the policy's shadow, before its limits: `allow`, `deny`, `ask` or `unknown`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shadow: Option<String>,
+    /// The rule behind that decision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shadow_rule: Option<String>,
+    /// The names of the top-level arguments; null if the audit log does not have all of them.
+    #[serde(default)]
+    pub argument_names: Option<Vec<String>>,
     /// Path and JSON value of the arguments that the policy records in plain text.
     pub clear: Vec<(String, String)>,
     /// The outcome's status, or `open`. A denied call has none.
@@ -229,7 +238,10 @@ struct RowIntent {
     reason: Option<String>,
     message: Option<String>,
     policy: Option<CallPolicy>,
-    argument_keys: Option<IgnoredAny>,
+    #[serde(default)]
+    argument_keys: Vec<String>,
+    shadow: Option<String>,
+    shadow_rule: Option<String>,
     argument_keys_more: Option<IgnoredAny>,
     #[serde(default)]
     clear: Vec<(String, String)>,
@@ -286,8 +298,9 @@ fn parse<'r, T: Deserialize<'r>>(record: &'r [u8]) -> Option<T> {
 impl CallRow {
     pub(super) fn of_intent(index: u64, record: &[u8]) -> Option<Self> {
         let intent: RowIntent = parse(record)?;
-        let keys = intent.argument_keys.or(intent.argument_keys_more);
-        let is_empty = intent.tool.is_some() && keys.is_none();
+        let (keys, has_more) = (intent.argument_keys, intent.argument_keys_more.is_some());
+        let is_empty = intent.tool.is_some() && keys.is_empty() && !has_more;
+        let is_cut = has_more || keys.iter().any(|key| key.ends_with('…'));
         Some(Self {
             call: intent.call,
             index,
@@ -311,6 +324,9 @@ impl CallRow {
             approvals: None,
             approved_call: None,
             resumes: intent.resumes,
+            shadow: intent.shadow,
+            shadow_rule: intent.shadow_rule,
+            argument_names: (!is_cut).then_some(keys),
             clear: intent.clear,
             outcome_index: None,
             cause: None,

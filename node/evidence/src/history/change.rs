@@ -57,7 +57,7 @@ struct AdminFields {
 
 impl RecordedChange {
     /// The kinds of object that a change can be about.
-    pub const OBJECTS: [&'static str; 21] = [
+    pub const OBJECTS: [&'static str; 22] = [
         "capture",
         "cluster",
         "configuration",
@@ -74,6 +74,7 @@ impl RecordedChange {
         "retention",
         "role",
         "server",
+        "shadow",
         "sign_in",
         "sso_rules",
         "tool",
@@ -173,6 +174,7 @@ fn object_of(action: &str) -> &'static str {
         (_, "policy") => "policy",
         (_, "role") => "role",
         (_, "server") => "server",
+        (_, "shadow") => "shadow",
         (_, "sign") => "sign_in",
         (_, "tools") => "tool",
         _ => "cluster",

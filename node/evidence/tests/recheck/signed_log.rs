@@ -304,6 +304,7 @@ impl SignedLog {
             sign_in: call.sign_in,
             request: call.request,
             payload: (!call.is_uncaptured).then_some(stored),
+            shadow: None,
         };
         self.push(Some(&id), &Record::Intent(intent));
         if !call.is_uncaptured {

@@ -7,22 +7,25 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use tollbook_mcp::ToolCall;
-use tollbook_policy::{Cause, MethodVerdict, Policy};
+use tollbook_policy::{Cause, MethodVerdict, Pin, Policy};
 use tollbook_raft::Replica;
-use tollbook_state::command::{LimitRow, PolicyDigest, PolicyPut, RuleRow, Scope, Window};
+use tollbook_state::command::{
+    LimitRow, PolicyDigest, PolicyPut, RuleRow, Scope, ShadowRuling, Window,
+};
 
 use crate::answer::refusal::Refusal;
 use crate::call::{Call, CallKind};
 use crate::commitments::WantedEvidence;
 use crate::decide::approvals::Approvals;
 use crate::decide::ruling::Ruled;
+use crate::decide::shadow;
 use crate::decide::tools::{CompiledTools, PinnedTool};
 use crate::grants::Grant;
 use crate::health::Health;
 use crate::inspect::Inspector;
 
-/// Compiled policies that are kept: all that can be in force, and as many that were.
-const COMPILED_MAX: usize = 2 * tollbook_state::limits::POLICIES;
+/// Compiled policies that are kept: all that can be active, their shadows, and as many former ones.
+const COMPILED_MAX: usize = 3 * tollbook_state::limits::POLICIES;
 
 /// The verdicts on calls, and what they were decided under. Made by [`Policies::decide`] alone.
 #[derive(Debug)]
@@ -30,6 +33,8 @@ pub(crate) struct Decided {
     pub(crate) rulings: Vec<Ruled>,
     /// What judges each call's answer. Nothing does for the calls beyond its end.
     pub(crate) inspectors: SmallVec<[Option<Arc<Inspector>>; 1]>,
+    /// Empty unless the policy has a shadow.
+    pub(crate) shadows: Vec<ShadowRuling>,
     kept: Vec<WantedEvidence>,
     policy: Option<PolicyDigest>,
 }
@@ -62,6 +67,14 @@ impl Decided {
     /// Whether no call is denied.
     pub(crate) fn allows_all(&self) -> bool {
         self.rulings.iter().all(Ruled::allows)
+    }
+
+    /// `both`: the shadow policy and the active one.
+    fn shadow(&mut self, both: Option<(&Policy, &Arc<Policy>)>, call: &Call, pin: Pin<'_>) {
+        if let Some((shadow, active)) = both {
+            self.shadows
+                .push(shadow::evaluate(shadow, active, call, pin));
+        }
     }
 
     fn inspect(&mut self, at: usize, inspector: Option<Inspector>) {
@@ -103,7 +116,13 @@ impl Policies {
     pub(crate) async fn decide(&self, grant: &Grant, calls: &[&Call]) -> Result<Decided, Refusal> {
         let in_force = self.in_force(grant).await?;
         let policy = in_force.as_ref().map(|(_, policy)| policy);
+        let shadow = match self.shadow_of(grant) {
+            Some(Err((digest, text))) => Box::pin(self.load(digest, text)).await,
+            compiled => compiled.and_then(Result::ok),
+        };
+        let both = shadow.as_deref().zip(policy);
         let mut decided = Decided {
+            shadows: Vec::new(),
             rulings: Vec::with_capacity(calls.len()),
             inspectors: SmallVec::new(),
             kept: Vec::with_capacity(calls.len()),
@@ -112,19 +131,28 @@ impl Policies {
         for (at, call) in calls.iter().enumerate() {
             let (tool, rules) = (call.tool(), policy.map(Arc::as_ref));
             decided.kept.push(WantedEvidence::by(rules, tool.as_ref()));
-            decided.rulings.push(match &tool {
-                None => judge_method(rules, call)?,
+            let ruled = match &tool {
+                None => {
+                    decided.shadow(both, call, Pin::Free(None));
+                    judge_method(rules, call)?
+                }
                 Some(tool) => {
-                    let needs_schema = rules.is_some_and(|rules| rules.needs_schema(&tool.name));
+                    let needs_schema = [rules, shadow.as_deref()]
+                        .into_iter()
+                        .flatten()
+                        .any(|rules| rules.needs_schema(&tool.name));
                     let pinned = self.tools.pinned(
                         &self.replica,
                         (grant.server, grant.id),
                         &tool.name,
                         needs_schema,
                     );
-                    judge_tool(rules, call, tool, &pinned.await?)?
+                    let pinned = pinned.await?;
+                    decided.shadow(both, call, pinned.pin());
+                    judge_tool(rules, call, tool, &pinned)?
                 }
-            });
+            };
+            decided.rulings.push(ruled);
             if let Some(policy) = policy.filter(|policy| policy.controls_tools()) {
                 let tool = tool.as_ref().map(|tool| &*tool.name);
                 decided.inspect(at, inspector(policy, call, tool));
@@ -210,6 +238,15 @@ impl Policies {
         }
     }
 
+    /// The shadow of the grant's policy, or its digest and text if it is not compiled yet.
+    fn shadow_of(&self, grant: &Grant) -> Option<Result<Arc<Policy>, (PolicyDigest, String)>> {
+        self.replica.read(|state| {
+            let shadow = state.shadow(grant.policy.as_deref()?)?;
+            let compiled = self.compiled(&shadow.digest);
+            Some(compiled.ok_or_else(|| (shadow.digest, shadow.text.clone())))
+        })
+    }
+
     /// Compiles what has been applied since, so that the next call need not wait.
     pub(crate) async fn compile_all(&self) -> Result<(), Refusal> {
         let missing: Vec<_> = self.replica.read(|state| {
@@ -233,30 +270,31 @@ impl Policies {
         compiled.get(digest).map(Arc::clone)
     }
 
+    /// A policy was checked before it was proposed. A node that cannot compile it all the same
+    /// denies its calls, and says so.
     async fn compile(&self, digest: PolicyDigest, text: String) -> Result<Arc<Policy>, Refusal> {
+        self.load(digest, text).await.ok_or_else(|| {
+            self.health.set_policy_broken(true);
+            tracing::error!(
+                "an active policy does not compile on this node; its calls are rejected"
+            );
+            Refusal::Stale
+        })
+    }
+
+    async fn load(&self, digest: PolicyDigest, text: String) -> Option<Arc<Policy>> {
         let _alone = self.compiling.lock().await;
         if let Some(policy) = self.compiled(&digest) {
-            return Ok(policy);
+            return Some(policy);
         }
         let checked = tokio::task::spawn_blocking(move || tollbook_policy::load(&text)).await;
-        // It was checked before it was proposed. A node that cannot compile it all the same
-        // denies, and says so.
-        let policy = match checked {
-            Ok(Ok(policy)) if policy.digest() == digest.0 => Arc::new(policy),
-            Ok(Ok(_) | Err(_)) | Err(_) => {
-                self.health.set_policy_broken(true);
-                tracing::error!(
-                    "an active policy does not compile on this node; its calls are rejected"
-                );
-                return Err(Refusal::Stale);
-            }
-        };
+        let policy = Arc::new(checked.ok()?.ok().filter(|it| it.digest() == digest.0)?);
         let mut compiled = self.compiled.lock();
         if compiled.len() >= COMPILED_MAX {
             compiled.clear();
         }
         compiled.insert(digest, Arc::clone(&policy));
-        Ok(policy)
+        Some(policy)
     }
 }
 

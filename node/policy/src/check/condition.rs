@@ -14,7 +14,7 @@ use crate::finding::{Spot, code, nearest};
 use crate::goregex::{GoRegexError, GoRegexErrorKind};
 use crate::json::{Kind, Value};
 use crate::limits;
-use crate::model::{Condition, Operator, Predicate};
+use crate::model::{Condition, LanguageVersion, Operator, Predicate};
 use crate::number::NumberReading;
 use crate::path::{Path, PathFault, PathStep};
 use crate::place::{AllowedUrls, Directories};
@@ -171,12 +171,10 @@ impl<'d> Checker<'d> {
             Operator::Gte => not(self.bound(operator, value).map(Predicate::Less)),
             Operator::In => self.member(operator, value),
             Operator::NotIn => not(self.member(operator, value)),
-            Operator::Exists => {
-                let wanted = value.as_bool();
-                if wanted.is_none() {
-                    self.cannot_judge(operator, value, "`true` or `false`");
-                }
-                wanted.map(Predicate::Exists)
+            Operator::Exists => self.switch(operator, value).map(Predicate::Exists),
+            Operator::Integer => {
+                self.needs(LanguageVersion::Integer);
+                self.switch(operator, value).map(Predicate::Integer)
             }
             Operator::Contains => self.contains(operator, value),
             Operator::NotContains => not(self.contains(operator, value)),
@@ -192,6 +190,14 @@ impl<'d> Checker<'d> {
         let (name, given) = (operator.name(), value.kind().name());
         let message = format!("the `value` of `{name}` must be {wanted}, not {given}");
         self.findings.error(code::VALUE, value, message);
+    }
+
+    fn switch(&mut self, operator: Operator, value: Value<'d>) -> Option<bool> {
+        let wanted = value.as_bool();
+        if wanted.is_none() {
+            self.cannot_judge(operator, value, "`true` or `false`");
+        }
+        wanted
     }
 
     fn equals(&mut self, _: Operator, value: Value<'d>) -> Option<Predicate> {
@@ -376,7 +382,7 @@ fn meant(text: &str) -> Option<String> {
 fn example(operator: Operator) -> &'static str {
     match operator {
         Operator::Eq | Operator::Neq | Operator::Contains | Operator::NotContains => "\"text\"",
-        Operator::Exists => "true",
+        Operator::Exists | Operator::Integer => "true",
         Operator::Has => "\"secrets\"",
         Operator::Gt | Operator::Gte | Operator::Lt | Operator::Lte => "100",
         Operator::In | Operator::NotIn => "[\"one\", \"two\"]",

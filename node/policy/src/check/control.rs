@@ -14,7 +14,9 @@ use crate::finding::code;
 use crate::goregex::Finder;
 use crate::json::Value;
 use crate::limits::{AUTOMATON_BYTES, LABEL_BYTES, LABELS, RESULT_RULES};
-use crate::model::{Ask, Condition, Find, Operator, Predicate, ResultRule, SchemaMode, ToolRules};
+use crate::model::{
+    Ask, Condition, Find, LanguageVersion, Operator, Predicate, ResultRule, SchemaMode, ToolRules,
+};
 use crate::path::Path;
 use crate::place::AllowedUrls;
 
@@ -69,7 +71,9 @@ impl<'d> Checker<'d> {
             ("hidden", Detector::Hidden),
         ];
         let detector = self.word(value, "the `value` of `has`", code::WORD, &words)?;
-        self.names_secrets_v2 |= detector == Detector::SecretsV2;
+        if detector == Detector::SecretsV2 {
+            self.needs(LanguageVersion::SecretsV2);
+        }
         Some(Predicate::Has(detector))
     }
 
@@ -126,7 +130,9 @@ impl<'d> Checker<'d> {
         approvers: Option<Value<'d>>,
         people: Option<Value<'d>>,
     ) -> Option<(&'static str, Value<'d>)> {
-        self.names_approvers |= approvers.is_some();
+        if approvers.is_some() {
+            self.needs(LanguageVersion::SecretsV2);
+        }
         if let (Some(_), Some(people)) = (approvers, people) {
             let message = "a rule cannot have both `approvers` and `people`".into();
             let help = "remove `people`, which is the older name of `approvers`".into();
@@ -225,7 +231,7 @@ impl<'d> Checker<'d> {
             ("regex", Some(value), None) => return self.finder(value).map(Find::Regex),
             ("secrets", None, None) => return Some(Find::Secrets(Detector::Secrets)),
             ("secrets_v2", None, None) => {
-                self.names_secrets_v2 = true;
+                self.needs(LanguageVersion::SecretsV2);
                 return Some(Find::Secrets(Detector::SecretsV2));
             }
             ("hidden", None, None) => return Some(Find::Hidden),

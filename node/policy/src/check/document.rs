@@ -70,8 +70,7 @@ impl<'d> Checker<'d> {
                 .unwrap_or_default(),
             audit: audit.map(|audit| self.audit(audit)).unwrap_or_default(),
             controls_tools: self.controls_tools,
-            names_secrets_v2: self.names_secrets_v2,
-            names_approvers: self.names_approvers,
+            language: self.language,
         }
     }
 

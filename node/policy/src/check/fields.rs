@@ -14,6 +14,7 @@ use crate::finding::{Findings, code, nearest};
 use crate::goregex::{self, GoRegex};
 use crate::json::{Json, Kind, Value};
 use crate::limits;
+use crate::model::LanguageVersion;
 
 /// Goes through one document and gathers what is wrong.
 pub(super) struct Checker<'d> {
@@ -27,8 +28,7 @@ pub(super) struct Checker<'d> {
     pub(super) finders: BTreeMap<String, Arc<goregex::Finder>>,
     /// A word of tool control was read.
     pub(super) controls_tools: bool,
-    pub(super) names_secrets_v2: bool,
-    pub(super) names_approvers: bool,
+    pub(super) language: LanguageVersion,
 }
 
 impl<'d> Checker<'d> {
@@ -42,9 +42,12 @@ impl<'d> Checker<'d> {
             patterns: BTreeMap::new(),
             finders: BTreeMap::new(),
             controls_tools: false,
-            names_secrets_v2: false,
-            names_approvers: false,
+            language: LanguageVersion::default(),
         }
+    }
+
+    pub(super) fn needs(&mut self, language: LanguageVersion) {
+        self.language = self.language.max(language);
     }
 
     /// The members of an object by their known names; all others are errors. Not an object: an

@@ -176,7 +176,7 @@ fn every_rule_of_the_contract_holds_in_its_file() {
 }
 
 /// The contract's rules that have a file.
-const RULES: [&str; 27] = [
+const RULES: [&str; 28] = [
     "absent",
     "amounts",
     "audit",
@@ -193,6 +193,7 @@ const RULES: [&str; 27] = [
     "hide",
     "in",
     "indeterminate",
+    "integer",
     "limits",
     "malformed",
     "messages",

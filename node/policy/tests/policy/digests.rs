@@ -110,9 +110,11 @@ fn an_empty_list_that_says_nothing_has_no_part_in_the_digest() {
 
 #[test]
 fn a_published_policy_keeps_its_digest() {
-    let text = include_str!("../../../../deploy/policies/refund-over-100.json");
+    let text = include_str!("../../../../deploy/policies/refund-over-100-unsafe.json");
+    // As it was published, without the warning in its description.
+    let (rules, _) = text.split_once(",\n  \"description\"").unwrap();
     assert_eq!(
-        hex(&load(text).digest()),
+        hex(&load(&format!("{rules}}}")).digest()),
         "dc7fc10f4949599b4cad9b69cc355d0d65d717968454da1ee08b0b81d2dc8953"
     );
 }
@@ -469,7 +471,7 @@ fn the_example_of_the_page_is_as_it_says() {
 const SEEDS: [&str; 5] = [
     include_str!("../corpus/rows.json"),
     include_str!("../corpus/everything.json"),
-    include_str!("../../../../deploy/policies/kubernetes-namespaces.json"),
+    include_str!("../../../../deploy/policies/kubernetes-namespaces-unsafe.json"),
     include_str!("../../../../deploy/policies/refund-strict.json"),
     include_str!("../../../../deploy/policies/slack-channels-strict.json"),
 ];

@@ -8,9 +8,9 @@ use tollbook_policy::{Cause, Verdict, check};
 use crate::common::{document, resolve};
 
 const SEEDS: &[&str] = &[
-    include_str!("../../../../deploy/policies/http-egress.json"),
-    include_str!("../../../../deploy/policies/kubernetes-namespaces.json"),
-    include_str!("../../../../deploy/policies/shell-exec.json"),
+    include_str!("../../../../deploy/policies/http-egress-unsafe.json"),
+    include_str!("../../../../deploy/policies/kubernetes-namespaces-unsafe.json"),
+    include_str!("../../../../deploy/policies/shell-exec-unsafe.json"),
     include_str!("../corpus/rows.json"),
 ];
 

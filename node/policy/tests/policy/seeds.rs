@@ -125,9 +125,12 @@ fn no_known_way_around_passes_the_strict_allowlists() {
 #[test]
 fn the_linter_warns_of_the_holes_of_published_allowlists() {
     for (name, codes) in [
-        ("github-issues.json", &["TB-POL-119", "TB-POL-104"][..]),
         (
-            "http-egress.json",
+            "github-issues-unsafe.json",
+            &["TB-POL-119", "TB-POL-104"][..],
+        ),
+        (
+            "http-egress-unsafe.json",
             &[
                 "TB-POL-114",
                 "TB-POL-119",
@@ -136,11 +139,14 @@ fn the_linter_warns_of_the_holes_of_published_allowlists() {
                 "TB-POL-117",
             ],
         ),
-        ("kubernetes-namespaces.json", &["TB-POL-114", "TB-POL-119"]),
-        ("refund-over-100.json", &["TB-POL-108"]),
-        ("refund-over-1000.json", &["TB-POL-108"]),
         (
-            "shell-exec.json",
+            "kubernetes-namespaces-unsafe.json",
+            &["TB-POL-114", "TB-POL-119"],
+        ),
+        ("refund-over-100-unsafe.json", &["TB-POL-108"]),
+        ("refund-over-1000-unsafe.json", &["TB-POL-108"]),
+        (
+            "shell-exec-unsafe.json",
             &[
                 "TB-POL-114",
                 "TB-POL-119",
@@ -150,7 +156,7 @@ fn the_linter_warns_of_the_holes_of_published_allowlists() {
             ],
         ),
         (
-            "slack-channels.json",
+            "slack-channels-unsafe.json",
             &["TB-POL-114", "TB-POL-119", "TB-POL-109"],
         ),
     ] {

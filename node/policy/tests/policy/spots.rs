@@ -37,7 +37,11 @@ fn published(name: &str) -> String {
 
 #[test]
 fn every_beginning_of_a_policy_is_refused_in_its_place() {
-    for name in ["shell-exec.json", "slack-channels.json", "http-egress.json"] {
+    for name in [
+        "shell-exec-unsafe.json",
+        "slack-channels-unsafe.json",
+        "http-egress-unsafe.json",
+    ] {
         let text = published(name);
         let text = text.trim_end();
         for (end, _) in text.char_indices() {
@@ -55,7 +59,7 @@ fn every_beginning_of_a_policy_is_refused_in_its_place() {
 
 #[test]
 fn every_slip_of_the_hand_has_a_place() {
-    let mut texts: Vec<String> = vec![published("refund-over-100.json")];
+    let mut texts: Vec<String> = vec![published("refund-over-100-unsafe.json")];
     texts.push(
         r#"{"version":"1","hide":["é"],"tools":{"t":{"require":[{"conditions":[
         {"path":"args[\"é\\n\"].b","op":"regex","value":"^[a-z]{2}(\\d|\"é\")*$"}]}]}}}"#

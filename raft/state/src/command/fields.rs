@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     CallId, Captured, Command, Controls, EVIDENCE, Handle, Inspected, IntentFrom, LASTING, OAUTH,
-    Outcome, PAYLOADS, SignedIn, TOOL_CONTROL, VAULT,
+    Outcome, PAYLOADS, SHADOWS, ShadowRuling, SignedIn, TOOL_CONTROL, VAULT,
 };
 
 /// An optional field of [`Command::IntentWith`]. Append variants, never reorder.
@@ -20,6 +20,8 @@ pub enum IntentField {
     Controls(Vec<Controls>),
     /// The arguments of one call. At most one for each.
     Payload(CallId, Captured),
+    /// The decision of the shadow policy on one call. At most one for each.
+    Shadow(ShadowRuling),
 }
 
 /// An optional field of [`Command::OutcomeWith`]. Append variants, never reorder.
@@ -45,6 +47,7 @@ impl IntentField {
             Self::SignedIn(_) => OAUTH,
             Self::Controls(_) => TOOL_CONTROL,
             Self::Payload(..) => PAYLOADS,
+            Self::Shadow(_) => SHADOWS,
         }
     }
 }
@@ -69,6 +72,7 @@ pub(crate) struct IntentParts {
     pub(crate) under: Option<SignedIn>,
     pub(crate) controls: Vec<Controls>,
     pub(crate) payloads: Vec<(CallId, Captured)>,
+    pub(crate) shadows: Vec<ShadowRuling>,
 }
 
 impl IntentParts {
@@ -78,12 +82,14 @@ impl IntentParts {
             under: None,
             controls: Vec::new(),
             payloads: Vec::new(),
+            shadows: Vec::new(),
         };
         for field in fields {
             match field {
                 IntentField::SignedIn(under) => parts.under = Some(under),
                 IntentField::Controls(controls) => parts.controls = controls,
                 IntentField::Payload(call, captured) => parts.payloads.push((call, captured)),
+                IntentField::Shadow(ruling) => parts.shadows.push(ruling),
             }
         }
         parts

@@ -23,6 +23,8 @@ pub enum RowKind {
     Policy,
     /// The text of a former revision of a policy, or the revisions' authors.
     FormerPolicy,
+    /// A policy's shadow.
+    Shadow,
     /// A grant.
     Grant,
     /// The key of a grant's day.
@@ -88,6 +90,7 @@ const fn kind(row: &Row) -> RowKind {
         ) => RowKind::Inventory,
         Row::Policy(_) => RowKind::Policy,
         Row::Console(ConsoleRow::Former(..) | ConsoleRow::Authors(_)) => RowKind::FormerPolicy,
+        Row::Shadow(_) => RowKind::Shadow,
         Row::Grant(_) => RowKind::Grant,
         Row::DayKey(..) => RowKind::DayKey,
         Row::Counter(_) => RowKind::Counter,

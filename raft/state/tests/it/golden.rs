@@ -428,6 +428,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::change_sets::commands())
         .chain(crate::destinations::commands())
         .chain(crate::parts::commands())
+        .chain(crate::shadows::commands())
 }
 
 #[test]
@@ -485,6 +486,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::Admin(_)
             | Command::Export(_)
             | Command::Parts(_)
+            | Command::Shadow(_)
             | Command::KeyChange { .. } => {}
         }
         let place = BatchId {
@@ -627,7 +629,10 @@ fn lasting_rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
 fn every_row_is_read_as_it_was_written() {
     let mut stored = BTreeMap::new();
     let all = rows().into_iter().chain(crate::destinations::rows());
-    for (name, (key, value)) in all.chain(crate::parts::rows()) {
+    for (name, (key, value)) in all
+        .chain(crate::parts::rows())
+        .chain(crate::shadows::rows())
+    {
         let length = u8::try_from(key.len()).unwrap();
         let bytes = bytes_of(&golden(
             &format!("row_{name}"),

@@ -51,6 +51,7 @@ mod rotation;
 #[cfg(test)]
 mod sealing;
 #[cfg(test)]
+mod shadows;
 mod tools;
 #[cfg(test)]
 mod two_person;

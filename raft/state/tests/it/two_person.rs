@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde::de::DeserializeOwned;
 
 use tollbook_state::command::{
-    AdminCommand, Command, ConsoleCommand, DESTINATIONS, ExportCommand, OAuthCommand, PartCommand,
-    ProposedChange, SecondPerson, StaffRole, ToolCommand, VaultCommand,
+    AdminCommand, Command, ConsoleCommand, ExportCommand, OAuthCommand, PartCommand,
+    ProposedChange, SHADOWS, SecondPerson, ShadowCommand, StaffRole, ToolCommand, VaultCommand,
 };
 use tollbook_state::{ApprovalStatus, CommandResult, NotDecided};
 
@@ -33,14 +33,14 @@ const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut Counte
     Tools.RolePut Tools.Review Tools.InventoryRestore Tools.SumsRestore Tools.VariantsRestore
     Vault.RecoveryShown Console.TicketPut Admin.RoleAssign Admin.UserRename Admin.ToolsPin
     Export.DestinationPut Export.DestinationRemove Export.RetentionPut Export.HoldPut
-    Export.HoldRemove Export.PruneUnexported Parts.Add";
-const GROUPS: [&str; 7] = [
-    "Admin", "Console", "Export", "OAuth", "Parts", "Tools", "Vault",
+    Export.HoldRemove Export.PruneUnexported Parts.Add Shadow.Put Shadow.Remove";
+const GROUPS: [&str; 8] = [
+    "Admin", "Console", "Export", "OAuth", "Parts", "Shadow", "Tools", "Vault",
 ];
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
 fn strict() -> World {
-    let mut world = World::of_version(DESTINATIONS);
+    let mut world = World::of_version(SHADOWS);
     world.run(vec![
         assign(role("root", StaffRole::Administrator, &[])),
         assign(role("bob", StaffRole::Approver, &[])),
@@ -80,6 +80,7 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
             variants::<ExportCommand>("Export."),
             variants::<OAuthCommand>("OAuth."),
             variants::<PartCommand>("Parts."),
+            variants::<ShadowCommand>("Shadow."),
             variants::<ToolCommand>("Tools."),
             variants::<VaultCommand>("Vault."),
         ]

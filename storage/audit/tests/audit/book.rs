@@ -452,6 +452,7 @@ pub(crate) fn intent(gs: u64, verdict: Decision<'_>) -> IntentRecord<'_> {
     IntentRecord {
         request: None,
         payload: None,
+        shadow: None,
         gs,
         grant: "Gr4nt0000001",
         label: "ci-bot",

@@ -1,7 +1,7 @@
 //! The record encoder: golden bytes per kind, hostile strings, the longest records, and the strict
 //! reader over all of it.
 
-use tollbook_audit::limits::{ID_BYTES_MAX, INTEGER_MAX, RECORD_BYTES_MAX};
+use tollbook_audit::limits::{FIELD_BYTES_MAX, ID_BYTES_MAX, INTEGER_MAX, RECORD_BYTES_MAX};
 use tollbook_audit::read::{IntentDecision, RecordError, RecordKind, RecordView};
 use tollbook_audit::record::{
     Access, AdminRecord, CensusRecord, ClockRecord, ConfigRecord, DenyAuth, EraseRecord,
@@ -47,6 +47,7 @@ pub(crate) fn full_intent() -> IntentRecord<'static> {
     IntentRecord {
         request: None,
         payload: None,
+        shadow: None,
         gs: 7,
         grant: "Gr4nt0000001",
         label: "ci-bot",
@@ -324,9 +325,10 @@ fn records_of_version_2_say_so_and_where_a_call_came_from() {
     );
     let end = format!(r#","from":"192.0.2.7","resumes":"{CALL}","sign_in":"S1gn1n000001"}}"#);
     assert!(text.ends_with(&end), "{text}");
-    // The longest record has room for all three.
+    // The longest record has room for all three, and for a shadow policy's decision.
     let [longest, ..] = longest_lists(&"\n".repeat(5_000));
     let all = 3 * ID_BYTES_MAX + r#","from":"","resumes":"","sign_in":"""#.len();
+    let all = all + FIELD_BYTES_MAX + r#","shadow":"unknown","shadow_rule":"""#.len();
     assert!(longest.len() + all <= RECORD_BYTES_MAX, "{}", longest.len());
 }
 
@@ -650,6 +652,7 @@ fn longest_lists(long: &str) -> [String; 4] {
     let intent = Record::Intent(IntentRecord {
         request: None,
         payload: None,
+        shadow: None,
         gs: u64::MAX,
         grant: long,
         label: long,

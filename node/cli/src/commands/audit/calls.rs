@@ -13,7 +13,7 @@ use tollbook_evidence::calls::{
 use self::listing::CallListing;
 pub(super) use self::listing::push_csv_cell;
 pub(super) use self::source::named_copy;
-use self::source::{CallSource, CallSourceArgs};
+pub(in crate::commands) use self::source::{CallSource, CallSourceArgs, ProgressLine};
 use super::proof;
 use crate::commands::{Exit, Failure, Output, note, warn};
 

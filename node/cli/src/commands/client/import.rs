@@ -4,7 +4,6 @@
 //! The file is rewritten last. An earlier failure leaves it unchanged, and may leave a server,
 //! credential or grant in the gateway, which the next attempt reuses.
 
-use std::collections::HashSet;
 use std::error::Error;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -15,7 +14,7 @@ use http::Method;
 use serde::Serialize;
 use url::Url;
 
-use tollbook_clients::{Client as Kind, Does, Folders, Move, ReadError, System, files, read};
+use tollbook_clients::{Client as Kind, Does, Move, ReadError, files, read};
 use tollbook_control::admin::api::{
     self, CredentialSet, CredentialValue, GrantMade, GrantNew, GrantServerNew, HeaderReference,
     ServerNew, Transport,
@@ -23,13 +22,9 @@ use tollbook_control::admin::api::{
 use tollbook_control::dir::write_whole;
 use tollbook_state::UserKey;
 
-use super::{TOKENS, home, link, token_file};
+use super::{TOKENS, harmless, home, link, locate, token_file};
 use crate::client::AdminClient;
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
-use crate::text::shown;
-
-/// Characters of a name or path that are printed.
-const SHOWN_CHARS_MAX: usize = 300;
 
 #[derive(Args, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -79,7 +74,7 @@ struct ImportRow {
 }
 
 pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure> {
-    let found = found(&asked.files)?;
+    let found = locate::found(&asked.files)?;
     if asked.undo || asked.forget {
         return restore(&found, asked.undo);
     }
@@ -119,82 +114,6 @@ pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure
         ]
     })?;
     Ok(exit)
-}
-
-/// The files that were named, or all at their usual places.
-fn found(named: &[PathBuf]) -> Result<Vec<(Kind, PathBuf)>, Failure> {
-    if !named.is_empty() {
-        let of = |path: &PathBuf| {
-            let kind = Kind::of(path).ok_or_else(|| Failure::UnknownClient {
-                file: harmless(&path.to_string_lossy()),
-            })?;
-            Ok((kind, path.clone()))
-        };
-        return named.iter().map(of).collect();
-    }
-    let (home, here) = (home(), std::env::current_dir().unwrap_or_default());
-    let variable = |name: &str| {
-        let value = std::env::var_os(name).filter(|value| !value.is_empty());
-        value.map(PathBuf::from)
-    };
-    let app_data = variable("APPDATA");
-    let repository = here.ancestors().find(|folder| folder.join(".git").exists());
-    let (mut all, mut seen) = (Vec::new(), HashSet::new());
-    for project in [Some(&*here), repository].into_iter().flatten() {
-        let folders = Folders {
-            system: System::HERE,
-            home: &home,
-            app_data: app_data.as_deref(),
-            project,
-        };
-        for kind in Kind::ALL {
-            let files = kind.searched_files(&folders, &variable).into_iter();
-            all.extend(
-                files
-                    .filter(|path| seen.insert(path.clone()))
-                    .map(|path| (kind, path)),
-            );
-        }
-    }
-    let (found, missing): (Vec<_>, Vec<_>) = all
-        .into_iter()
-        .partition(|(kind, path)| is_there(*kind, path));
-    let (headline, listed) = match found.len() {
-        0 => (
-            "found no client configuration file; pass its path if it is not in one of these \
-             locations:"
-                .to_owned(),
-            &missing,
-        ),
-        count => (
-            format!(
-                "found client configuration in {count} of {} usual locations; pass any other file \
-                 by path:",
-                seen.len()
-            ),
-            &found,
-        ),
-    };
-    note(&headline);
-    for (_, path) in listed {
-        note(&format!("  {}", harmless(&path.to_string_lossy())));
-    }
-    Ok(found)
-}
-
-/// A file that may be there but cannot be reached counts, so that reading it says why it fails.
-fn is_there(kind: Kind, path: &Path) -> bool {
-    use std::io::ErrorKind::{NotADirectory, NotFound};
-    match std::fs::metadata(path) {
-        Err(error) => !matches!(error.kind(), NotFound | NotADirectory),
-        // The editor's general settings matter only if they have servers.
-        Ok(status)
-            if kind == Kind::VsCode && status.is_file() && path.ends_with("settings.json") =>
-        {
-            !std::fs::read_to_string(path).is_ok_and(|text| !text.contains("\"mcp"))
-        }
-        Ok(_) => true,
-    }
 }
 
 fn restore(found: &[(Kind, PathBuf)], undo: bool) -> Result<Exit, Failure> {
@@ -298,11 +217,6 @@ fn one(
 /// What a server's token file and variable are named after.
 fn token_name<'a>(asked: &'a ImportArgs, server: &'a str) -> &'a str {
     asked.grant.as_deref().unwrap_or(server)
-}
-
-/// A text of somebody's file as a terminal may have it.
-fn harmless(text: &str) -> String {
-    shown(text, SHOWN_CHARS_MAX)
 }
 
 /// The gate that servers go behind.

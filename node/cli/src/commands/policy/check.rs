@@ -9,13 +9,11 @@ use serde::Serialize;
 
 use tollbook_audit::hex;
 use tollbook_control::admin::api::{Finding, Severity};
-use tollbook_policy::{check_among, load};
+use tollbook_policy::{check_among, codes, load};
 
 use super::{api_all, read_bytes};
-use crate::commands::{Exit, Failure, OutputForm, findings, note, out};
+use crate::commands::{Exit, Failure, OutputForm, findings, note, out, sarif};
 use crate::text::plural;
-
-mod sarif;
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct PolicyCheckArgs {
@@ -74,7 +72,10 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
         OutputForm::Table => out::text(&shown),
         OutputForm::Json => out::json(&all),
         OutputForm::Jsonl => all.iter().try_for_each(out::json),
-        OutputForm::Sarif => out::json(&sarif::log(&all)),
+        OutputForm::Sarif => {
+            let files = all.iter().map(|one| (&*one.file, &*one.findings));
+            out::json(&sarif::log(codes(), files))
+        }
     };
     note(&format!(
         "{}, {}, {}",

@@ -15,7 +15,6 @@ use super::{api_all, read_text};
 use crate::commands::{Exit, Failure, NodeArgs, Output, findings, note, out, warn};
 use crate::text::spelled_out;
 
-const BAR_CHARS: u64 = 40;
 /// Calls that a table names of each result.
 const SHOWN: usize = 10;
 
@@ -40,19 +39,11 @@ pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {
         }
         return Ok(Exit::Negative);
     }
-    let since = When::read(&asked.since).map_err(|_| Failure::Argument {
-        name: "--since",
-        found: asked.since,
-        wanted: "a time such as `7d` or `2026-06-30`",
-    })?;
-    let ago = format!(
-        "{}ms",
-        Clock::default().wall().0.saturating_sub(since.begin.0) / 1000
-    );
+    let (since, ago) = period(&asked.since)?;
     let client = asked.node.client()?;
     note(&format!(
         "replaying the calls since {}; this takes at most 45 s",
-        time(since.begin)
+        time(since)
     ));
     let found: Rehearsal = client.with(
         Method::POST,
@@ -88,22 +79,27 @@ pub(super) fn run(asked: Rehearse, output: Output) -> Result<Exit, Failure> {
     Ok(Exit::Inconclusive)
 }
 
+/// The time that `--since` names, and how long ago that is for the admin API.
+pub(super) fn period(since: &str) -> Result<(Micros, String), Failure> {
+    let when = When::read(since).map_err(|_| Failure::Argument {
+        name: "--since",
+        found: since.to_owned(),
+        wanted: "a time such as `7d` or `2026-06-30`",
+    })?;
+    let ago = Clock::default().wall().0.saturating_sub(when.begin.0);
+    Ok((when.begin, format!("{}ms", ago / 1000)))
+}
+
 fn print(found: &Rehearsal) -> Result<(), Failure> {
     let changed = [
         ("would be denied", &found.denied),
         ("would be allowed", &found.passed),
         ("inconclusive", &found.unknown),
     ];
-    for (result, count) in changed
-        .iter()
-        .map(|(result, calls)| (*result, calls.count))
-        .chain([("unchanged", found.unchanged)])
-    {
-        let bar: String = (0..(count * BAR_CHARS).div_ceil(found.calls().max(1)))
-            .map(|_| '█')
-            .collect();
-        out::line(format!("{result:16}{count:>8}  {bar}").trim_end())?;
-    }
+    let counts = changed.iter().map(|(result, calls)| (*result, calls.count));
+    out::bars(&Vec::from_iter(
+        counts.chain([("unchanged", found.unchanged)]),
+    ))?;
     let newest: Vec<_> = changed
         .iter()
         .flat_map(|(result, calls)| {

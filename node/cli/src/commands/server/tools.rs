@@ -7,6 +7,7 @@ use clap::Args;
 use http::Method;
 use similar::{Algorithm, capture_diff_slices_deadline};
 
+use tollbook_authoring::classify::class_names;
 use tollbook_control::admin::api::{Acceptance, ServerTool, ServerTools};
 use tollbook_policy::json::{ProfileLimits, Value, parse_any_numbers};
 
@@ -88,7 +89,15 @@ fn print(listed: &ServerTools, diff: bool, output: Output) -> Result<(), Failure
     out::list(
         output,
         tools,
-        &["tool", "state", "hash", "findings", "first seen", "changed"],
+        &[
+            "tool",
+            "state",
+            "hash",
+            "findings",
+            "first seen",
+            "changed",
+            "classes",
+        ],
         cells,
     )?;
     #[expect(
@@ -173,6 +182,7 @@ fn cells(tool: &ServerTool) -> Vec<String> {
         out::or_dash(Some(&*words.join(",")).filter(|all| !all.is_empty())),
         tool.first_seen.clone(),
         out::or_dash(tool.changed.as_deref()),
+        class_names(&tool.classes),
     ]
 }
 

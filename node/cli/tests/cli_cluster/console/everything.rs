@@ -28,7 +28,8 @@ POST cluster/nodes/n1/promote; DELETE cluster/nodes/n1; PUT audit/capture {"leve
 DELETE seal/recovery-key; POST audit/erasures {"grant":"s","day":"DAY"}
 PUT destinations/d {"type":"http","url":"URL/other"}; DELETE destinations/d
 PUT audit/retention {"retention":"1d"}; POST audit/holds {"name":"n","reason":"r"}
-DELETE audit/holds/h; POST grants/s/servers {"server":"other"}"#;
+DELETE audit/holds/h; POST grants/s/servers {"server":"other"}
+PUT policies/s/shadow {"version":"1"}; DELETE policies/s/shadow"#;
 /// These wait too, but need an identity provider or an old audit log. Their commands are covered by
 /// the state machine's test of every command.
 const WAIT_UNTRIED: &str = "POST servers/s/oauth; PUT servers/s/oauth; PUT sign-in
@@ -108,6 +109,8 @@ fn try_every_route(choose_token: fn(&Office, String) -> String) {
     server.lock().pages = vec![json!([tool("a", "changed")])];
     agent.list();
     office.apply("open", &json!({"a": {}}));
+    let open = office.home.path().join("policy.json");
+    office.run(&format!("policy apply s {} --shadow", open.display()), 0);
     office.server("other", &[json!([])]);
     office.run("credential set c --from env:VALUE", 0);
     office.person("gone", "reader");

@@ -22,6 +22,8 @@ POST servers/s/accept {"hash":"HASH"}; GET approvals; GET approvals/ID; POST app
 POST approvals/ID/refuse {"reason":"no"}; POST policies/s/check {"version":"1","default":"allow"}
 POST policies/s/rehearsal {"version":"1"}; POST policies/s/proposals {"version":"1"}; GET approvals
 PUT policies/p {"version":"1"}; GET policies; GET policies/p; GET policies/p/revisions/1
+PUT policies/p/shadow {"version":"1","default":"allow"}; GET policies/p/shadow
+GET policies/p/shadow/report; DELETE policies/p/shadow; GET servers/s/recommendation
 DELETE policies/p; GET second-person; PUT second-person {"setting":"never"}
 POST grants {"name":"g","server":"s"}; POST grants/g/extend {}; POST grants/g/rotate {}; GET grants
 PATCH grants/g {"policy":"s"}; GET configuration; POST configuration/plan {"configuration":{}}

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use std::collections::BTreeSet;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use tollbook_authoring::classify::ToolClass;
 use tollbook_state::command::{OnChange, StaffRole};
 
 /// A server's tool inventory.
@@ -34,6 +37,12 @@ pub struct ServerTool {
     pub hash: String,
     /// Suspicious properties of that definition.
     pub findings: Vec<String>,
+    /// What the most recently listed definition can do, and why.
+    #[serde(default)]
+    pub classes: BTreeSet<ToolClass>,
+    /// One for each class.
+    #[serde(default)]
+    pub reasons: Vec<String>,
     /// When it was first listed.
     pub first_seen: String,
     /// When its definition last changed.

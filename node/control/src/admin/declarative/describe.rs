@@ -9,7 +9,7 @@ use tollbook_audit::hex;
 use tollbook_state::command::{
     AdminCommand, CaptureSetting, Command, ConsoleCommand, ExportCommand, GrantId, GrantPut,
     Micros, OAuthCommand, OnChange, PartCommand, PolicyPut, ProposedChange, ServerId, ServerPut,
-    Staff, ToolCommand, ToolHashes, Upstream, VaultCommand,
+    ShadowCommand, Staff, ToolCommand, ToolHashes, Upstream, VaultCommand,
 };
 use tollbook_state::{Account, State};
 
@@ -116,6 +116,11 @@ fn compared<T: Serialize>(kind: &str, name: &str, old: Option<&T>, new: &T) -> P
     )
 }
 
+fn difference(one: &crate::admin::api::PolicyDifference) -> String {
+    let tool = one.tool.as_deref().unwrap_or("policy");
+    format!("{} {tool}: {}", one.direction, one.text)
+}
+
 fn flatten(path: &str, value: &Value, fields: &mut BTreeMap<String, String>) {
     match value {
         Value::Null => {}
@@ -153,6 +158,7 @@ impl Describer<'_> {
             }
             Command::PolicyPut(put) => self.policy(put),
             Command::PolicyRemove { name, .. } => plain(Remove, "policy", name),
+            Command::Shadow(inner) => self.shadow(inner),
             Command::GrantPut(put) => self.grant(put),
             Command::GrantRevoke { grant, .. } => plain(Remove, "grant", &self.grant_name(grant)),
             Command::GrantRotate(rotate) => {
@@ -396,16 +402,27 @@ impl Describer<'_> {
         item
     }
 
+    fn shadow(&self, command: &ShadowCommand) -> PlanItem {
+        let (action, name, details) = match command {
+            ShadowCommand::Put { name, text, .. } => {
+                let (differences, _) = policies::compare(policies::active(self.state, name), text);
+                (Add, name, differences.iter().map(difference).collect())
+            }
+            ShadowCommand::Remove { name, .. } => (Remove, name, Vec::new()),
+        };
+        PlanItem {
+            widens: false,
+            ..item(action, "shadow of policy", name, details)
+        }
+    }
+
     fn policy(&self, put: &PolicyPut) -> PlanItem {
         let active = policies::active(self.state, &put.name);
         let action = if active.is_some() { Change } else { Add };
         let (differences, _) = policies::compare(active, &put.text);
         let is_safe = |direction: &str| ["tightens", "neutral"].contains(&direction);
         let widens = differences.iter().any(|one| !is_safe(&one.direction));
-        let details = differences.iter().map(|one| {
-            let tool = one.tool.as_deref().unwrap_or("policy");
-            format!("{} {tool}: {}", one.direction, one.text)
-        });
+        let details = differences.iter().map(difference);
         // A new policy gives nothing until a grant has it, unless the SSO rules name it already.
         let named = format!(r#""policy":"{}""#, put.name);
         let rules = self.state.sign_in_rules();

@@ -2,9 +2,11 @@
 
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{Direction, Policy, check_among, diff};
+use tollbook_policy::{Direction, LanguageVersion, Policy, check_among, diff};
 use tollbook_state::State;
-use tollbook_state::command::{ChangeKind, PAYLOADS, PolicyDigest, PolicyPut, TOOL_CONTROL};
+use tollbook_state::command::{
+    ChangeKind, PAYLOADS, PolicyDigest, PolicyPut, SHADOWS, TOOL_CONTROL,
+};
 
 use super::{KeysNeeded, checks};
 use crate::admin::api::{Finding, PolicyDifference};
@@ -35,8 +37,10 @@ pub(in crate::admin) fn admit(state: &State, policy: &Policy) -> Result<KeysNeed
     if policy.controls_tools() {
         checks::version(state, TOOL_CONTROL)?;
     }
-    if policy.names_secrets_v2() || policy.names_approvers() {
-        checks::version(state, NEWER_POLICY_WORDS)?;
+    match policy.language() {
+        LanguageVersion::Initial => {}
+        LanguageVersion::SecretsV2 => checks::version(state, NEWER_POLICY_WORDS)?,
+        LanguageVersion::Integer => checks::version(state, SHADOWS)?,
     }
     if policy.names_capture() {
         checks::version(state, PAYLOADS)?;

@@ -7,7 +7,7 @@ use tollbook_state::command::Permission::{Administer, Approve, Decide, Read};
 use crate::admin::route::{AdminRoute, AnyObject, delete, get, patch, post, put};
 use crate::admin::{
     api, approvals, changes, credentials, declarative, drafts, grants, oauth, policies,
-    role_assignments, servers, sign_in, tools, usage, users,
+    role_assignments, servers, shadows, sign_in, tools, usage, users,
 };
 
 pub(super) fn server_routes() -> Vec<AdminRoute> {
@@ -131,6 +131,49 @@ pub(super) fn policy_routes() -> Vec<AdminRoute> {
         .takes::<AnyObject>()
         .returns::<api::PolicyApplied>()
         .responds::<api::PolicyApplied>(StatusCode::ACCEPTED),
+    ]
+}
+
+pub(super) fn authoring_routes() -> Vec<AdminRoute> {
+    vec![
+        get(
+            "servers/{name}/recommendation",
+            Read,
+            tools::recommendation,
+            "Recommend a policy for a server's accepted tools",
+        )
+        .returns::<api::ServerRecommendation>(),
+        get(
+            "policies/{name}/shadow",
+            Read,
+            shadows::show,
+            "Get a policy's shadow",
+        )
+        .returns::<api::Shadow>(),
+        put(
+            "policies/{name}/shadow",
+            Administer,
+            shadows::apply,
+            "Evaluate the body beside the policy, without enforcing it",
+        )
+        .takes::<AnyObject>()
+        .returns::<api::Shadow>()
+        .may_wait(),
+        delete(
+            "policies/{name}/shadow",
+            Administer,
+            shadows::remove,
+            "Remove a policy's shadow",
+        )
+        .returns::<api::Shadow>()
+        .may_wait(),
+        get(
+            "policies/{name}/shadow/report",
+            Read,
+            shadows::report,
+            "Compare a shadow's recorded decisions with the enforced ones",
+        )
+        .returns::<api::ShadowReport>(),
     ]
 }
 

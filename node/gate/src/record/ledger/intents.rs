@@ -38,6 +38,7 @@ pub(super) fn command(
         let decision = (ruled.definition, ruled.into_decision());
         elements.push(call.element(decision, evidence.commitments));
     }
+    fields.extend(decided.shadows.into_iter().map(IntentField::Shadow));
     if let Some((under, _)) = grant.sign_in() {
         fields.push(IntentField::SignedIn(under));
     }

@@ -111,6 +111,7 @@ pub(super) fn is_cheap(test: &Predicate) -> bool {
         | Predicate::Less(_)
         | Predicate::MemberOf(_)
         | Predicate::Has(_)
+        | Predicate::Integer(_)
         | Predicate::Seen(_)
         | Predicate::PathIn(_)
         | Predicate::UrlIn(_) => true,
@@ -166,6 +167,7 @@ fn named<'d>(condition: Placed<'d, Condition>) -> Option<Vec<Value<'d>>> {
         | Predicate::Matches(_)
         | Predicate::Not(_)
         | Predicate::Has(_)
+        | Predicate::Integer(_)
         | Predicate::Seen(_)
         | Predicate::PathIn(_)
         | Predicate::UrlIn(_) => None,
@@ -195,7 +197,9 @@ fn judged_kinds(condition: Placed<'_, Condition>) -> KindSet {
         Predicate::Exists(_) | Predicate::Has(_) | Predicate::Seen(_) | Predicate::Not(_) => {
             KindSet::ALL
         }
-        Predicate::Greater(_) | Predicate::Less(_) => KindSet::one(Kind::Number),
+        Predicate::Greater(_) | Predicate::Less(_) | Predicate::Integer(_) => {
+            KindSet::one(Kind::Number)
+        }
         Predicate::Matches(_) | Predicate::PathIn(_) | Predicate::UrlIn(_) => {
             KindSet::one(Kind::String)
         }
@@ -226,6 +230,7 @@ fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
                 | Predicate::MemberOf(_)
                 | Predicate::Not(_)
                 | Predicate::Has(_)
+                | Predicate::Integer(_)
                 | Predicate::Seen(_)
                 | Predicate::PathIn(_)
                 | Predicate::UrlIn(_) => continue,
@@ -236,6 +241,7 @@ fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
             | Predicate::Matches(_)
             | Predicate::MemberOf(_)
             | Predicate::Has(_)
+            | Predicate::Integer(_)
             | Predicate::Seen(_)
             | Predicate::PathIn(_)
             | Predicate::UrlIn(_) => continue,

@@ -109,6 +109,7 @@ fn condition<'d>(findings: &mut Findings<'d>, condition: Placed<'d, Condition>) 
         },
         Operator::Exists
         | Operator::Has
+        | Operator::Integer
         | Operator::UrlIn
         | Operator::Gt
         | Operator::Gte

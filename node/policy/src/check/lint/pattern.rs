@@ -133,6 +133,7 @@ fn listed<'d>(part: GuardCondition<'d>) -> Option<PatternCondition<'d>> {
         | Predicate::Matches(_)
         | Predicate::MemberOf(_)
         | Predicate::Has(_)
+        | Predicate::Integer(_)
         | Predicate::Seen(_)
         | Predicate::PathIn(_)
         | Predicate::UrlIn(_)) => (test, true),

@@ -332,7 +332,7 @@ fn instead(condition: Placed<'_, Condition>, path: &str) -> String {
         Op::NotContains => Some("contains"),
         Op::Regex => Some("not_regex"),
         Op::NotRegex => Some("regex"),
-        Op::Exists | Op::Has | Op::PathIn | Op::UrlIn => None,
+        Op::Exists | Op::Has | Op::Integer | Op::PathIn | Op::UrlIn => None,
     };
     let raw = condition.value.get("value").map(Value::raw);
     let short = raw.filter(|raw| raw.len() <= 40 && !raw.contains('\n'));

@@ -23,7 +23,7 @@ pub(super) const KEY_HELP: &str =
     "payloads can be read offline only from a backup, with --seal-key or --recovery-key";
 
 #[derive(Args, Debug)]
-pub(super) struct CallSourceArgs {
+pub(in crate::commands) struct CallSourceArgs {
     /// The cluster's key-encryption key (`keys/seal.key`), to read the payloads of a backup
     #[arg(long, value_name = "FILE", conflicts_with = "recovery_key")]
     seal_key: Option<PathBuf>,
@@ -34,7 +34,7 @@ pub(super) struct CallSourceArgs {
     node: NodeArgs,
 }
 
-pub(super) enum CallSource {
+pub(in crate::commands) enum CallSource {
     Node(Box<AdminClient>),
     Files(CallLog, Option<Box<DecryptingReader>>),
 }
@@ -46,7 +46,10 @@ pub(in crate::commands) fn named_copy(node: &NodeArgs) -> Option<PathBuf> {
 }
 
 impl CallSource {
-    pub(super) fn open(copy: Option<PathBuf>, args: CallSourceArgs) -> Result<Self, Failure> {
+    pub(in crate::commands) fn open(
+        copy: Option<PathBuf>,
+        args: CallSourceArgs,
+    ) -> Result<Self, Failure> {
         let key = opens(args.seal_key.as_deref(), args.recovery_key.as_deref())?;
         let Some(dir) = copy.or_else(|| named_copy(&args.node)) else {
             return match key {
@@ -87,12 +90,12 @@ impl CallSource {
     }
 
     /// Whether these are files without the keys for their payloads.
-    pub(super) const fn lacks_keys(&self) -> bool {
+    pub(in crate::commands) const fn lacks_keys(&self) -> bool {
         matches!(self, Self::Files(_, None))
     }
 
     /// Gives each matching call to `row`.
-    pub(super) fn search(
+    pub(in crate::commands) fn search(
         &mut self,
         query: &CallQuery,
         mut row: impl FnMut(Box<CallRow>) -> Result<(), Failure>,
@@ -152,19 +155,19 @@ fn cache_of(dir: &Path) -> Option<PathBuf> {
 
 /// A line on a terminal that is overwritten as the search goes on.
 #[derive(Default)]
-struct ProgressLine {
+pub(in crate::commands) struct ProgressLine {
     is_shown: bool,
 }
 
 impl ProgressLine {
-    fn show(&mut self, record: u64) {
+    pub(in crate::commands) fn show(&mut self, record: u64) {
         self.is_shown = io::stderr().is_terminal();
         if self.is_shown {
             drop(write!(io::stderr(), "\r\x1b[Ksearching: record {record}"));
         }
     }
 
-    fn clear(&mut self) {
+    pub(in crate::commands) fn clear(&mut self) {
         if std::mem::take(&mut self.is_shown) {
             drop(write!(io::stderr(), "\r\x1b[K"));
         }

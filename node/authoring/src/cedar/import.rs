@@ -1,0 +1,340 @@
+//! Translates a set of Cedar policies into one policy.
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "only a few forms test the scope"
+)]
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value, json};
+use thiserror::Error;
+
+use super::formula::Formula;
+use super::parse::{CedarExpr, CedarPolicy, ExprForm, policies};
+use super::to_policy::{SureResults, translate};
+use super::{SEPARATOR, TranslationNote, placed};
+use crate::document::{UnwritablePolicy, formatted, name_fault, set};
+
+/// The largest text that is read.
+pub const CEDAR_BYTES_MAX: usize = 1 << 20;
+/// Expressions that are translated for all tools together.
+const STEPS_MAX: usize = 500_000;
+const ACTION: &str = "AgentCore::Action";
+const GATEWAY: &str = "AgentCore::Gateway";
+/// The groups that every tool belongs to.
+const ALL_TOOLS: [&str; 2] = ["CallTool", "Mcp"];
+
+/// Which part of the Cedar policies is wanted. Each is needed only if they name several.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ImportOptions<'a> {
+    /// The target, which is one server.
+    pub target: Option<&'a str>,
+    /// The gateway's ARN.
+    pub gateway: Option<&'a str>,
+}
+
+/// The translation of Cedar policies.
+#[derive(Clone, Debug)]
+pub struct CedarImport {
+    /// The policy's text.
+    pub policy: String,
+    /// What it denies although the original may allow it.
+    pub notes: Vec<TranslationNote>,
+}
+
+/// Why Cedar policies cannot be translated.
+#[derive(Debug, Error)]
+pub enum CedarError {
+    /// The text is not Cedar.
+    #[error("line {}, column {}: {}", .0.line, .0.column, .0.message)]
+    Syntax(TranslationNote),
+    /// There is nothing in it.
+    #[error("it has no `permit` or `forbid` policy")]
+    Empty,
+    /// Over a limit.
+    #[error("it is larger than 1 MiB, or has too many policies for each tool; split it by target")]
+    Large,
+    /// The options do not select one target or gateway.
+    #[error("choose one of its {flag}s with `--{flag}`: {}", .names.join(", "))]
+    Choice {
+        /// `target` or `gateway`.
+        flag: &'static str,
+        /// Those that the policies name.
+        names: Vec<String>,
+    },
+    /// The result is not a valid policy.
+    #[error(transparent)]
+    Policy(#[from] UnwritablePolicy),
+}
+
+/// The request that the policies are evaluated for.
+#[derive(Clone, Copy)]
+struct RequestScope<'a> {
+    /// None if the policies tell several types of principal apart.
+    principal: Option<&'a str>,
+    gateway: Option<&'a str>,
+    target: Option<&'a str>,
+    /// None for a tool that the policies do not name.
+    action: Option<&'a str>,
+}
+
+/// What the policies name.
+#[derive(Default)]
+struct NamedEntities<'p> {
+    principals: BTreeSet<&'p str>,
+    gateways: BTreeSet<&'p str>,
+    /// With the offset of the first mention.
+    actions: BTreeMap<&'p str, usize>,
+}
+
+/// Translates Cedar policies. Every holder of a grant counts as their principal.
+pub fn import(text: &str, options: ImportOptions<'_>) -> Result<CedarImport, CedarError> {
+    if text.len() > CEDAR_BYTES_MAX {
+        return Err(CedarError::Large);
+    }
+    let syntax = |problem| {
+        placed(text, vec![problem])
+            .pop()
+            .map_or(CedarError::Empty, CedarError::Syntax)
+    };
+    let all = policies(text).map_err(syntax)?;
+    if all.is_empty() {
+        return Err(CedarError::Empty);
+    }
+    let named = NamedEntities::of(&all);
+    let targets = named
+        .actions
+        .keys()
+        .filter_map(|id| Some(id.split_once(SEPARATOR)?.0));
+    let scope = RequestScope {
+        principal: named
+            .principals
+            .first()
+            .copied()
+            .filter(|_| named.principals.len() == 1),
+        gateway: chosen("gateway", options.gateway, &named.gateways)?,
+        target: chosen("target", options.target, &targets.collect())?,
+        action: None,
+    };
+    let mut translation = SetTranslation::new(&all);
+    let (others, mut tools) = (translation.allowed(scope)?, Map::new());
+    for (id, at) in &named.actions {
+        let Some(tool) = scope.tool_of(id) else {
+            continue;
+        };
+        let allowed = translation.allowed(RequestScope {
+            action: Some(id),
+            ..scope
+        })?;
+        if let Some(fault) = name_fault(tool) {
+            let message = format!("a policy cannot name this tool: {fault}");
+            return Err(syntax((*at, message)));
+        }
+        if !others.is_false() && !others.is_true() && others.clone().and(&allowed) != allowed {
+            let message = "the conditions for all other tools apply to this tool too";
+            translation.notes.push((*at, message.to_owned()));
+        }
+        match translation.rules(&allowed, *at) {
+            Some(rules) => drop(tools.insert(tool.to_owned(), rules)),
+            None if others.is_false() => {}
+            None => drop(tools.insert(
+                tool.to_owned(),
+                json!({"deny": "This tool is not permitted."}),
+            )),
+        }
+    }
+    let mut document =
+        json!({"version": "1", "description": "Imported from Cedar.", "default": "deny"});
+    if let Some(rules) = translation.rules(&others, 0) {
+        set(&mut document, "default", "allow");
+        let methods = [
+            "completion/*",
+            "prompts/*",
+            "resources/*",
+            "subscriptions/*",
+            "tasks/*",
+        ];
+        set(&mut document, "methods", json!({"deny": methods}));
+        tools.extend((!others.is_true()).then(|| ("*".to_owned(), rules)));
+    }
+    set(&mut document, "tools", tools);
+    Ok(CedarImport {
+        policy: formatted(&document)?,
+        notes: placed(text, translation.notes),
+    })
+}
+
+/// The option, or else the only one that the policies name.
+fn chosen<'a>(
+    flag: &'static str,
+    option: Option<&'a str>,
+    named: &BTreeSet<&'a str>,
+) -> Result<Option<&'a str>, CedarError> {
+    match option {
+        Some(name) if named.is_empty() || named.contains(name) => Ok(option),
+        None if named.len() <= 1 => Ok(named.first().copied()),
+        Some(_) | None => {
+            let names = named
+                .iter()
+                .take(20)
+                .map(|name| format!("`{name:.200}`"))
+                .collect();
+            Err(CedarError::Choice { flag, names })
+        }
+    }
+}
+
+impl<'p> NamedEntities<'p> {
+    fn of(all: &'p [CedarPolicy]) -> Self {
+        let mut named = Self::default();
+        for condition in all.iter().flat_map(|policy| &policy.conditions) {
+            condition.each(&mut |expr| match &expr.form {
+                ExprForm::Entity(kind, id) if kind == ACTION => {
+                    _ = named.actions.entry(id).or_insert(expr.at);
+                }
+                ExprForm::Entity(kind, id) if kind == GATEWAY => _ = named.gateways.insert(id),
+                ExprForm::Is(of, kind) if of.is_variable("principal") => {
+                    _ = named.principals.insert(kind);
+                }
+                _ => {}
+            });
+        }
+        named
+    }
+}
+
+impl<'a> RequestScope<'a> {
+    /// The tool that an action names, if it is one of the chosen target.
+    fn tool_of(self, id: &'a str) -> Option<&'a str> {
+        match (id.split_once(SEPARATOR), self.target) {
+            (Some((target, tool)), chosen) => (Some(target) == chosen).then_some(tool),
+            (None, None) => Some(id).filter(|id| !ALL_TOOLS.contains(id)),
+            (None, Some(_)) => None,
+        }
+    }
+
+    /// Decides a test of the principal's type, the resource or the action.
+    fn decides(self, expr: &CedarExpr) -> Option<bool> {
+        match &expr.form {
+            ExprForm::Is(of, kind) if of.is_variable("principal") => {
+                let is_caller = ["AgentCore::OAuthUser", "AgentCore::IamEntity"].contains(&&**kind);
+                self.principal.filter(|_| is_caller).map(|own| own == kind)
+            }
+            ExprForm::Is(of, kind) if of.is_variable("resource") => {
+                (kind == GATEWAY).then_some(true)
+            }
+            ExprForm::Apply(sign, both) => match (&**sign, &both[..]) {
+                ("==" | "in", [variable, entity]) => self.is_among(variable, entity, sign == "in"),
+                ("!=", [variable, entity]) => self.is_among(variable, entity, false).map(|is| !is),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    fn is_among(self, variable: &CedarExpr, entities: &CedarExpr, is_group: bool) -> Option<bool> {
+        match &entities.form {
+            ExprForm::Set(all) if is_group => {
+                let each = all.iter().map(|one| {
+                    self.is_among(variable, one, true)
+                        .filter(|_| !matches!(one.form, ExprForm::Set(_)))
+                });
+                Some(each.collect::<Option<Vec<_>>>()?.contains(&true))
+            }
+            ExprForm::Entity(kind, id) if kind == GATEWAY && variable.is_variable("resource") => {
+                Some(self.gateway == Some(id))
+            }
+            ExprForm::Entity(kind, id) if kind == ACTION && variable.is_variable("action") => {
+                let is_parent = ALL_TOOLS.contains(&&**id) || self.target == Some(id);
+                // Such a name may be a group that is defined elsewhere.
+                let is_open =
+                    is_group && !is_parent && !id.contains(SEPARATOR) && self.target.is_some();
+                (!is_open).then_some(self.action == Some(id) || (is_group && is_parent))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Translates all policies for one tool after another.
+struct SetTranslation<'p> {
+    /// Each policy with its size, by the action that its scope names, or under none.
+    by_action: BTreeMap<Option<&'p str>, Vec<(&'p CedarPolicy, usize)>>,
+    steps: usize,
+    notes: Vec<(usize, String)>,
+}
+
+impl<'p> SetTranslation<'p> {
+    fn new(all: &'p [CedarPolicy]) -> Self {
+        let mut by_action = BTreeMap::<_, Vec<_>>::new();
+        for policy in all {
+            let action = policy
+                .conditions
+                .iter()
+                .find_map(|condition| match &condition.form {
+                    ExprForm::Apply(sign, both)
+                        if sign == "==" && both.first()?.is_variable("action") =>
+                    {
+                        match &both.last()?.form {
+                            ExprForm::Entity(kind, id) if kind == ACTION => Some(&**id),
+                            _ => None,
+                        }
+                    }
+                    _ => None,
+                });
+            let mut size = 1;
+            policy
+                .conditions
+                .iter()
+                .for_each(|one| one.each(&mut |_| size += 1));
+            by_action.entry(action).or_default().push((policy, size));
+        }
+        Self {
+            by_action,
+            steps: 0,
+            notes: Vec::new(),
+        }
+    }
+
+    /// When some `permit` surely applies, and surely no `forbid` does.
+    fn allowed(&mut self, scope: RequestScope<'p>) -> Result<Formula, CedarError> {
+        let (mut permitted, mut not_forbidden) =
+            (Formula::constant(false), Formula::constant(true));
+        let own = scope
+            .action
+            .and_then(|action| self.by_action.get(&Some(action)));
+        for (policy, size) in self.by_action.get(&None).into_iter().chain(own).flatten() {
+            self.steps += size;
+            if self.steps > STEPS_MAX {
+                return Err(CedarError::Large);
+            }
+            let (mut results, mut notes) = (SureResults::constant(true), Vec::new());
+            for condition in &policy.conditions {
+                results = results.and(&translate(
+                    condition,
+                    &|expr| scope.decides(expr),
+                    &mut notes,
+                ));
+            }
+            if results.is_not_true.is_true() {
+                continue;
+            }
+            self.notes.append(&mut notes);
+            match policy.permits {
+                true => permitted = permitted.or(&results.is_true),
+                false => not_forbidden = not_forbidden.and(&results.is_not_true),
+            }
+        }
+        Ok(permitted.and(&not_forbidden))
+    }
+
+    /// None if no call is allowed.
+    fn rules(&mut self, allowed: &Formula, at: usize) -> Option<Value> {
+        let rules = (!allowed.is_false()).then(|| allowed.rules());
+        if allowed.is_cut || rules == Some(None) {
+            let message = "the conditions have too many alternatives for a policy, so some or all calls are denied";
+            self.notes.push((at, message.to_owned()));
+        }
+        rules.flatten()
+    }
+}

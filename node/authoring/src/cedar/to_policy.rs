@@ -1,0 +1,365 @@
+//! Translates one Cedar expression into formulas over a policy's conditions.
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "all other forms have no counterpart"
+)]
+
+use serde_json::Value;
+
+use super::formula::{Formula, opposite};
+use super::parse::{CedarExpr, ExprForm};
+use super::{INTEGER_MAX, decimal_text, patterns, ten_thousandths};
+use crate::document::field_path;
+
+/// Under which conditions an expression surely has a result. Cedar skips a policy whose
+/// evaluation fails, so for a `forbid` it is enough that it is not true.
+#[derive(Clone, Debug)]
+pub(super) struct SureResults {
+    pub(super) is_true: Formula,
+    is_false: Formula,
+    pub(super) is_not_true: Formula,
+    is_not_false: Formula,
+}
+
+impl SureResults {
+    pub(super) fn constant(truth: bool) -> Self {
+        Self::exact(Formula::constant(truth), Formula::constant(!truth))
+    }
+
+    fn exact(is_true: Formula, is_false: Formula) -> Self {
+        let (is_not_true, is_not_false) = (is_false.clone(), is_true.clone());
+        Self {
+            is_true,
+            is_false,
+            is_not_true,
+            is_not_false,
+        }
+    }
+
+    fn unknown() -> Self {
+        Self::exact(Formula::constant(false), Formula::constant(false))
+    }
+
+    /// Of a comparison, which fails in Cedar if the argument is missing.
+    fn comparison(path: &str, op: &'static str, value: &Value) -> Self {
+        let other = opposite(op).unwrap_or(op);
+        Self {
+            is_true: Formula::holds(path, op, value),
+            is_false: Formula::holds(path, other, value),
+            is_not_true: Formula::fails(path, op, value),
+            is_not_false: Formula::fails(path, other, value),
+        }
+    }
+
+    /// The evaluation fails unless the argument also passes this test of its type.
+    fn typed(self, test: &Formula) -> Self {
+        Self {
+            is_true: self.is_true.and(test),
+            is_false: self.is_false.and(test),
+            ..self
+        }
+    }
+
+    fn not(self) -> Self {
+        Self {
+            is_true: self.is_false,
+            is_false: self.is_true,
+            is_not_true: self.is_not_false,
+            is_not_false: self.is_not_true,
+        }
+    }
+
+    /// `&&`, which evaluates the right side only if the left one is true.
+    pub(super) fn and(self, right: &Self) -> Self {
+        Self {
+            is_false: self.is_false.or(&self.is_true.clone().and(&right.is_false)),
+            is_true: self.is_true.and(&right.is_true),
+            is_not_true: self.is_not_true.or(&right.is_not_true),
+            is_not_false: self.is_not_false.and(&right.is_not_false),
+        }
+    }
+
+    fn or(self, right: Self) -> Self {
+        self.not().and(&right.not()).not()
+    }
+}
+
+/// Decides a test of the principal, the action or the resource, if it can be decided.
+pub(super) type ScopeTest<'a> = &'a dyn Fn(&CedarExpr) -> Option<bool>;
+
+/// Adds to `notes` what has no counterpart, with its offset.
+pub(super) fn translate(
+    expr: &CedarExpr,
+    scope: ScopeTest<'_>,
+    notes: &mut Vec<(usize, String)>,
+) -> SureResults {
+    let mut inner = |expr| translate(expr, scope, notes);
+    let known = match &expr.form {
+        ExprForm::Bool(truth) => Some(SureResults::constant(*truth)),
+        ExprForm::Not(expr) => Some(inner(expr).not()),
+        ExprForm::All(all) => Some(all.iter().fold(SureResults::constant(true), |so_far, one| {
+            so_far.and(&inner(one))
+        })),
+        ExprForm::Any(all) => one_of(all).or_else(|| {
+            Some(
+                all.iter()
+                    .fold(SureResults::constant(false), |so_far, one| {
+                        so_far.or(inner(one))
+                    }),
+            )
+        }),
+        ExprForm::If(parts) => {
+            let [test, then, otherwise] = parts.each_ref().map(inner);
+            Some(test.clone().and(&then).or(test.not().and(&otherwise)))
+        }
+        _ => scope(expr)
+            .map(SureResults::constant)
+            .or_else(|| test_of_argument(expr)),
+    };
+    known.unwrap_or_else(|| {
+        let mut what = "this expression";
+        expr.each(&mut |part| match &part.form {
+            ExprForm::Variable(name) if name == "principal" => {
+                what = "a condition on the principal"
+            }
+            ExprForm::Other(other) => what = other,
+            _ => {}
+        });
+        let advice = if what.ends_with("principal") {
+            "; give each group of users its own policy"
+        } else {
+            ""
+        };
+        notes.push((
+            expr.at,
+            format!(
+                "a policy cannot express {what}, so calls that depend on it are denied{advice}"
+            ),
+        ));
+        SureResults::unknown()
+    })
+}
+
+/// The path of an expression below `context.input`.
+fn path_of(expr: &CedarExpr) -> Option<String> {
+    let ExprForm::Field(object, key) = &expr.form else {
+        return None;
+    };
+    if object.is_variable("context") {
+        return (key == "input").then(|| "args".to_owned());
+    }
+    Some(field_path(&path_of(object)?, key))
+}
+
+fn argument_of(expr: &CedarExpr) -> Option<String> {
+    path_of(expr).filter(|path| path != "args")
+}
+
+fn scalar(expr: &CedarExpr) -> Option<Value> {
+    match &expr.form {
+        ExprForm::Bool(truth) => Some((*truth).into()),
+        ExprForm::Long(number) if number.unsigned_abs() <= INTEGER_MAX.unsigned_abs() => {
+            Some((*number).into())
+        }
+        ExprForm::Text(text) => Some(text.as_str().into()),
+        _ => None,
+    }
+}
+
+fn scalars(expr: &CedarExpr) -> Option<Vec<Value>> {
+    let ExprForm::Set(all) = &expr.form else {
+        return None;
+    };
+    all.iter()
+        .map(scalar)
+        .collect::<Option<Vec<_>>>()
+        .filter(|all| !all.is_empty())
+}
+
+/// `x == a || x == b` as one list.
+fn one_of(all: &[CedarExpr]) -> Option<SureResults> {
+    let equality = |expr: &CedarExpr| match &expr.form {
+        ExprForm::Apply(sign, both) if sign == "==" => {
+            Some((argument_of(both.first()?)?, scalar(both.last()?)?))
+        }
+        _ => None,
+    };
+    let (paths, values): (Vec<_>, Vec<_>) = all.iter().map(equality).collect::<Option<_>>()?;
+    let path = paths
+        .first()
+        .filter(|first| paths.iter().all(|path| path == *first))?;
+    Some(SureResults::comparison(path, "in", &values.into()))
+}
+
+fn test_of_argument(expr: &CedarExpr) -> Option<SureResults> {
+    match &expr.form {
+        ExprForm::Field(..) => Some(SureResults::comparison(
+            &argument_of(expr)?,
+            "eq",
+            &true.into(),
+        )),
+        ExprForm::Has(object, keys) => has(object, keys),
+        ExprForm::Like(text, parts) => {
+            let path = argument_of(text)?;
+            Some(SureResults::comparison(
+                &path,
+                "regex",
+                &patterns::regex_of(parts).into(),
+            ))
+        }
+        ExprForm::Apply(name, operands) => match &operands[..] {
+            [set] if name == "isEmpty" => {
+                let path = argument_of(set)?;
+                let (each, there) = (
+                    format!("{path}[*]"),
+                    Formula::holds(&path, "exists", &true.into()),
+                );
+                let none = [true, false].map(|it| Formula::fails(&each, "exists", &it.into()));
+                let is_empty = none.iter().fold(there, Formula::and);
+                Some(SureResults::exact(is_empty, Formula::constant(false)))
+            }
+            [left, right] => relation(name, left, right),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+fn has(object: &CedarExpr, keys: &[String]) -> Option<SureResults> {
+    let (mut path, keys) = match keys.split_first()? {
+        (first, rest) if object.is_variable("context") && first == "input" => {
+            ("args".to_owned(), rest)
+        }
+        _ => (path_of(object)?, keys),
+    };
+    // A missing object makes the evaluation fail, and does not make it false.
+    let object = match &*path {
+        "args" => Formula::constant(true),
+        path => Formula::holds(path, "exists", &true.into()),
+    };
+    if keys.is_empty() {
+        return Some(SureResults::constant(true));
+    }
+    keys.iter().for_each(|key| path = field_path(&path, key));
+    let [there, missing] =
+        [Formula::holds, Formula::fails].map(|test| test(&path, "exists", &true.into()));
+    let results = SureResults::exact(there, missing);
+    Some(SureResults {
+        is_false: results.is_false.and(&object),
+        ..results
+    })
+}
+
+fn relation(name: &str, left: &CedarExpr, right: &CedarExpr) -> Option<SureResults> {
+    if matches!(name, "contains" | "containsAll" | "containsAny") {
+        return membership(name, left, right);
+    }
+    // Each with the operator for an argument on the left, and on the right.
+    let operators = [
+        ("==", "eq", "eq"),
+        ("!=", "neq", "neq"),
+        ("<", "lt", "gt"),
+        ("<=", "lte", "gte"),
+        (">", "gt", "lt"),
+        (">=", "gte", "lte"),
+        ("lessThan", "lt", "gt"),
+        ("lessThanOrEqual", "lte", "gte"),
+        ("greaterThan", "gt", "lt"),
+        ("greaterThanOrEqual", "gte", "lte"),
+    ];
+    let (_, op, mirrored) = operators.into_iter().find(|(sign, ..)| *sign == name)?;
+    let on_left = argument_of(left).map(|path| (path, op, right));
+    let (path, op, constant) = on_left.or_else(|| Some((argument_of(right)?, mirrored, left)))?;
+    if name.starts_with(char::is_alphabetic) {
+        return decimal_comparison(&path, op, constant);
+    }
+    let value = scalar(constant)?;
+    let results = SureResults::comparison(&path, op, &value);
+    match op {
+        "eq" | "neq" => Some(results),
+        _ => value
+            .is_number()
+            .then(|| results.typed(&Formula::holds(&path, "integer", &true.into()))),
+    }
+}
+
+/// Cedar sees a number truncated to four decimals, so a bound may move by one such step.
+fn decimal_comparison(path: &str, op: &'static str, constant: &CedarExpr) -> Option<SureResults> {
+    let ExprForm::Apply(function, operands) = &constant.form else {
+        return None;
+    };
+    let [
+        CedarExpr {
+            form: ExprForm::Text(text),
+            ..
+        },
+    ] = &operands[..]
+    else {
+        return None;
+    };
+    let is_plain = text.contains('.')
+        && text
+            .bytes()
+            .all(|it| it.is_ascii_digit() || b"-.".contains(&it));
+    let bound = ten_thousandths(text).filter(|_| function == "decimal()" && is_plain)?;
+    // More digits would not survive the way through a floating-point number.
+    (bound.unsigned_abs() < 10_u64.pow(15) - 1).then_some(())?;
+    let (op, bound) = match op {
+        "lt" if bound <= 0 => ("lte", bound - 1),
+        "gt" if bound >= 0 => ("gte", bound + 1),
+        "lte" if bound >= 0 => ("lt", bound + 1),
+        "gte" if bound <= 0 => ("gt", bound - 1),
+        _ => (op, bound),
+    };
+    Some(SureResults::comparison(
+        path,
+        op,
+        &serde_json::from_str(&decimal_text(bound)).ok()?,
+    ))
+}
+
+fn membership(name: &str, left: &CedarExpr, right: &CedarExpr) -> Option<SureResults> {
+    // `contains` also finds a part of a string, where Cedar fails. With `[*]` it must be an array.
+    let is_array = |path: &str| Formula::fails(&format!("{path}[*]"), "exists", &false.into());
+    let element = |path: &str, value: &Value| {
+        SureResults::comparison(path, "contains", value).typed(&is_array(path))
+    };
+    if let Some(path) = argument_of(left) {
+        let values = if name == "contains" {
+            vec![scalar(right)?]
+        } else {
+            scalars(right)?
+        };
+        let join = |all: SureResults, one| {
+            if name == "containsAny" {
+                all.or(one)
+            } else {
+                all.and(&one)
+            }
+        };
+        return values
+            .iter()
+            .map(|value| element(&path, value))
+            .reduce(join);
+    }
+    let (values, path) = (scalars(left)?, argument_of(right)?);
+    match name {
+        "contains" => Some(SureResults::comparison(&path, "in", &values.into())),
+        "containsAny" => values
+            .iter()
+            .map(|value| element(&path, value))
+            .reduce(SureResults::or),
+        _ => {
+            let listed = Formula::fails(&format!("{path}[*]"), "not_in", &values.into())
+                .and(&is_array(&path));
+            let is_true = listed
+                .clone()
+                .and(&Formula::holds(&path, "exists", &true.into()));
+            Some(SureResults {
+                is_true,
+                is_not_false: listed,
+                ..SureResults::unknown()
+            })
+        }
+    }
+}

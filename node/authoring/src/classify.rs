@@ -1,0 +1,176 @@
+//! Classifies a tool by what it can do.
+//!
+//! Only the name can make a tool `read`. The description, the schema and the annotations add
+//! classes and never remove one, so a server cannot describe its way into a lower class.
+
+mod arguments;
+mod description;
+mod name;
+mod vocabulary;
+mod words;
+
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use self::arguments::ToolArguments;
+use self::vocabulary as known;
+pub(crate) use self::words::Words;
+use crate::tools::DescribedTool;
+
+/// What a tool can do. Every tool has either `read` or `write`.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum ToolClass {
+    /// It changes nothing.
+    Read,
+    /// It creates or changes something, or nothing is known about it.
+    Write,
+    /// It deletes or overwrites something.
+    Destroy,
+    /// It runs commands, code or queries that the caller writes.
+    Execute,
+    /// Data can leave the organisation.
+    Send,
+    /// It moves or commits money.
+    Money,
+    /// It reads or creates credentials.
+    Secret,
+}
+
+impl ToolClass {
+    /// Its name in output.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Destroy => "destroy",
+            Self::Execute => "execute",
+            Self::Send => "send",
+            Self::Money => "money",
+            Self::Secret => "secret",
+        }
+    }
+}
+
+/// The names of these classes, separated by commas.
+#[must_use]
+pub fn class_names(classes: &BTreeSet<ToolClass>) -> String {
+    Vec::from_iter(classes.iter().map(|class| class.name())).join(",")
+}
+
+/// The classes of one tool.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClassifiedTool {
+    /// The tool's name.
+    pub name: String,
+    /// At least one.
+    pub classes: BTreeSet<ToolClass>,
+    /// One for each class, each as `class: reason`.
+    pub reasons: Vec<String>,
+    /// Its results can hold text that outsiders wrote.
+    pub untrusted: bool,
+    /// Its results can hold data that is not public.
+    pub private: bool,
+}
+
+impl ClassifiedTool {
+    /// Whether it has this class.
+    #[must_use]
+    pub fn is(&self, class: ToolClass) -> bool {
+        self.classes.contains(&class)
+    }
+
+    /// The first reason for a class is kept.
+    pub(crate) fn add(&mut self, class: ToolClass, reason: &str) {
+        use ToolClass::{Destroy, Execute, Money, Read, Write};
+        if class == Read && self.is(Write) {
+            return;
+        }
+        if self.classes.insert(class) {
+            self.reasons.push(format!("{}: {reason}", class.name()));
+        }
+        if matches!(class, Destroy | Execute | Money) {
+            self.add(Write, reason);
+        } else if class == Write && self.classes.remove(&Read) {
+            self.reasons.retain(|reason| !reason.starts_with("read:"));
+        }
+    }
+
+    /// Adds all that another classification of the same tool says.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        for class in &other.classes {
+            self.add(*class, other.reason(*class));
+        }
+        self.untrusted |= other.untrusted;
+        self.private |= other.private;
+    }
+
+    pub(crate) fn reason(&self, class: ToolClass) -> &str {
+        let mut all = self.reasons.iter().filter_map(|it| it.split_once(": "));
+        all.find_map(|(of, reason)| (of == class.name()).then_some(reason))
+            .unwrap_or_default()
+    }
+}
+
+/// Classifies one tool. The time is linear in the size of its definition.
+#[must_use]
+pub fn classify(tool: &DescribedTool) -> ClassifiedTool {
+    let mut found = ClassifiedTool {
+        name: tool.name().to_owned(),
+        ..ClassifiedTool::default()
+    };
+    let name = Words::of(tool.name());
+    let sentences: Vec<Words> = tool.texts().flat_map(words::sentences).collect();
+    let arguments = ToolArguments::of(tool.schema());
+    name::verbs(&name, &mut found);
+    annotations(tool, &mut found);
+    description::verbs(&sentences, &mut found);
+    // Each of these may find that the tool changes something, which the next ones depend on.
+    arguments.operations(&name, &sentences, &mut found);
+    name::objects(&name, [&sentences, arguments.words()], &mut found);
+    description::effects(&name, &sentences, &mut found);
+    arguments.effects(&name, &sentences, &mut found);
+    results(
+        tool,
+        (&name, &sentences),
+        arguments.url().is_some(),
+        &mut found,
+    );
+    found
+}
+
+fn annotations(tool: &DescribedTool, found: &mut ClassifiedTool) {
+    if tool.hint("destructiveHint") == Some(true) {
+        found.add(ToolClass::Destroy, "the server sets `destructiveHint`");
+    }
+    if tool.hint("readOnlyHint") == Some(false) {
+        found.add(ToolClass::Write, "the server says that it is not read-only");
+    }
+}
+
+/// What a read returns is private unless it comes from the web or its name says that it is public.
+fn results(
+    tool: &DescribedTool,
+    (name, texts): (&Words, &[Words]),
+    takes_url: bool,
+    found: &mut ClassifiedTool,
+) {
+    let mentions = |list| {
+        name.find(list)
+            .or_else(|| words::find(texts, list))
+            .is_some()
+    };
+    let returns_data = found.is(ToolClass::Read) || found.is(ToolClass::Execute);
+    let is_web = name.find(known::WEB).is_some() || (returns_data && takes_url);
+    found.untrusted = is_web
+        || (returns_data && mentions(known::OUTSIDE_TEXT))
+        || (returns_data && tool.hint("openWorldHint") == Some(true));
+    found.private = found.is(ToolClass::Secret)
+        || found.is(ToolClass::Execute)
+        || (found.is(ToolClass::Read) && !is_web && name.find(known::PUBLIC).is_none());
+}

@@ -1,0 +1,257 @@
+//! The rules that read a tool's input schema.
+
+use serde_json::Value;
+
+use super::ToolClass::{Destroy, Execute, Money, Secret, Send, Write};
+use super::words::{self, Words};
+use super::{ClassifiedTool, vocabulary as known};
+
+/// One property, at any depth of the schema.
+#[derive(Debug)]
+struct ToolArgument<'s> {
+    /// In lower case, without separators.
+    name: String,
+    schema: &'s Value,
+    /// How many properties it is inside of.
+    depth: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct ToolArguments<'s> {
+    all: Vec<ToolArgument<'s>>,
+    words: Vec<Words>,
+}
+
+fn takes(argument: &ToolArgument<'_>) -> String {
+    format!("it takes `{}`", argument.name)
+}
+
+impl<'s> ToolArguments<'s> {
+    pub(super) fn of(schema: &'s Value) -> Self {
+        let (mut all, mut waiting) = (Vec::new(), vec![(schema, 0)]);
+        while let Some((schema, depth)) = waiting.pop() {
+            waiting.extend(
+                schema
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .map(|one| (one, depth)),
+            );
+            for (keyword, inner) in schema.as_object().into_iter().flatten() {
+                let Some(properties) = inner.as_object().filter(|_| keyword == "properties") else {
+                    waiting.push((inner, depth + usize::from(keyword.ends_with("defs"))));
+                    continue;
+                };
+                for (name, schema) in properties {
+                    let name = Words::of(name).0.concat();
+                    all.push(ToolArgument {
+                        name,
+                        schema,
+                        depth,
+                    });
+                    waiting.push((schema, depth + 1));
+                }
+            }
+        }
+        all.sort_by(|one, two| (one.depth, &one.name).cmp(&(two.depth, &two.name)));
+        let top = schema.get("properties").and_then(Value::as_object);
+        let mut words = Vec::from_iter(top.into_iter().flatten().map(|(name, _)| Words::of(name)));
+        words.sort_by(|one, two| one.0.cmp(&two.0));
+        Self { all, words }
+    }
+
+    /// The words of the top-level arguments' names.
+    pub(super) fn words(&self) -> &[Words] {
+        &self.words
+    }
+
+    /// Whether the caller chooses a URL.
+    pub(super) fn url(&self) -> Option<&str> {
+        let mut all = self.named("url urls uri webhookurl callbackurl");
+        all.find(|it| it.depth == 0).map(|argument| &*argument.name)
+    }
+
+    /// The arguments of these names, at the top level or in one wrapping object.
+    fn named(&self, names: &'static str) -> impl Iterator<Item = &ToolArgument<'s>> {
+        let near = self.all.iter().filter(|one| one.depth <= 1);
+        near.filter(move |one| names.split(' ').any(|name| name == one.name))
+    }
+
+    /// Finds arguments that choose an operation or hold a program, whatever the name says.
+    pub(super) fn operations(&self, name: &Words, texts: &[Words], found: &mut ClassifiedTool) {
+        let selectors = "action operation op method mode command subcommand";
+        for argument in self.named(selectors) {
+            for choice in choices(argument.schema) {
+                let reason = format!("its `{}` can be `{}`", argument.name, choice.0.join("_"));
+                if choice.find_verb(known::DESTROY).is_some() {
+                    found.add(Destroy, &reason);
+                } else if choice
+                    .iter()
+                    .any(|it| known::WRITE_VERBS.has(it) || it == "post")
+                {
+                    found.add(Write, &reason);
+                }
+            }
+        }
+        let programs =
+            self.named("command commands cmd script scriptcontent argv javascript shell");
+        if let Some(argument) = programs
+            .into_iter()
+            .find(|it| choices(it.schema).is_empty())
+        {
+            found.add(Execute, &takes(argument));
+        }
+        let places =
+            "localpath savepath saveto targetpath outputpath outputfile outputdir downloadsdir";
+        if let Some(argument) = self.named(places).find(|it| it.depth == 0) {
+            found.add(Write, &format!("it can save a file at `{}`", argument.name));
+        }
+        if let Some(argument) = self.named("markseen markread markasread").next() {
+            found.add(Write, &takes(argument));
+        }
+        let mut methods = self.named("method httpmethod").filter(|it| it.depth == 0);
+        let has = |names| self.named(names).next().is_some();
+        let can_change = |it: &ToolArgument<'_>| {
+            let all = choices(it.schema);
+            all.is_empty() || all.iter().any(|choice| choice.0 != ["get"])
+        };
+        if methods.any(can_change) && has("path endpoint url") && has("body data payload") {
+            found.add(Execute, "it sends any request that the caller writes");
+        }
+        if has("pipeline") && name.iter().any(|word| word == "aggregate") {
+            found.add(
+                Execute,
+                "it runs the caller's aggregation pipeline, which can write",
+            );
+        }
+        let only_reads = name
+            .iter()
+            .any(|it| matches!(it, "read" | "select" | "readonly"));
+        let is_query = name
+            .iter()
+            .any(|word| matches!(word, "query" | "sql" | "statement"));
+        for argument in self.named("sql query statement").filter(|_| !only_reads) {
+            let own = described(argument.schema);
+            let language = words::find(&own, known::QUERY_LANGUAGES);
+            let language = language.or_else(|| words::find(texts, known::QUERY_LANGUAGES));
+            if (argument.name == "sql" || language.is_some()) && (is_query || found.is(Write)) {
+                let language = language.unwrap_or("sql");
+                found.add(Execute, &format!("it runs the caller's {language}"));
+            }
+        }
+    }
+
+    /// Finds what else the arguments let a caller do.
+    pub(super) fn effects(&self, name: &Words, texts: &[Words], found: &mut ClassifiedTool) {
+        if let Some(url) = self.url() {
+            found.add(
+                Send,
+                &format!("it takes `{url}`, which can carry data to any host"),
+            );
+        }
+        let secret = |name: &Words| {
+            name.find(known::SECRET).is_some() || name.find_pair(known::SECRET_PAIRS).is_some()
+        };
+        let names_key = name.iter().any(|word| matches!(word, "key" | "keys"))
+            && !name.iter().any(|word| word == "public");
+        let reveals = self
+            .named("reveal withdecryption showsecrets includesecrets")
+            .next();
+        if let Some(argument) = reveals {
+            found.add(Secret, &takes(argument));
+        } else if names_key && self.words.iter().chain(texts).any(secret) {
+            found.add(
+                Secret,
+                "its name has `key`, and its definition is about credentials",
+            );
+        }
+        if !found.is(Write) {
+            return;
+        }
+        if let Some(argument) = self
+            .named("delete overwrite force purge prune hard permanent")
+            .next()
+        {
+            found.add(Destroy, &takes(argument));
+        }
+        let is_program =
+            |name: &&Words| matches!(name.iter().next_back(), Some("script" | "command" | "cmd"));
+        if let Some(argument) = self
+            .words
+            .iter()
+            .filter(|name| name.0.len() > 1)
+            .find(is_program)
+        {
+            found.add(Execute, &format!("it takes `{}`", argument.0.concat()));
+        }
+        for argument in self
+            .all
+            .iter()
+            .filter(|one| one.name == "action" || one.name == "operation")
+        {
+            if choices(argument.schema)
+                .iter()
+                .any(|it| it.find_verb(known::DESTROY).is_some())
+            {
+                found.add(Destroy, &format!("its `{}` can delete", argument.name));
+            }
+        }
+        for argument in self
+            .named("code function expression source")
+            .filter(|it| it.depth == 0)
+        {
+            let is_code = words::find(&described(argument.schema), known::CODE).is_some();
+            let has_language = self.named("language lang runtime").next().is_some();
+            if is_code || (argument.name == "code" && has_language) {
+                found.add(Execute, &takes(argument));
+            }
+        }
+        let is_mail = name
+            .find(known::SENT)
+            .or_else(|| words::find(texts, known::SENT))
+            .is_some();
+        let recipients = self.named("to cc bcc recipient recipients attendees");
+        if let Some(argument) = recipients.into_iter().find(|it| is_mail || it.name != "to") {
+            found.add(Send, &takes(argument));
+        }
+        if let Some(argument) = self
+            .named("confirmcostid limitprice orderid privatekey paymentmethod paymentmethodid")
+            .next()
+        {
+            found.add(Money, &takes(argument));
+        }
+        let is_finance = |word: &str| word != "amount" && known::FINANCE.has_noun(word);
+        let context = self
+            .words
+            .iter()
+            .chain(texts)
+            .flat_map(Words::iter)
+            .find(|it| is_finance(it));
+        if let Some(word) = context.filter(|_| self.named("amount").next().is_some()) {
+            found.add(
+                Money,
+                &format!("it takes `amount`, and its definition has `{word}`"),
+            );
+        }
+    }
+}
+
+fn described(schema: &Value) -> Vec<Words> {
+    let text = schema.get("description").and_then(Value::as_str);
+    text.into_iter().flat_map(words::sentences).collect()
+}
+
+/// The values of an `enum` or `const`, also inside `anyOf` and `oneOf`.
+fn choices(schema: &Value) -> Vec<Words> {
+    let list = |schema: &'_ Value, key| schema.get(key).and_then(Value::as_array).cloned();
+    let alternatives = ["anyOf", "oneOf"]
+        .into_iter()
+        .filter_map(|key| list(schema, key));
+    let mut found = Vec::new();
+    for one in alternatives.flatten().chain([schema.clone()]) {
+        let values = list(&one, "enum").unwrap_or_default();
+        let values = values.iter().chain(one.get("const"));
+        found.extend(values.filter_map(Value::as_str).map(Words::of));
+    }
+    found
+}

@@ -1,0 +1,105 @@
+//! The rules that read a tool's description. All sentences count alike, so adding one removes no
+//! class.
+
+use super::ToolClass::{Destroy, Execute, Money, Send, Write};
+use super::words::Words;
+use super::{ClassifiedTool, vocabulary as known};
+
+/// Words before the verb of a sentence, as in "This tool will permanently delete".
+const LEAD_INS: &str = "this the tool will can it also use to lets you allows api permanently \
+                        automatically immediately safely bulk batch recursively irreversibly";
+/// Verbs that change something even in the instructions for a tool that reads.
+const CHANGES: &str = "create update edit write modify insert upsert append rename move upload \
+                       install deploy submit approve merge post publish send manage subscribe \
+                       unsubscribe save";
+const DELETES: &str = "delete destroy purge erase wipe terminate kill revoke uninstall";
+
+fn says(word: &str) -> String {
+    format!("its description says `{word}`")
+}
+
+/// Whether the word is one of these verbs, or its third person.
+fn is_among(word: &str, verbs: &str) -> bool {
+    let stem = word.strip_suffix("ies").map(|stem| format!("{stem}y"));
+    let forms = [
+        Some(word),
+        word.strip_suffix('s'),
+        word.strip_suffix("es"),
+        stem.as_deref(),
+    ];
+    verbs.split(' ').any(|verb| forms.contains(&Some(verb)))
+}
+
+/// A sentence from its verb on. A single word is a heading or the name of a field.
+fn predicate(sentence: &Words) -> Option<(&str, impl Iterator<Item = &str>)> {
+    let mut words = sentence
+        .iter()
+        .skip_while(|word| LEAD_INS.split(' ').any(|it| it == *word));
+    let verb = words.next().filter(|_| sentence.0.len() > 1)?;
+    Some((verb, words))
+}
+
+/// Finds a sentence that says that the tool changes something.
+pub(super) fn verbs(sentences: &[Words], found: &mut ClassifiedTool) {
+    for (verb, rest) in sentences.iter().filter_map(predicate) {
+        let is_code = |word: &&str| known::EXECUTE.has_noun(word) || *word == "code";
+        // A tool that reads may say which command it runs for that, as in "runs the SHOW command".
+        let object = rest
+            .take(4)
+            .take_while(|word| *word != "the" || found.is(Write));
+        let code = object.into_iter().find(is_code);
+        if is_among(verb, DELETES) {
+            found.add(Destroy, &says(verb));
+        } else if is_among(verb, "refund buy sell withdraw") {
+            found.add(Money, &says(verb));
+        } else if is_among(verb, CHANGES) {
+            found.add(Write, &says(verb));
+        } else if let Some(code) = code.filter(|_| is_among(verb, "execute run evaluate")) {
+            found.add(Execute, &says(&format!("{verb} … {code}")));
+        }
+    }
+}
+
+/// Finds what else a tool that changes something can do.
+pub(super) fn effects(name: &Words, sentences: &[Words], found: &mut ClassifiedTool) {
+    if !found.is(Write) {
+        return;
+    }
+    let verb = name.find_verb(known::WRITE_VERBS);
+    let is_unspecific = verb.is_none_or(|verb| matches!(verb, "manage" | "mutate" | "modify"));
+    for sentence in sentences {
+        match predicate(sentence) {
+            Some((verb, _)) if known::DESTROY.has_noun(verb) => found.add(Destroy, &says(verb)),
+            Some(_) if sentence.iter().any(|word| word == "keystrokes") => {
+                found.add(Execute, &says("keystrokes"))
+            }
+            Some((verb, _)) if is_among(verb, "send") => found.add(Send, &says(verb)),
+            Some((verb, _)) if is_among(verb, "charge pay") => found.add(Money, &says(verb)),
+            Some(_) | None => {}
+        }
+        // What follows a negation is not something that the tool does.
+        let is_negation = |word: &str| matches!(word, "not" | "never" | "without" | "t" | "no");
+        let mut before = "";
+        for word in sentence.iter().take_while(|word| !is_negation(word)) {
+            let is_listed = matches!(before, "or" | "and") && is_among(word, "delete remove");
+            let is_listed = is_listed || (is_unspecific && word == "delete");
+            if is_listed || is_among(word, "overwrite overwriting irreversible destructive") {
+                found.add(Destroy, &says(word));
+            }
+            if is_among(word, "billed billable incur") {
+                found.add(Money, &says(word));
+            }
+            if before == "arbitrary" && (known::EXECUTE.has_noun(word) || word == "code") {
+                found.add(Execute, &says(&format!("arbitrary {word}")));
+            }
+            before = word;
+        }
+        if sentence
+            .0
+            .windows(3)
+            .any(|words| words == ["cannot", "be", "undone"])
+        {
+            found.add(Destroy, &says("cannot be undone"));
+        }
+    }
+}

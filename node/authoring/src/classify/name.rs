@@ -1,0 +1,102 @@
+//! The rules that read a tool's name.
+
+use super::ToolClass::{Destroy, Execute, Money, Read, Secret, Send, Write};
+use super::words::{self, Words};
+use super::{ClassifiedTool, vocabulary as known};
+
+fn has(word: &str) -> String {
+    format!("its name has `{word}`")
+}
+
+/// Decides between `read` and `write`.
+pub(super) fn verbs(name: &Words, found: &mut ClassifiedTool) {
+    if let Some(verb) = name.find_verb(known::DESTROY) {
+        found.add(Destroy, &has(verb));
+    }
+    let reads = name.find_verb(known::READ_VERBS);
+    // In `get_workflow_run` the last word is a noun, and in `find_and_run` it is a verb.
+    let is_link = |word: &str| matches!(word, "and" | "or" | "then");
+    let mut verbs = name
+        .iter()
+        .skip_while(|word| reads.is_some() && !is_link(word));
+    // So is the middle one in `get_project_update_by_id`.
+    let got = name.iter().position(|word| word == "get");
+    let got = got
+        .filter(|_| !name.iter().any(is_link))
+        .unwrap_or(usize::MAX);
+    let is_noun =
+        |at, word| at > got && matches!(word, "update" | "create" | "store" | "install" | "patch");
+    let mut words = name
+        .iter()
+        .enumerate()
+        .filter(|(at, word)| !is_noun(*at, *word));
+    let writes = words.find_map(|(_, word)| known::WRITE_VERBS.has(word).then_some(word));
+    let writes = writes.or_else(|| verbs.find(|it| known::WRITE_VERBS_OR_NOUNS.has(it)));
+    let mut leading = name.iter().take_while(|word| !known::READ_VERBS.has(word));
+    let writes = writes.or_else(|| leading.find(|word| known::LEADING_VERBS.has(word)));
+    let is_plain = name.iter().all(str::is_ascii);
+    let last = name.iter().next_back();
+    let noun = last.filter(|word| known::READ_NOUNS.has_noun(word));
+    match (writes, reads.or(noun).filter(|_| is_plain)) {
+        (Some(verb), _) => found.add(Write, &has(verb)),
+        (None, Some(word)) => found.add(Read, &has(word)),
+        (None, None) => found.add(Write, "its name does not say that it only reads"),
+    }
+}
+
+/// Adds the classes that depend on what is read or changed. `texts`: the description's sentences
+/// and the arguments' names.
+pub(super) fn objects(name: &Words, texts: [&[Words]; 2], found: &mut ClassifiedTool) {
+    let secret = name.find(known::SECRET).map(str::to_owned);
+    let last = name.iter().next_back();
+    let token = last.filter(|word| matches!(*word, "token" | "tokens"));
+    let secret = secret.or_else(|| name.find_pair(known::SECRET_PAIRS));
+    if let Some(word) = secret.as_deref().or(token) {
+        found.add(Secret, &has(word));
+    }
+    if !found.is(Write) {
+        return;
+    }
+    let destroys = name
+        .find_verb(known::DESTROY_UNLESS_READ)
+        .map(str::to_owned);
+    if let Some(word) = destroys.or_else(|| name.find_pair(known::DESTROY_PAIRS)) {
+        found.add(Destroy, &has(&word));
+    }
+    if name.iter().any(|word| word == "write") && name.iter().any(|word| word == "file") {
+        found.add(Destroy, "it can overwrite a file");
+    }
+    let stops = name.iter().any(|word| word == "stop");
+    if let Some(noun) = name.find(known::STOPPABLE).filter(|_| stops) {
+        found.add(Destroy, &format!("its name has `stop` and `{noun}`"));
+    }
+    if let Some(word) = name.find(known::EXECUTE) {
+        found.add(Execute, &has(word));
+    }
+    if let Some((verb, noun)) = name.find_verb(known::RUN).zip(name.find(known::RUNNABLE)) {
+        found.add(Execute, &format!("its name has `{verb}` and `{noun}`"));
+    }
+    let creates = name
+        .iter()
+        .any(|it| matches!(it, "create" | "post" | "add" | "new"));
+    let sent = name
+        .iter()
+        .next_back()
+        .filter(|it| creates && known::SENT.has_noun(it));
+    if let Some(word) = name.find_verb(known::SEND).or(sent) {
+        found.add(Send, &has(word));
+    }
+    let money = name.find(known::MONEY).map(str::to_owned);
+    if let Some(word) = money.or_else(|| name.find_pair(known::MONEY_PAIRS)) {
+        found.add(Money, &has(&word));
+    }
+    let context = texts
+        .iter()
+        .find_map(|text| words::find(text, known::FINANCE));
+    if let Some((word, context)) = name.find(known::MONEY_IN_CONTEXT).zip(context) {
+        found.add(
+            Money,
+            &format!("{}, and its definition `{context}`", has(word)),
+        );
+    }
+}

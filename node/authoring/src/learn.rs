@@ -1,0 +1,241 @@
+//! Learns the smallest policy that allows a set of calls.
+//!
+//! Memory does not grow with the number of calls: each argument keeps a few values and two bounds,
+//! and the numbers of tools and arguments are limited.
+
+mod argument;
+mod rates;
+mod rules;
+mod urls;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use serde_json::{Map, Value as JsonValue, json};
+
+use tollbook_policy::json::{Kind, Value};
+
+use self::argument::{LearningRoom, SeenArgument};
+use self::rates::PeakRates;
+use crate::document::{UnwritablePolicy, formatted, name_fault, push, set};
+
+/// A policy can list no more tools than this.
+const TOOLS_MAX: usize = 4096;
+/// Names of top-level arguments that are kept for one tool.
+const NAMES_MAX: usize = 128;
+const NAME_BYTES_MAX: usize = 128;
+/// Methods other than `tools/call` that a policy can allow.
+const METHODS: &str = "completion/complete prompts/get prompts/list resources/list resources/read \
+                       resources/subscribe resources/templates/list resources/unsubscribe \
+                       subscriptions/listen tasks/cancel tasks/get tasks/result tasks/update";
+
+/// What is known of a call's arguments.
+#[derive(Clone, Copy, Debug)]
+pub enum KnownArguments<'a> {
+    /// The arguments, or that there were none.
+    Values(Option<Value<'a>>),
+    /// All top-level names.
+    Names(&'a [String]),
+    /// Not even that.
+    Nothing,
+}
+
+/// One allowed call of a tool.
+#[derive(Clone, Copy, Debug)]
+pub struct ObservedCall<'a> {
+    /// The tool.
+    pub tool: &'a str,
+    /// The grant's ID, and the time in microseconds since the Unix epoch. Times must not go back.
+    pub made: Option<(&'a str, u64)>,
+    /// Its arguments.
+    pub arguments: KnownArguments<'a>,
+}
+
+/// A learned policy, with what it says about each tool.
+#[derive(Clone, Debug, Serialize)]
+pub struct LearnedPolicy {
+    /// The policy's text.
+    pub policy: String,
+    /// How many calls it was learned from.
+    pub calls: u64,
+    /// The margin on ranges and rates.
+    pub margin_percent: u32,
+    /// Ordered by name.
+    pub tools: Vec<LearnedTool>,
+    /// Calls that the policy does not allow, because their tool or method cannot be listed.
+    pub left_out: u64,
+}
+
+/// What was learned about one tool.
+#[derive(Clone, Debug, Serialize)]
+pub struct LearnedTool {
+    /// Its name.
+    pub name: String,
+    /// How many calls it had.
+    pub calls: u64,
+    /// Calls that one grant may make in a minute and in a day; null if the calls had no times.
+    pub limits: Option<[u64; 2]>,
+    /// Ordered by path.
+    pub arguments: Vec<LearnedArgument>,
+}
+
+/// What was learned about one argument.
+#[derive(Clone, Debug, Serialize)]
+pub struct LearnedArgument {
+    /// Its path, such as `args.items[*].sku`.
+    pub path: String,
+    /// The policy does not restrict its value.
+    pub open: bool,
+    /// The restriction, or why there is none.
+    pub text: String,
+}
+
+#[derive(Debug, Default)]
+struct SeenTool {
+    number: usize,
+    calls: u64,
+    /// None once they are not all known.
+    names: Option<BTreeSet<String>>,
+    arguments: SeenArgument,
+}
+
+/// Takes calls one by one, and then writes the policy.
+#[derive(Debug, Default)]
+pub struct Learner {
+    tools: BTreeMap<String, SeenTool>,
+    methods: BTreeSet<&'static str>,
+    rates: PeakRates,
+    room: LearningRoom,
+    calls: u64,
+    left_out: u64,
+}
+
+impl Learner {
+    /// Takes an allowed request that is not a tool call.
+    pub fn method(&mut self, method: &str) {
+        self.calls += 1;
+        match METHODS.split(' ').find(|known| *known == method) {
+            Some(known) => drop(self.methods.insert(known)),
+            None => self.left_out += 1,
+        }
+    }
+
+    /// Takes an allowed tool call.
+    pub fn call(&mut self, call: ObservedCall<'_>) {
+        self.calls += 1;
+        let number = self.tools.len();
+        if !self.tools.contains_key(call.tool) && number < TOOLS_MAX {
+            let tool = SeenTool {
+                number,
+                names: Some(BTreeSet::new()),
+                ..SeenTool::default()
+            };
+            self.tools.insert(call.tool.to_owned(), tool);
+        }
+        let Some(tool) = self.tools.get_mut(call.tool) else {
+            self.left_out += 1;
+            return;
+        };
+        tool.calls += 1;
+        if let Some((grant, time)) = call.made {
+            self.rates.count(tool.number, grant, time);
+        }
+        match call.arguments {
+            KnownArguments::Values(arguments) => {
+                let arguments = arguments.filter(|all| all.kind() == Kind::Object);
+                let keys = arguments.into_iter().flat_map(Value::entries);
+                keys.for_each(|(key, _)| {
+                    tool.name(&key.as_str().unwrap_or_default(), &mut self.room)
+                });
+                tool.arguments.add_arguments(arguments, &mut self.room);
+            }
+            KnownArguments::Names(names) => {
+                names
+                    .iter()
+                    .for_each(|name| tool.name(name, &mut self.room));
+                tool.arguments.add_unread();
+            }
+            KnownArguments::Nothing => {
+                tool.names = None;
+                tool.arguments.add_unread();
+            }
+        }
+    }
+
+    /// The policy. Ranges and rates are widened by the margin.
+    pub fn finish(self, margin_percent: u32) -> Result<LearnedPolicy, UnwritablePolicy> {
+        let (mut entries, mut tools, mut left_out) = (Map::new(), Vec::new(), self.left_out);
+        for (name, tool) in &self.tools {
+            if name_fault(name).is_some() {
+                left_out += tool.calls;
+                continue;
+            }
+            let (mut entry, arguments) =
+                rules::of(&tool.arguments, tool.names.as_ref(), margin_percent);
+            let widened = |peak: u64| peak + (peak * u64::from(margin_percent)).div_ceil(100);
+            let limits = self
+                .rates
+                .peaks(tool.number)
+                .map(|peaks| peaks.map(widened));
+            for (window, max) in ["minute", "day"]
+                .into_iter()
+                .zip(limits.into_iter().flatten())
+            {
+                let counter = counter_name(name, tool.number);
+                let limit =
+                    json!({"counter": counter, "window": window, "scope": "grant", "max": max});
+                push(&mut entry, "limits", limit);
+            }
+            entries.insert(name.clone(), entry);
+            tools.push(LearnedTool {
+                name: name.clone(),
+                calls: tool.calls,
+                limits,
+                arguments,
+            });
+        }
+        let description = format!(
+            "Learned from {} calls, with a margin of {margin_percent}% on ranges and rates.",
+            self.calls
+        );
+        let mut document = json!({"version": "1", "description": description, "default": "deny", "tools": entries});
+        if !self.methods.is_empty() {
+            set(
+                &mut document,
+                "methods",
+                json!({"allow": JsonValue::from_iter(self.methods)}),
+            );
+        }
+        Ok(LearnedPolicy {
+            policy: formatted(&document)?,
+            calls: self.calls,
+            margin_percent,
+            tools,
+            left_out,
+        })
+    }
+}
+
+impl SeenTool {
+    fn name(&mut self, name: &str, room: &mut LearningRoom) {
+        let Some(names) = self.names.as_mut().filter(|names| !names.contains(name)) else {
+            return;
+        };
+        let can_be_listed = (1..=NAME_BYTES_MAX).contains(&name.len());
+        if names.len() < NAMES_MAX && can_be_listed && room.take_name() {
+            names.insert(name.to_owned());
+        } else {
+            self.names = None;
+        }
+    }
+}
+
+/// Each tool has a counter of its own. Only the second form has a space, so the two never collide.
+fn counter_name(tool: &str, number: usize) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
+    if tool.len() <= NAME_BYTES_MAX && tool.chars().all(is_plain) {
+        tool.to_owned()
+    } else {
+        format!("tool {number}")
+    }
+}

@@ -1,0 +1,56 @@
+//! Finds the most calls that one grant made to each tool in a minute and in a day.
+
+use std::collections::HashMap;
+
+const MINUTE_US: u64 = 60_000_000;
+const DAY_US: u64 = 24 * 60 * MINUTE_US;
+
+/// The counts of the current window. Windows are aligned to UTC, as those of limits are.
+#[derive(Debug, Default)]
+struct CurrentWindow {
+    number: u64,
+    /// By tool and grant.
+    counts: HashMap<(u32, u32), u32>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PeakRates {
+    /// Numbers for the grants of the current day.
+    grants: HashMap<Box<str>, u32>,
+    windows: [CurrentWindow; 2],
+    /// By tool.
+    peaks: HashMap<usize, [u64; 2]>,
+}
+
+impl PeakRates {
+    pub(super) fn count(&mut self, tool: usize, grant: &str, time: u64) {
+        for (window, length) in self.windows.iter_mut().zip([MINUTE_US, DAY_US]) {
+            if time / length > window.number {
+                *window = CurrentWindow {
+                    number: time / length,
+                    counts: HashMap::new(),
+                };
+                if length == DAY_US {
+                    self.grants.clear();
+                }
+            }
+        }
+        let small = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+        let next = small(self.grants.len());
+        let known = self.grants.get(grant).copied();
+        let grant = known.unwrap_or_else(|| *self.grants.entry(grant.into()).or_insert(next));
+        for (window, peak) in self
+            .windows
+            .iter_mut()
+            .zip(self.peaks.entry(tool).or_default())
+        {
+            let count = window.counts.entry((small(tool), grant)).or_default();
+            *count = count.saturating_add(1);
+            *peak = u64::from(*count).max(*peak);
+        }
+    }
+
+    pub(super) fn peaks(&self, tool: usize) -> Option<[u64; 2]> {
+        self.peaks.get(&tool).copied()
+    }
+}

@@ -1,0 +1,279 @@
+//! Turns what was seen of a tool's arguments into rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use tollbook_policy::{Detector, folded};
+
+use super::LearnedArgument;
+use super::argument::{NoSet, SeenArgument, SeenRange, VALUES_MAX};
+use crate::classify::Words;
+use crate::document::{condition, field_path, literal_pattern, push, set};
+
+/// Values count as a set of choices if each was seen this often on average.
+const REPEATS_MIN: u64 = 4;
+/// The largest integer that a condition can hold.
+const INTEGER_MAX: f64 = 9_007_199_254_740_991.0;
+const PATH_BYTES_MAX: usize = 512;
+const PATTERN_BYTES_MAX: usize = 4096;
+/// Last words of the names of arguments whose future values are new, or must not be in a policy.
+const RUNNING: &str = "id ids number timestamp time date ts since until offset cursor";
+const SECRET: &str =
+    "password passwd passphrase secret token apikey api_key credential authorization";
+
+/// One condition, as `require` has it and as `deny_if` has its opposite.
+struct LearnedCheck {
+    holds: Option<(&'static str, Value)>,
+    fails: (&'static str, Value),
+}
+
+struct RuleWriter {
+    entry: Value,
+    found: Vec<LearnedArgument>,
+    margin: f64,
+}
+
+/// The tool's entry in the policy, and what it says about each argument.
+pub(super) fn of(
+    arguments: &SeenArgument,
+    names: Option<&BTreeSet<String>>,
+    margin_percent: u32,
+) -> (Value, Vec<LearnedArgument>) {
+    let mut writer = RuleWriter {
+        entry: json!({}),
+        found: Vec::new(),
+        margin: f64::from(margin_percent) / 100.0,
+    };
+    match names {
+        Some(names) => set(
+            &mut writer.entry,
+            "only",
+            Value::from_iter(names.iter().cloned()),
+        ),
+        None => writer.open("args", "not all of its names are recorded or can be listed"),
+    }
+    writer.fields("args", arguments, !arguments.has_unread_calls);
+    for name in names.into_iter().flatten() {
+        if !arguments.fields.contains_key(&**name) && !arguments.is_cut {
+            writer.open(&field_path("args", name), "no value was read");
+        }
+    }
+    writer.found.sort_by(|one, two| one.path.cmp(&two.path));
+    (writer.entry, writer.found)
+}
+
+impl RuleWriter {
+    fn open(&mut self, path: &str, why: &str) {
+        self.found.push(LearnedArgument {
+            path: path.to_owned(),
+            open: true,
+            text: why.to_owned(),
+        });
+    }
+
+    /// `is_mandatory`: every call had this object.
+    fn fields(&mut self, path: &str, seen: &SeenArgument, is_mandatory: bool) {
+        if seen.is_cut {
+            return self.open(path, "it has too many fields or levels");
+        }
+        let mut spellings = BTreeMap::<String, usize>::new();
+        seen.fields
+            .keys()
+            .for_each(|key| *spellings.entry(folded(key)).or_default() += 1);
+        for (key, field) in &seen.fields {
+            let path = field_path(path, key);
+            if spellings.get(&folded(key)) == Some(&1) && path.len() < PATH_BYTES_MAX {
+                let is_mandatory = is_mandatory && field.count == seen.count;
+                self.argument((&path, &snake_case(key)), field, is_mandatory);
+            } else {
+                self.open(&path, "its name is too long, or spelt in several ways");
+            }
+        }
+    }
+
+    fn argument(&mut self, (path, name): (&str, &str), seen: &SeenArgument, is_mandatory: bool) {
+        if seen.count == 0 {
+            self.open(path, "it was always null");
+        } else if seen.objects == seen.count {
+            self.fields(path, seen, is_mandatory);
+            if !seen.is_cut {
+                self.open(path, "it can have further fields");
+            }
+        } else if seen.arrays == seen.count {
+            match &seen.elements {
+                Some(elements) => self.argument((&format!("{path}[*]"), name), elements, false),
+                None if seen.is_cut => self.open(path, "it has too many fields or levels"),
+                None => self.open(path, "it was always empty"),
+            }
+        } else {
+            match self.checks(name, seen) {
+                Ok((checks, text)) => self.restrict(path, checks, is_mandatory, text),
+                Err(why) => self.open(path, &why),
+            }
+        }
+    }
+
+    fn restrict(
+        &mut self,
+        path: &str,
+        checks: Vec<LearnedCheck>,
+        is_mandatory: bool,
+        text: String,
+    ) {
+        let mut required = Vec::new();
+        for LearnedCheck { holds, fails } in checks {
+            if let Some((op, value)) = holds.filter(|_| is_mandatory) {
+                required.push(condition(path, op, value));
+                continue;
+            }
+            let given = condition(path, "exists", true);
+            let conditions = [given, condition(path, fails.0, fails.1)];
+            push(
+                &mut self.entry,
+                "deny_if",
+                json!({"conditions": conditions}),
+            );
+        }
+        if !required.is_empty() {
+            push(&mut self.entry, "require", json!({"conditions": required}));
+        }
+        self.found.push(LearnedArgument {
+            path: path.to_owned(),
+            open: false,
+            text,
+        });
+    }
+
+    /// The conditions on a value that is no object or array, or why it stays open.
+    fn checks(
+        &self,
+        name: &str,
+        seen: &SeenArgument,
+    ) -> Result<(Vec<LearnedCheck>, String), String> {
+        let ends_in = |endings: &str| {
+            endings
+                .split(' ')
+                .any(|ending| name.ends_with(&format!("_{ending}")))
+        };
+        if seen.objects + seen.arrays > 0 {
+            return Err("it has values of several types".to_owned());
+        }
+        if seen.urls.first() == Some(&seen.count) {
+            return origins(seen).ok_or_else(|| "its URLs have too many hosts".to_owned());
+        }
+        if ends_in(SECRET) || seen.values.iter().any(|value| has_secret(value)) {
+            return Err("its values may be secrets".to_owned());
+        }
+        let distinct = u64::try_from(seen.values.len()).unwrap_or(u64::MAX);
+        if seen.no_set.is_none() && seen.count >= distinct.saturating_mul(REPEATS_MIN) {
+            return choices(seen).ok_or_else(|| "a policy cannot hold its values".to_owned());
+        }
+        match (
+            seen.range.filter(|_| seen.numbers == seen.count),
+            seen.no_set,
+        ) {
+            (Some(_), _) if ends_in(RUNNING) => Err("it looks like an ID or a time".to_owned()),
+            (Some(range), _) => Ok(self.range(range)),
+            (None, Some(NoSet::Ambiguous)) => {
+                Err("its numbers are too large to compare".to_owned())
+            }
+            (None, Some(NoSet::Long)) => Err("it is free text".to_owned()),
+            (None, Some(NoSet::Many)) => Err(format!("it has more than {VALUES_MAX} values")),
+            (None, None) => Err("its values did not repeat often enough".to_owned()),
+        }
+    }
+
+    /// Each bound moves outwards by the margin of its own size, and never across zero.
+    fn range(&self, range: SeenRange) -> (Vec<LearnedCheck>, String) {
+        let bound = |number: f64, outwards: f64| {
+            // A fraction is rounded to six digits, which must not move it inwards.
+            let margin = self
+                .margin
+                .max(if range.has_fractions { 1e-5 } else { 0.0 });
+            let moved = number + outwards * number.abs() * margin;
+            let moved = if moved * number < 0.0 { 0.0 } else { moved };
+            if range.has_fractions && number.abs() < 1e5 {
+                // So small a number may have been read as 0.
+                let moved = if moved.abs() < 1e-300 && number != 0.0 {
+                    outwards * 1e-300
+                } else {
+                    moved
+                };
+                return Value::from(format!("{moved:.5e}").parse::<f64>().unwrap_or(moved));
+            }
+            let whole = outwards * (moved * outwards).ceil();
+            let whole = format!("{:.0}", whole.clamp(-INTEGER_MAX, INTEGER_MAX));
+            Value::from(whole.parse::<i64>().unwrap_or_default())
+        };
+        let (least, greatest) = (bound(range.least, -1.0), bound(range.greatest, 1.0));
+        let text = format!("from {least} to {greatest}");
+        let check = |holds, fails, bound: Value| LearnedCheck {
+            holds: Some((holds, bound.clone())),
+            fails: (fails, bound),
+        };
+        (
+            vec![check("gte", "lt", least), check("lte", "gt", greatest)],
+            text,
+        )
+    }
+}
+
+fn snake_case(name: &str) -> String {
+    Words::of(name)
+        .iter()
+        .flat_map(|word| ["_", word])
+        .collect()
+}
+
+fn has_secret(text: &str) -> bool {
+    let mut found = false;
+    Detector::SecretsV2.each(text, &mut |_| found = true);
+    found
+}
+
+/// None if a value would change on its way into the policy, as a number of 17 digits can.
+fn choices(seen: &SeenArgument) -> Option<(Vec<LearnedCheck>, String)> {
+    let mut values = Vec::new();
+    for raw in &seen.values {
+        let value: Value = serde_json::from_str(raw).ok()?;
+        let digits = raw.bytes().filter(u8::is_ascii_digit).count();
+        let is_tiny = value.is_f64() && raw.contains(['e', 'E']);
+        (!value.is_f64() || (digits <= 15 && !is_tiny)).then_some(())?;
+        if !values.contains(&value) {
+            values.push(value);
+        }
+    }
+    values.sort_by(|one, two| {
+        one.as_f64()
+            .unwrap_or(0.0)
+            .total_cmp(&two.as_f64().unwrap_or(0.0))
+    });
+    let text = Vec::from_iter(values.iter().map(Value::to_string)).join(", ");
+    let check = LearnedCheck {
+        holds: Some(("in", values.clone().into())),
+        fails: ("not_in", values.into()),
+    };
+    Some((vec![check], format!("one of {text}")))
+}
+
+fn origins(seen: &SeenArgument) -> Option<(Vec<LearnedCheck>, String)> {
+    let all = || seen.origins.iter().map(|origin| &**origin);
+    let alternatives = Vec::from_iter(all().map(literal_pattern)).join("|");
+    let pattern = format!("^({alternatives})([/?#]|$)");
+    let listed = all().map(|origin| format!("{origin}/"));
+    let check = LearnedCheck {
+        holds: (seen.urls.last() == Some(&seen.count))
+            .then(|| ("url_in", Value::from_iter(listed))),
+        fails: (
+            "not_regex",
+            (pattern.len() <= PATTERN_BYTES_MAX)
+                .then_some(pattern)?
+                .into(),
+        ),
+    };
+    Some((
+        vec![check],
+        format!("a URL at {}", Vec::from_iter(all()).join(", ")),
+    ))
+}

@@ -1,0 +1,13 @@
+//! Helps to write policies: classifies tools, recommends and learns policies, and translates to and
+//! from Cedar. It uses no files, sockets, clocks or models, so the same input gives the same bytes.
+//! It only writes policies; `tollbook-policy` checks and evaluates them.
+
+pub mod cedar;
+pub mod classify;
+mod document;
+pub mod learn;
+pub mod library;
+pub mod recommend;
+pub mod tools;
+
+pub use self::document::UnwritablePolicy;

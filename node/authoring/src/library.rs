@@ -1,0 +1,192 @@
+//! Ready policies for widely used servers. Each file in `library/` has the classes of one release's
+//! tools, rules for their arguments, and test cases.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::classify::{ClassifiedTool, ToolClass, classify};
+use crate::document::UnwritablePolicy;
+use crate::recommend::{KnownTool, Recommendation, render};
+use crate::tools::DescribedTool;
+
+macro_rules! files {
+    ($($name:literal)*) => { [$(include_str!(concat!("../library/", $name, ".json"))),*] };
+}
+
+static ENTRIES: LazyLock<Vec<LibraryEntry>> = LazyLock::new(|| {
+    let files = files!(
+        "airtable" "atlassian" "aws-documentation" "brave" "chrome-devtools" "context7"
+        "desktop-commander" "duckduckgo" "elasticsearch" "exa" "fetch" "figma" "filesystem"
+        "firecrawl" "git" "github" "gitlab" "google-maps" "google-workspace" "hubspot"
+        "kubernetes" "linear" "memory" "notion" "playwright" "postgres" "puppeteer" "redis"
+        "sequential-thinking" "slack" "sqlite" "stripe" "supabase" "tavily" "time"
+    );
+    let parse = |text| serde_json::from_str(text).expect("a test reads every library file");
+    files.into_iter().map(parse).collect()
+});
+
+/// One server of the library.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LibraryEntry {
+    /// The name that commands take.
+    pub name: String,
+    /// The product's name.
+    pub title: String,
+    /// The server's package on npm or `PyPI`.
+    pub package: String,
+    /// The release whose tools are listed.
+    pub version: String,
+    /// What the policy does not protect against, or what to adapt.
+    #[serde(default)]
+    pub notes: Vec<String>,
+    tools: BTreeMap<String, LibraryTool>,
+    #[serde(default)]
+    rules: Vec<LibraryRule>,
+    /// In the format of `tollbook policy test`.
+    pub cases: Vec<Value>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LibraryTool {
+    fingerprint: String,
+    classes: BTreeSet<ToolClass>,
+    #[serde(default)]
+    untrusted: bool,
+    #[serde(default)]
+    private: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LibraryRule {
+    tools: BTreeSet<String>,
+    deny_if: Value,
+}
+
+/// How a server's tools differ from a library entry. Without differences, the entry is used as is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LibraryMatch {
+    /// The entry's name.
+    pub name: String,
+    /// The release that it describes.
+    pub version: String,
+    /// Tools that the entry does not have. They are classified by rules.
+    pub added: Vec<String>,
+    /// Tools with another description or schema. They keep the entry's classes and rules, and get
+    /// those classes too that the rules find.
+    pub changed: Vec<String>,
+    /// Tools of the entry that the server does not list.
+    pub missing: Vec<String>,
+    /// What the policy does not protect against, or what to adapt.
+    pub notes: Vec<String>,
+}
+
+impl LibraryEntry {
+    /// All entries, ordered by name.
+    #[must_use]
+    pub fn all() -> &'static [Self] {
+        &ENTRIES
+    }
+
+    /// The entry of a package, or of the image of that server in Docker's `mcp` namespace.
+    #[must_use]
+    pub fn of_package(package: &str) -> Option<&'static Self> {
+        let image = package
+            .trim_start_matches("docker.io/")
+            .strip_prefix("mcp/");
+        let is_its = |entry: &&Self| {
+            entry.package.eq_ignore_ascii_case(package) || image == Some(&entry.name)
+        };
+        Self::all().iter().find(is_its)
+    }
+
+    /// The entry with the most of these tools, if it has more than half of them. Names alone count
+    /// only if they are also most of the entry's, and more than two.
+    pub(crate) fn closest(tools: &[DescribedTool]) -> Option<&'static Self> {
+        let score = |entry: &Self| {
+            let shared = tools
+                .iter()
+                .filter_map(|it| Some((it, entry.tools.get(it.name())?)));
+            let shared: Vec<_> = shared.collect();
+            let has_same = || {
+                shared
+                    .iter()
+                    .any(|(it, own)| it.fingerprint() == own.fingerprint)
+            };
+            let has_most = shared.len() > 2 && shared.len() * 2 > entry.tools.len();
+            (shared.len() * 2 > tools.len() && (has_most || has_same())).then_some(shared.len())
+        };
+        let scored = Self::all()
+            .iter()
+            .filter_map(|entry| Some((score(entry)?, entry)));
+        scored
+            .max_by_key(|(score, _)| *score)
+            .map(|(_, entry)| entry)
+    }
+
+    /// The entry's policy.
+    pub fn policy(&'static self, read_only: bool) -> Result<Recommendation, UnwritablePolicy> {
+        let tools = self.tools.iter().map(|(name, own)| self.known(name, own));
+        render(tools, Some(self), read_only)
+    }
+
+    /// The tools and their classes.
+    pub fn tools(&'static self) -> impl ExactSizeIterator<Item = ClassifiedTool> {
+        self.tools.iter().map(|(name, own)| self.known(name, own).0)
+    }
+
+    fn known(&'static self, name: &str, own: &LibraryTool) -> KnownTool {
+        let mut tool = ClassifiedTool {
+            name: name.to_owned(),
+            untrusted: own.untrusted,
+            private: own.private,
+            ..ClassifiedTool::default()
+        };
+        for class in &own.classes {
+            tool.add(
+                *class,
+                &format!("listed so in the library's `{}`", self.name),
+            );
+        }
+        let rules = self.rules.iter().filter(|rule| rule.tools.contains(name));
+        (tool, rules.map(|rule| &rule.deny_if).collect())
+    }
+
+    /// None if the entry has no tool of this name.
+    pub(crate) fn review(&'static self, tool: &DescribedTool) -> Option<KnownTool> {
+        let own = self.tools.get(tool.name())?;
+        let mut known = self.known(tool.name(), own);
+        if own.fingerprint != tool.fingerprint() {
+            known.0.merge(&classify(tool));
+        }
+        Some(known)
+    }
+
+    pub(crate) fn compare(&self, tools: &[DescribedTool]) -> LibraryMatch {
+        let (mut added, mut changed) = (BTreeSet::new(), BTreeSet::new());
+        let mut missing: BTreeSet<&str> = self.tools.keys().map(String::as_str).collect();
+        for tool in tools {
+            missing.remove(tool.name());
+            match self.tools.get(tool.name()) {
+                None => added.insert(tool.name()),
+                Some(own) => own.fingerprint != tool.fingerprint() && changed.insert(tool.name()),
+            };
+        }
+        let [added, changed, missing] =
+            [added, changed, missing].map(|names| names.into_iter().map(str::to_owned).collect());
+        LibraryMatch {
+            name: self.name.clone(),
+            version: self.version.clone(),
+            added,
+            changed,
+            missing,
+            notes: self.notes.clone(),
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Translations to and from Cedar. `make cedar` compares random ones with the `cedar-policy` crate.
+
+use proptest::prelude::*;
+use serde_json::json;
+
+use tollbook_authoring::cedar::{CedarExport, ExportOptions, ImportOptions, export, import};
+use tollbook_policy::{Counters, check};
+
+use crate::{decision, stored};
+
+fn permit(tool: &str, clauses: &str) -> String {
+    format!(
+        "permit(principal is AgentCore::OAuthUser, action == AgentCore::Action::\"Shop___{tool}\", \
+         resource == AgentCore::Gateway::\"arn\")\n{clauses};\n"
+    )
+}
+
+fn exported(policy: &str) -> CedarExport {
+    let options = ExportOptions {
+        target: "Shop",
+        gateway: None,
+        tools: None,
+    };
+    export(policy, options).unwrap()
+}
+
+#[test]
+fn imported_conditions_decide_as_cedar_does() {
+    let forbid =
+        |clauses: &str| permit("t", "") + &permit("t", clauses).replace("permit", "forbid");
+    let when = |condition: &str| {
+        permit(
+            "t",
+            &format!("when {{ {condition} }}").replace('$', "context.input"),
+        )
+    };
+    for (cedar, allowed, denied) in [
+        (
+            when("$.n < 500"),
+            r#"{"n":499} {"n":-1}"#,
+            r#"{"n":500} {"n":1.5} {"n":"1"} {}"#,
+        ),
+        (
+            when("!($ has n) || $.n <= 5"),
+            r#"{} {"n":5}"#,
+            r#"{"n":6} {"n":true}"#,
+        ),
+        (
+            when(r#"$.s == "a" || $.s == "b""#),
+            r#"{"s":"b"}"#,
+            r#"{"s":"c"} {}"#,
+        ),
+        (
+            when(r#"$.s like "a*\*.c""#),
+            r#"{"s":"ab*.c"}"#,
+            r#"{"s":"abx.c"} {"s":"a*xc"}"#,
+        ),
+        (
+            when(r#"$.l.contains("a")"#),
+            r#"{"l":["b","a"]}"#,
+            r#"{"l":"a"} {"l":[]}"#,
+        ),
+        (
+            when(r#"["a"].containsAll($.l)"#),
+            r#"{"l":["a"]} {"l":[]}"#,
+            r#"{"l":["a","b"]} {}"#,
+        ),
+        (
+            when(r#"$.d.greaterThan(decimal("0.0"))"#),
+            r#"{"d":0.0001}"#,
+            r#"{"d":0.00009}"#,
+        ),
+        (
+            when("$.a > 1 || $.b"),
+            r#"{"a":2} {"a":1,"b":true}"#,
+            r#"{"b":true} {"a":1}"#,
+        ),
+        (
+            forbid("when { context.input.n > 5 }"),
+            r#"{} {"n":5}"#,
+            r#"{"n":6}"#,
+        ),
+        (
+            forbid("unless { context.input has ok }"),
+            r#"{"ok":1}"#,
+            "{}",
+        ),
+    ] {
+        let imported = import(&cedar, ImportOptions::default()).unwrap();
+        assert_eq!(imported.notes, [], "{cedar}");
+        let policy = check(&imported.policy).unwrap();
+        for (calls, wanted) in [(allowed, "allow"), (denied, "deny")] {
+            for call in calls.split(' ') {
+                let decided = decision(&policy, &mut Counters::new(), "t", call);
+                assert_eq!(decided, wanted, "{call} under {cedar}{}", imported.policy);
+                assert_eq!(
+                    decision(&policy, &mut Counters::new(), "other", call),
+                    "deny"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn what_a_policy_cannot_express_is_named_and_denied() {
+    let tag = r#"when { principal.getTag("role") == "admin" }"#;
+    let forbids = permit("b", "") + &permit("b", tag).replace("permit", "forbid");
+    let imported = import(&(permit("a", tag) + &forbids), ImportOptions::default()).unwrap();
+    let places = Vec::from_iter(imported.notes.iter().map(|note| (note.line, note.column)));
+    assert_eq!(places, [(2, 8), (6, 8)]);
+    assert!(imported.notes[0].message.contains("principal"));
+    let policy = check(&imported.policy).unwrap();
+    assert!(!policy.shows("a") && !policy.shows("b"));
+}
+
+#[test]
+fn text_that_is_not_cedar_is_refused_with_its_place() {
+    let deep = |open: &str| permit("t", &format!("when {{ {} true }}", open.repeat(100_000)));
+    let two_targets = permit("t", "") + &permit("t", "").replace("Shop", "Bank");
+    for (text, wanted) in [
+        (
+            permit("t", "when { context.input.n < }"),
+            "line 2, column 26: expected an expression",
+        ),
+        (
+            permit("t", "when { amount < 1 }"),
+            "line 2, column 8: unknown name `amount`",
+        ),
+        (
+            permit("t", "when { \"a }"),
+            "line 2, column 8: this string has no closing quote",
+        ),
+        (
+            permit("t", "").replace(';', ""),
+            "but found the end of the file",
+        ),
+        (
+            r#"{"version": "1"}"#.to_owned(),
+            "line 1, column 1: expected `permit` or `forbid`",
+        ),
+        ("// nothing".to_owned(), "no `permit` or `forbid`"),
+        (deep("("), "nested more than 64"),
+        (deep("!"), "nested more than 64"),
+        (deep("["), "nested more than 64"),
+        (
+            permit("t", &format!("when {{ context{} }}", ".a".repeat(100_000))),
+            "nested more than 64",
+        ),
+        (" ".repeat(2 << 20), "larger than 1 MiB"),
+        (two_targets, "`--target`: `Bank`, `Shop`"),
+    ] {
+        let error = import(&text, ImportOptions::default())
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains(wanted), "{error}");
+    }
+}
+
+#[test]
+fn what_cedar_cannot_express_is_named_and_denied() {
+    let rule = |op: &str, value: &str| json!([{"conditions": [{"path": "args.a", "op": op, "value": value}]}]);
+    let tools = json!({
+        "limited": {"limits": [{"counter": "c", "window": "day", "scope": "grant", "max": 1}]},
+        "pattern": {"require": rule("regex", "^[a-z]+$")},
+        "plain": {"require": rule("regex", "^(a|b)-")},
+    });
+    let text = format!("{:#}", json!({"version": "1", "tools": tools}));
+    let found = exported(&text);
+    assert_eq!(found.permitted, 1);
+    assert!(
+        found
+            .policies
+            .contains(r#"context.input.a like "a-*" || context.input.a like "b-*""#)
+    );
+    let lines = found
+        .notes
+        .iter()
+        .map(|note| text.lines().nth(note.line as usize - 1).unwrap().trim());
+    assert_eq!(Vec::from_iter(lines), [r#""limits": ["#, "{"]);
+}
+
+#[test]
+fn a_round_trip_of_the_published_policies_allows_no_call_that_they_deny() {
+    let mut allowed = 0;
+    for line in stored("../policy/tests/data/calls.jsonl").lines() {
+        let call: serde_json::Value = serde_json::from_str(line).unwrap();
+        let original = stored(&format!(
+            "../../deploy/policies/{}",
+            call["policy"].as_str().unwrap()
+        ));
+        let Ok(copy) = import(&exported(&original).policies, ImportOptions::default()) else {
+            continue;
+        };
+        let (tool, arguments) = (
+            call["tool"].as_str().unwrap(),
+            call["arguments"].to_string(),
+        );
+        let decide = |text| {
+            decision(
+                &check(text).unwrap(),
+                &mut Counters::new(),
+                tool,
+                &arguments,
+            )
+        };
+        if decide(&copy.policy) == "allow" {
+            assert_eq!(decide(&original), "allow", "{line}");
+            allowed += 1;
+        }
+    }
+    assert!(allowed >= 5, "{allowed}");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(5000))]
+
+    #[test]
+    fn any_sequence_of_tokens_gives_a_valid_policy_or_an_error(
+        tokens in prop::collection::vec(prop::sample::select(Vec::from_iter(
+            r#"context.input.a context.input principal action ( ) [ ] { } , ! - && || == < has like is in
+               if then else .contains( .isEmpty() decimal( "a*" "\u{1}" "\x" "1.5" 1 true a :: ? é"#
+                .split_whitespace(),
+        )), 0..9),
+    ) {
+        let text = permit("t", &format!("when {{ {} }}", tokens.join(" ")));
+        if let Ok(imported) = import(&text, ImportOptions::default()) {
+            prop_assert!(check(&imported.policy).is_ok());
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! A learned policy allows every call that it was learned from, and little else.
+
+use proptest::prelude::*;
+use serde_json::json;
+
+use tollbook_authoring::learn::{KnownArguments, LearnedPolicy, Learner, ObservedCall};
+use tollbook_policy::json::{ProfileLimits, parse};
+use tollbook_policy::{Counters, check};
+
+use crate::decision;
+
+fn learn(calls: &[String], margin: u32) -> LearnedPolicy {
+    let mut learner = Learner::default();
+    for call in calls {
+        let json = parse(call.clone(), &ProfileLimits::CALL).unwrap();
+        let arguments = KnownArguments::Values(Some(json.root()));
+        learner.call(ObservedCall {
+            tool: "t",
+            made: None,
+            arguments,
+        });
+    }
+    learner.finish(margin).unwrap()
+}
+
+/// Values that are hard to put into a condition, as JSON.
+const HARD: &str = r#"null true false 0 -0 1 1.0 1e2 -7 0.1 0.30000000000000004 0.30000000000000001
+    1e-320 -1e-320 2.2250738585072014e-308 9007199254740991 -9007199254740991 9007199254740992 123456.789
+    99999.99999 4503599627370497.5 0.123456789012345678 1e300 "" "a" "A" "\u0061" "*.env" "\u0000" "a,b"
+    "https://a.example/x" "https://a.example" "https://A.example/" "https://a.example/%2e%2e/x"
+    "https://a.example?b" "https://a.example:443/" "http://127.0.0.1:8/" "https://u@a.example/"
+    "https://a.example/\n" "https://a..example/" "https://0x7f.1/" [] {}"#;
+
+fn value() -> impl Strategy<Value = String> {
+    let hard = Vec::from_iter(HARD.split_whitespace().map(str::to_owned));
+    prop::sample::select(hard).prop_recursive(6, 12, 3, |inner| {
+        let list = prop::collection::vec(inner.clone(), 0..3);
+        prop_oneof![
+            list.prop_map(|all| format!("[{}]", all.join(","))),
+            object(inner)
+        ]
+    })
+}
+
+fn object(value: impl Strategy<Value = String>) -> impl Strategy<Value = String> {
+    let keys = prop::sample::select(&["a", "A", "b", "a.b", "", "*", "é", "x\\\"y"][..]);
+    prop::collection::btree_map(keys, value, 0..3).prop_map(|all| {
+        let fields = all.iter().map(|(key, value)| format!("\"{key}\":{value}"));
+        format!("{{{}}}", Vec::from_iter(fields).join(","))
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(3000))]
+
+    #[test]
+    fn every_learned_call_is_allowed(
+        calls in prop::collection::vec(object(value()), 1..5),
+        alike in prop::collection::vec(value(), 0..3),
+        repeats in prop::sample::select(&[1_usize, 12][..]),
+        margin in prop::sample::select(&[0_u32, 20, 300][..]),
+    ) {
+        let alike = Vec::from_iter(alike.iter().map(|value| format!("{{\"b\":{value}}}")));
+        for calls in [calls, alike] {
+            let all = Vec::from_iter(calls.iter().cycle().take(calls.len() * repeats).cloned());
+            let learned = learn(&all, margin);
+            let policy = check(&learned.policy).unwrap();
+            for call in &calls {
+                let decided = decision(&policy, &mut Counters::new(), "t", call);
+                prop_assert_eq!(decided, "allow", "{} under {}", call, learned.policy);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_call_that_differs_in_one_learned_respect_is_denied() {
+    let call = |at: usize| {
+        let mut call = json!({
+            "amount": 10 + at % 91, "currency": (["eur", "usd"][at % 2]), "note": format!("note {at}"),
+            "url": format!("https://shop.example/orders/{at}"), "order_id": at,
+            "items": [{"sku": (["A1", "B2"][at % 2])}], "api_key": "hunter2-hunter2",
+        });
+        if at.is_multiple_of(3) {
+            call["callback"] = "https://hooks.example/done".into();
+        }
+        call
+    };
+    let learned = learn(&Vec::from_iter((0..200).map(|at| call(at).to_string())), 20);
+    let policy = check(&learned.policy).unwrap();
+    assert_eq!(policy.warnings(), []);
+    assert!(!learned.policy.contains("hunter2"));
+    let open = learned.tools[0]
+        .arguments
+        .iter()
+        .filter(|argument| argument.open);
+    let open = Vec::from_iter(open.map(|argument| &*argument.path));
+    assert_eq!(
+        open,
+        [
+            "args.api_key",
+            "args.items[*]",
+            "args.note",
+            "args.order_id"
+        ]
+    );
+    for (key, value, wanted) in [
+        ("amount", json!(120), "allow"),
+        ("amount", json!(8), "allow"),
+        ("note", json!("anything"), "allow"),
+        ("order_id", json!(99_999), "allow"),
+        ("url", json!("https://shop.example/other"), "allow"),
+        ("amount", json!(121), "deny"),
+        ("amount", json!(7), "deny"),
+        ("amount", json!("50"), "deny"),
+        ("amount", json!(null), "deny"),
+        ("currency", json!("gbp"), "deny"),
+        ("url", json!("https://shop.example.evil.example/"), "deny"),
+        (
+            "callback",
+            json!("https://hooks.example@evil.example/"),
+            "deny",
+        ),
+        ("items", json!([{"sku": "A1"}, {"sku": "C3"}]), "deny"),
+        ("other", json!(1), "deny"),
+    ] {
+        let mut changed = call(1);
+        changed[key] = value;
+        let decided = decision(&policy, &mut Counters::new(), "t", &changed.to_string());
+        assert_eq!(decided, wanted, "{changed}");
+    }
+}
+
+#[test]
+fn rates_are_the_peaks_of_one_grant_with_the_margin() {
+    let mut learner = Learner::default();
+    let names = ["q".to_owned()];
+    for (minute, grant, calls) in [(0, "a", 10), (0, "b", 7), (1, "a", 5), (24 * 60, "a", 9)] {
+        for _ in 0..calls {
+            let (made, arguments) = (
+                Some((grant, minute * 60_000_000)),
+                KnownArguments::Names(&names),
+            );
+            learner.call(ObservedCall {
+                tool: "t",
+                made,
+                arguments,
+            });
+        }
+    }
+    let learned = learner.finish(20).unwrap();
+    assert_eq!(learned.tools[0].limits, Some([12, 18]));
+    let (policy, mut counters) = (check(&learned.policy).unwrap(), Counters::new());
+    let allowed =
+        (0..20).filter(|_| decision(&policy, &mut counters, "t", r#"{"q":1}"#) == "allow");
+    assert_eq!(allowed.count(), 12);
+}

@@ -1,0 +1,129 @@
+//! Recommended policies and the library, on the tool lists of real releases.
+
+use serde_json::json;
+
+use tollbook_authoring::classify::ToolClass::{Destroy, Execute, Money, Read, Secret, Send};
+use tollbook_authoring::library::LibraryEntry;
+use tollbook_authoring::recommend::{ToolTreatment, recommend};
+use tollbook_policy::{Counters, check};
+
+use crate::{decision, described, servers};
+
+#[test]
+fn every_recommended_policy_has_no_warnings_and_treats_each_class_as_documented() {
+    for (server, read_only) in servers().values().flat_map(|it| [(it, false), (it, true)]) {
+        let found = recommend(&described(&server.tools), read_only).unwrap();
+        let policy = check(&found.policy).unwrap();
+        assert_eq!(policy.warnings(), [], "{}", server.about);
+        for tool in found.tools.iter().map(|one| &one.tool) {
+            let (before, after) = match () {
+                () if tool.is(Execute) || (read_only && !tool.is(Read)) => ("deny", "deny"),
+                () if [Destroy, Money, Secret].iter().any(|it| tool.is(*it)) => ("ask", "ask"),
+                () if tool.is(Send) => ("allow", "ask"),
+                () => ("allow", "allow"),
+            };
+            // Without `private: true`, the library asks before a repository is created.
+            let all = if tool.name == "create_repository" {
+                [r#"{"private":true}"#; 2]
+            } else {
+                ["", "{}"]
+            };
+            for arguments in all {
+                let mut counters = Counters::new();
+                counters.add_seen("untrusted".into(), 1);
+                assert_eq!(
+                    decision(&policy, &mut counters, &tool.name, arguments),
+                    before,
+                    "{tool:?}"
+                );
+                counters.add_seen("private".into(), 1);
+                assert_eq!(
+                    decision(&policy, &mut counters, &tool.name, arguments),
+                    after,
+                    "{tool:?}"
+                );
+            }
+            assert!(before == "deny" || !policy.possible_charges(&tool.name).is_empty());
+        }
+        assert_eq!(
+            decision(&policy, &mut Counters::new(), "new_tool", "{}"),
+            "deny"
+        );
+    }
+}
+
+#[test]
+fn every_library_entry_matches_the_stored_list_of_its_release() {
+    let servers = servers();
+    assert!(LibraryEntry::all().len() >= 20);
+    for entry in LibraryEntry::all() {
+        let is_its = |it: &&crate::StoredServer| it.about["package"] == entry.package;
+        let server = servers.values().find(is_its).unwrap();
+        assert_eq!(server.about["version"], entry.version);
+        let tools = described(&server.tools);
+        let prints = Vec::from_iter(tools.iter().map(|tool| (tool.name(), tool.fingerprint())));
+        let found = recommend(&tools, false).unwrap();
+        let matched = found.library.filter(|it| it.changed.is_empty());
+        let matched = matched.unwrap_or_else(|| panic!("the fingerprints are {prints:?}"));
+        assert_eq!(matched.name, entry.name);
+        assert_eq!(
+            [matched.added, matched.changed, matched.missing],
+            [[""; 0]; 3]
+        );
+        assert_eq!(found.policy, entry.policy(false).unwrap().policy);
+    }
+}
+
+#[test]
+fn a_changed_list_is_named_and_a_changed_tool_keeps_its_rules_and_gains_classes() {
+    let mut tools = servers().remove("filesystem").unwrap().tools;
+    let removed = tools.pop().unwrap();
+    tools[0]["description"] = "Deletes the file after reading it.".into();
+    tools.push(json!({"name": "run_shell"}));
+    let found = recommend(&described(&tools), false).unwrap();
+    let matched = found.library.unwrap();
+    assert_eq!(matched.added, ["run_shell"]);
+    assert_eq!(matched.changed, ["read_file"]);
+    assert_eq!(matched.missing, [removed["name"].as_str().unwrap()]);
+    let policy = check(&found.policy).unwrap();
+    let decide = |tool, arguments| decision(&policy, &mut Counters::new(), tool, arguments);
+    assert_eq!(decide("read_file", r#"{"path":"a"}"#), "ask");
+    assert_eq!(decide("read_file", r#"{"path":".env"}"#), "deny");
+    assert_eq!(decide("run_shell", "{}"), "deny");
+}
+
+#[test]
+fn a_name_alone_does_not_get_the_class_that_the_library_gives_it() {
+    let query = json!({"name": "query", "inputSchema": {"properties": {"sql": {}}}});
+    let found = recommend(&described(&[query]), false).unwrap();
+    assert_eq!(
+        (found.library, found.tools[0].treatment),
+        (None, ToolTreatment::Deny)
+    );
+}
+
+#[test]
+fn odd_and_repeated_names_are_denied_and_cause_no_warning() {
+    let names = [
+        "*",
+        "",
+        "get_*",
+        "get_\u{200b}a",
+        &"a".repeat(300),
+        "get_b",
+        "get_a/b~",
+    ];
+    let mut tools = Vec::from(names.map(|name| json!({"name": name})));
+    tools.push(json!({"name": "get_b", "description": "Runs a shell command."}));
+    let found = recommend(&described(&tools), false).unwrap();
+    let policy = check(&found.policy).unwrap();
+    assert_eq!(policy.warnings(), []);
+    for name in names {
+        let wanted = if name == "get_a/b~" { "allow" } else { "deny" };
+        assert_eq!(
+            decision(&policy, &mut Counters::new(), name, "{}"),
+            wanted,
+            "{name}"
+        );
+    }
+}

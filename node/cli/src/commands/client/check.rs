@@ -1,0 +1,273 @@
+//! `tollbook client check`: reports the risks in MCP clients' configuration files.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde::Serialize;
+use url::Url;
+use zeroize::Zeroizing;
+
+use tollbook_authoring::classify::ToolClass::{Destroy, Execute, Money, Secret};
+use tollbook_authoring::library::LibraryEntry;
+use tollbook_clients::limits::JSON_BYTES_MAX;
+use tollbook_clients::{CheckContext, Client, ClientFinding, ClientRisk, read};
+use tollbook_control::admin::api::{Finding, Severity};
+use tollbook_upstream::text_files::plain;
+
+use super::{harmless, locate};
+use crate::commands::{Exit, Failure, OutputForm, note, out, sarif};
+use crate::text::plural;
+
+/// Tools that a finding names for each class.
+const TOOLS_SHOWN: usize = 3;
+const UNREADABLE: (&str, &str) = ("unreadable", "the file could not be checked");
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct ClientCheckArgs {
+    /// Files, or directories to search [default: all files in the usual locations]
+    #[arg(value_name = "PATH")]
+    paths: Vec<PathBuf>,
+    /// The gateway's URL or host; repeatable. Every other server is then a severe finding
+    #[arg(long, value_name = "URL", value_parser = host)]
+    gateway: Vec<String>,
+    /// Also exit with 3 if there are warnings
+    #[arg(long)]
+    deny_warnings: bool,
+}
+
+#[derive(Serialize)]
+struct ClientCheckRow {
+    file: String,
+    client: &'static str,
+    line: usize,
+    entry: Option<String>,
+    code: &'static str,
+    severity: Severity,
+    message: String,
+}
+
+/// The host, with its port if one is given.
+fn host(text: &str) -> Result<String, &'static str> {
+    let url = Url::parse(&if text.contains("://") {
+        text.to_owned()
+    } else {
+        format!("https://{text}")
+    })
+    .ok();
+    let found = url
+        .as_ref()
+        .and_then(|url| Some((url.host_str()?, url.port())));
+    let (host, port) = found.ok_or("expected a URL or a host, such as `gateway.example.com`")?;
+    Ok(port.map_or_else(
+        || host.trim_matches(['[', ']']).to_owned(),
+        |port| format!("{host}:{port}"),
+    ))
+}
+
+pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Failure> {
+    let mut files = if asked.paths.is_empty() {
+        locate::found(&[])?
+    } else {
+        Vec::new()
+    };
+    for path in &asked.paths {
+        files.extend(match path.is_dir() {
+            true => locate::below(path)?,
+            // Most clients and copies have Cursor's form.
+            false => vec![(
+                Client::of(path).unwrap_or_else(|| guess(path)),
+                path.clone(),
+            )],
+        });
+    }
+    let gateways = Vec::from_iter(asked.gateway.iter().map(String::as_str));
+    let rows = Vec::from_iter(
+        files
+            .iter()
+            .flat_map(|(client, path)| check(*client, path, &gateways)),
+    );
+    let printed = match form {
+        OutputForm::Sarif => out::json(&sarif_log(&rows)),
+        OutputForm::Json | OutputForm::Jsonl => {
+            out::list(form.plain()?, &rows, &[], |_| Vec::new())
+        }
+        OutputForm::Table => rows.iter().try_for_each(|row| out::line(&line(row))),
+    };
+    let unreadable = rows.iter().filter(|row| row.code == UNREADABLE.0).count();
+    let errors = rows
+        .iter()
+        .filter(|row| row.severity == Severity::Error)
+        .count();
+    let (severe, warnings) = (errors - unreadable, rows.len() - errors);
+    note(&format!(
+        "{} checked, {}, {}",
+        plural(files.len() - unreadable, "file"),
+        plural(severe, "severe finding"),
+        plural(warnings, "warning")
+    ));
+    let exit = match (
+        severe > 0 || (asked.deny_warnings && warnings > 0),
+        unreadable,
+    ) {
+        (true, _) => Exit::Negative,
+        (false, 0) => Exit::Done,
+        (false, _) => Exit::Inconclusive,
+    };
+    out::verdict(exit, printed)
+}
+
+fn guess(path: &Path) -> Client {
+    let is_toml = path.extension().is_some_and(|ending| ending == "toml");
+    if is_toml {
+        Client::Codex
+    } else {
+        Client::Cursor
+    }
+}
+
+fn line(row: &ClientCheckRow) -> String {
+    let severity = if row.severity == Severity::Error {
+        "error"
+    } else {
+        "warning"
+    };
+    let entry = row
+        .entry
+        .as_ref()
+        .map(|entry| format!("{entry}: "))
+        .unwrap_or_default();
+    format!(
+        "{}:{}: {severity}[{}]: {entry}{}",
+        row.file, row.line, row.code, row.message
+    )
+}
+
+fn check(client: Client, path: &Path, gateways: &[&str]) -> Vec<ClientCheckRow> {
+    let row = |code, is_severe, line, entry: Option<String>, message| ClientCheckRow {
+        file: path.to_string_lossy().into_owned(),
+        client: client.name(),
+        line,
+        entry: entry.as_deref().map(harmless),
+        code,
+        severity: if is_severe {
+            Severity::Error
+        } else {
+            Severity::Warning
+        },
+        message,
+    };
+    let context = CheckContext {
+        gateways,
+        dangerous_tools: &dangerous_tools,
+    };
+    let text = text_of(path).map_err(|error| (1, error.to_string()));
+    let found = text.and_then(|text| match read(client, &text, gateways) {
+        Ok(file) => Ok(file.check(context)),
+        Err(error) => Err((error.line, error.cause.to_string())),
+    });
+    let unreadable = found.as_ref().err();
+    let unreadable = unreadable.map(|(line, why)| {
+        row(
+            UNREADABLE.0,
+            true,
+            *line,
+            None,
+            format!("{}: {why}", UNREADABLE.1),
+        )
+    });
+    let found = writable(path).into_iter().chain(found.unwrap_or_default());
+    let found = found.map(|it| row(it.risk.code(), it.is_severe, it.line, it.entry, it.message));
+    found.chain(unreadable).collect()
+}
+
+/// Links are followed, because the client follows them too.
+fn text_of(path: &Path) -> io::Result<Zeroizing<String>> {
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut bytes = Zeroizing::new(Vec::new());
+    // In UTF-16 a text has up to twice as many bytes. Reading it says if it is too large.
+    File::open(path)?
+        .take(2 * JSON_BYTES_MAX as u64 + 4)
+        .read_to_end(&mut bytes)?;
+    Ok(Zeroizing::new(
+        String::from_utf8_lossy(&plain(&bytes)).into_owned(),
+    ))
+}
+
+/// Whoever can change the file can make the client run any program.
+fn writable(path: &Path) -> Option<ClientFinding> {
+    const OTHERS: u32 = 0o002;
+    const GROUP: u32 = 0o020;
+    const STICKY: u32 = 0o1000;
+    let path = path.canonicalize().ok().filter(|path| path.is_file())?;
+    let mode = |path: &Path| fs::metadata(path).map_or(0, |status| status.mode());
+    let (is_severe, who) = match (mode(&path), mode(path.parent()?)) {
+        (file, _) if file & OTHERS != 0 => (true, "every user can change this file"),
+        (_, dir) if dir & (OTHERS | STICKY) == OTHERS => {
+            (true, "every user can write to this file's directory")
+        }
+        (file, _) if file & GROUP != 0 => (false, "the members of its group can change this file"),
+        _ => return None,
+    };
+    Some(ClientFinding {
+        risk: ClientRisk::Writable,
+        is_severe,
+        line: 1,
+        entry: None,
+        message: format!("{who}, and so make the client run any program; run `chmod go-w` on it"),
+    })
+}
+
+fn dangerous_tools(package: &str) -> Option<String> {
+    let entry = LibraryEntry::of_package(package)?;
+    let by_class = [Execute, Destroy, Money, Secret]
+        .into_iter()
+        .filter_map(|class| {
+            let tools = Vec::from_iter(entry.tools().filter(|it| it.is(class)).map(|it| it.name));
+            let more = tools.len().saturating_sub(TOOLS_SHOWN);
+            let more = if more > 0 {
+                format!(" and {more} more")
+            } else {
+                String::new()
+            };
+            let shown = tools.get(..TOOLS_SHOWN).unwrap_or(&tools).join(", ");
+            (!tools.is_empty()).then(|| format!("{} ({shown}{more})", class.name()))
+        });
+    let by_class = Vec::from_iter(by_class);
+    (!by_class.is_empty()).then(|| {
+        let (title, name) = (&entry.title, &entry.name);
+        format!(
+            "{title} has tools of the classes {}; see `tollbook policy library {name}`",
+            by_class.join(", ")
+        )
+    })
+}
+
+fn sarif_log(rows: &[ClientCheckRow]) -> serde_json::Value {
+    let codes = ClientRisk::ALL
+        .into_iter()
+        .map(|(_, code, meaning)| (code, meaning));
+    let findings = Vec::from_iter(rows.iter().map(|row| {
+        let line = u32::try_from(row.line).unwrap_or(u32::MAX);
+        [Finding {
+            code: row.code.to_owned(),
+            severity: row.severity,
+            line,
+            column: 1,
+            end_line: line,
+            end_column: 2,
+            pointer: row.entry.clone().unwrap_or_default(),
+            message: row.message.clone(),
+            help: None,
+        }]
+    }));
+    let files = rows
+        .iter()
+        .zip(&findings)
+        .map(|(row, one)| (&*row.file, &one[..]));
+    sarif::log(&Vec::from_iter(codes.chain([UNREADABLE])), files)
+}

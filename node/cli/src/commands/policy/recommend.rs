@@ -1,0 +1,252 @@
+//! `tollbook policy classify`, `recommend` and `library`: a first policy for a server.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use http::Method;
+use serde::Serialize;
+use serde_json::json;
+
+use tollbook_authoring::classify::{ClassifiedTool, class_names};
+use tollbook_authoring::library::{LibraryEntry, LibraryMatch};
+use tollbook_authoring::recommend::{Recommendation, classify_all, recommend};
+use tollbook_control::admin::api::ServerRecommendation;
+use tollbook_control::suggest::nearest;
+
+use super::generated::{read_tools, unusable, unwritable};
+use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
+use crate::text::{plural, shown, spelled_out};
+
+/// Of a name in a table, and of a list of names in a message.
+const NAME_CHARS: usize = 80;
+const NAMES_CHARS: usize = 600;
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct ClassifyArgs {
+    /// A server's `tools/list` result, or `-` for stdin
+    #[arg(long, value_name = "FILE")]
+    tools: PathBuf,
+}
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct RecommendArgs {
+    /// Server name or ID
+    #[arg(required_unless_present = "tools")]
+    server: Option<String>,
+    /// A server's `tools/list` result, or `-` for stdin, in place of SERVER (offline)
+    #[arg(long, value_name = "FILE", conflicts_with = "server")]
+    tools: Option<PathBuf>,
+    /// Deny every tool that changes something
+    #[arg(long)]
+    read_only: bool,
+    #[command(flatten)]
+    node: NodeArgs,
+}
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct LibraryArgs {
+    /// Entry whose policy is printed [default: list all entries]
+    name: Option<String>,
+    /// Deny every tool that changes something
+    #[arg(long, requires = "name")]
+    read_only: bool,
+    /// Print the entry's test file, which expects the policy in NAME.json
+    #[arg(long, requires = "name", conflicts_with = "read_only")]
+    tests: bool,
+}
+
+#[derive(Serialize)]
+struct LibraryRow {
+    name: &'static str,
+    title: &'static str,
+    package: &'static str,
+    version: &'static str,
+    tools: usize,
+}
+
+fn name_of(tool: &ClassifiedTool) -> String {
+    shown(&spelled_out(&tool.name), NAME_CHARS)
+}
+
+fn results_of(tool: &ClassifiedTool) -> String {
+    match (tool.untrusted, tool.private) {
+        (true, true) => "untrusted,private",
+        (true, false) => "untrusted",
+        (false, true) => "private",
+        (false, false) => "-",
+    }
+    .to_owned()
+}
+
+pub(super) fn classify(asked: &ClassifyArgs, output: Output) -> Result<Exit, Failure> {
+    let tools = classify_all(&read_tools(&asked.tools)?);
+    out::list(
+        output,
+        &tools,
+        &["tool", "classes", "results", "reasons"],
+        |tool| {
+            vec![
+                name_of(tool),
+                class_names(&tool.classes),
+                results_of(tool),
+                tool.reasons.join("; "),
+            ]
+        },
+    )?;
+    Ok(Exit::Done)
+}
+
+pub(super) fn run(asked: RecommendArgs, output: Output) -> Result<Exit, Failure> {
+    let found = if let Some(path) = &asked.tools {
+        let tools = read_tools(path)?;
+        if tools.is_empty() {
+            return Err(unusable(
+                path,
+                &std::io::Error::other("its list of tools is empty"),
+            ));
+        }
+        ServerRecommendation {
+            recommendation: recommend(&tools, asked.read_only).map_err(unwritable)?,
+            quarantined: Vec::new(),
+        }
+    } else {
+        let path = [
+            "servers",
+            asked.server.as_deref().unwrap_or_default(),
+            "recommendation",
+        ];
+        let query = asked.read_only.then_some(("read_only", "true"));
+        asked
+            .node
+            .client()?
+            .with(Method::GET, &path, query, Default::default())?
+    };
+    print(&found.recommendation, &found, output)?;
+    found.recommendation.library.iter().for_each(explain_match);
+    if !found.quarantined.is_empty() {
+        warn(&format!(
+            "quarantined tools are left out: {}; see `tollbook server tools --diff`",
+            names(&found.quarantined)
+        ));
+    }
+    Ok(Exit::Done)
+}
+
+/// The policy on stdout and its summary on stderr, or `whole` as JSON.
+fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Result<(), Failure> {
+    if output != Output::Table {
+        return out::json(whole);
+    }
+    out::text(&found.policy)?;
+    let rows = found.tools.iter().map(|one| {
+        let (tool, limit) = (&one.tool, out::or_dash(one.limit.as_deref()));
+        let treatment = one.treatment.label().to_owned();
+        vec![
+            name_of(tool),
+            class_names(&tool.classes),
+            treatment,
+            limit,
+            results_of(tool),
+            one.why.clone(),
+        ]
+    });
+    out::summary(
+        &["tool", "classes", "calls", "limit", "results", "why"],
+        rows,
+    );
+    note(
+        "\nSecrets are redacted from all results. Review the policy, then run `tollbook policy apply`.",
+    );
+    Ok(())
+}
+
+fn names(all: &[String]) -> String {
+    shown(&spelled_out(&all.join(", ")), NAMES_CHARS)
+}
+
+fn explain_match(entry: &LibraryMatch) {
+    let differences = [
+        (&entry.added, "not in the entry, classified by rules"),
+        (
+            &entry.changed,
+            "with another definition, classified by the entry and by rules",
+        ),
+        (&entry.missing, "not listed by this server"),
+    ];
+    let is_same = differences.iter().all(|(tools, _)| tools.is_empty());
+    let verb = if is_same { "match" } else { "differ from" };
+    note(&format!(
+        "The tools {verb} the library's `{}` ({}).",
+        entry.name, entry.version
+    ));
+    for (tools, how) in differences.iter().filter(|(tools, _)| !tools.is_empty()) {
+        note(&format!(
+            "  {} {how}: {}",
+            plural(tools.len(), "tool"),
+            names(tools)
+        ));
+    }
+    entry.notes.iter().for_each(|text| note(text));
+}
+
+pub(super) fn library(asked: &LibraryArgs, output: Output) -> Result<Exit, Failure> {
+    let Some(name) = &asked.name else {
+        return list(output);
+    };
+    let mut all = LibraryEntry::all().iter();
+    let is_named =
+        |entry: &&LibraryEntry| entry.name.eq_ignore_ascii_case(name) || entry.package == *name;
+    let entry = all.find(is_named).ok_or_else(|| unknown(name))?;
+    if asked.tests {
+        let tests = json!({"policy": format!("{}.json", entry.name), "cases": entry.cases});
+        out::text(&format!("{tests:#}\n"))?;
+        return Ok(Exit::Done);
+    }
+    let found = entry.policy(asked.read_only).map_err(unwritable)?;
+    print(&found, &found, output)?;
+    note(&format!(
+        "It lists the tools of {} {}.",
+        entry.package, entry.version
+    ));
+    entry.notes.iter().for_each(|text| note(text));
+    Ok(Exit::Done)
+}
+
+fn list(output: Output) -> Result<Exit, Failure> {
+    let rows = LibraryEntry::all().iter().map(|entry| LibraryRow {
+        name: &entry.name,
+        title: &entry.title,
+        package: &entry.package,
+        version: &entry.version,
+        tools: entry.tools().len(),
+    });
+    out::list(
+        output,
+        &Vec::from_iter(rows),
+        &["name", "server", "package", "version", "tools"],
+        |row| {
+            let tools = row.tools.to_string();
+            [row.name, row.title, row.package, row.version, &tools]
+                .map(str::to_owned)
+                .into()
+        },
+    )?;
+    Ok(Exit::Done)
+}
+
+fn unknown(name: &str) -> Failure {
+    let known = Vec::from_iter(LibraryEntry::all().iter().map(|entry| &*entry.name));
+    let help = match nearest(name, known.iter().copied()) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None => "`tollbook policy library` lists all entries".to_owned(),
+    };
+    Failure::Node {
+        code: "TB-LIBRARY-UNKNOWN",
+        exit: Exit::NotFound,
+        source: format!(
+            "the library has no entry `{}`; {help}",
+            shown(name, NAME_CHARS)
+        )
+        .into(),
+    }
+}

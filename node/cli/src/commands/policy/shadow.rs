@@ -1,0 +1,165 @@
+//! `tollbook policy shadow`: what a shadow policy would change, and enforcing or removing it.
+
+use clap::Args;
+use http::Method;
+use serde::Serialize;
+
+use tollbook_audit::Micros;
+use tollbook_control::admin::api::{PolicyApplied, Shadow, ShadowReport};
+use tollbook_control::times::time;
+
+use super::replay::period;
+use crate::client::AdminClient;
+use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
+use crate::text::spelled_out;
+
+/// What each decision of a shadow means for the calls that it changes.
+const RESULTS: [(&str, &str); 4] = [
+    ("deny", "would be denied"),
+    ("ask", "would need approval"),
+    ("allow", "would be allowed"),
+    ("unknown", "inconclusive"),
+];
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct ShadowArgs {
+    /// Name of the active policy
+    name: String,
+    /// Compare only the calls since this time [default: since the shadow was applied]
+    #[arg(long, value_name = "TIME", conflicts_with = "action")]
+    since: Option<String>,
+    /// Apply the shadow as the policy's next revision
+    #[arg(long, group = "action")]
+    enforce: bool,
+    /// Remove the shadow
+    #[arg(long, group = "action")]
+    remove: bool,
+    /// Print the shadow's text
+    #[arg(long, group = "action")]
+    show: bool,
+    #[command(flatten)]
+    node: NodeArgs,
+}
+
+#[derive(Serialize)]
+struct ReportedShadow<'a> {
+    name: &'a str,
+    digest: &'a str,
+    #[serde(flatten)]
+    report: &'a ShadowReport,
+}
+
+pub(super) fn run(asked: ShadowArgs, output: Output) -> Result<Exit, Failure> {
+    let ago = asked
+        .since
+        .as_deref()
+        .map(period)
+        .transpose()?
+        .map(|(_, ago)| ago);
+    let (client, name) = (asked.node.client()?, &asked.name);
+    let path = ["policies", name, "shadow"];
+    if asked.remove {
+        return print(&client.delete(&path)?, "removed the shadow of", output);
+    }
+    let shadow: Shadow = client.get(&path)?;
+    if asked.enforce {
+        let applied: PolicyApplied = client.put_text(&["policies", name], None, shadow.text)?;
+        if !applied.changed && applied.request.is_none() {
+            client.delete::<Shadow>(&path)?;
+        }
+        return super::report(applied, output);
+    }
+    if !asked.show {
+        return report(&client, &shadow, ago.as_deref(), output);
+    }
+    match output {
+        Output::Table => out::text(&format!(
+            "{}\n",
+            shadow.text.trim_start_matches('\u{feff}').trim_end()
+        ))?,
+        Output::Json | Output::Jsonl => out::json(&shadow)?,
+    }
+    Ok(Exit::Done)
+}
+
+pub(super) fn print(shadow: &Shadow, done: &str, output: Output) -> Result<Exit, Failure> {
+    match output {
+        Output::Table => out::line(&format!("{done} {} digest {}", shadow.name, shadow.digest))?,
+        Output::Json | Output::Jsonl => out::json(shadow)?,
+    }
+    Ok(Exit::Done)
+}
+
+fn report(
+    client: &AdminClient,
+    shadow: &Shadow,
+    ago: Option<&str>,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let (name, digest) = (&*shadow.name, &*shadow.digest);
+    note(&format!(
+        "{} applied the shadow {digest:.12} at {}; reading its calls",
+        shadow.author, shadow.applied
+    ));
+    let path = ["policies", name, "shadow", "report"];
+    let since = ago.map(|ago| ("since", ago));
+    let report: ShadowReport = client.with(Method::GET, &path, since, Default::default())?;
+    match output {
+        Output::Table => table(&report)?,
+        Output::Json | Output::Jsonl => out::json(&ReportedShadow {
+            name,
+            digest,
+            report: &report,
+        })?,
+    }
+    if report.changes.is_empty() && report.unchanged == 0 {
+        warn("no call has been evaluated under the shadow yet, so nothing was compared");
+    }
+    if report.is_complete {
+        return Ok(Exit::Done);
+    }
+    warn(&format!(
+        "calls after {} were not compared; pass a later `--since`",
+        time(Micros(report.until))
+    ));
+    Ok(Exit::Inconclusive)
+}
+
+fn table(report: &ShadowReport) -> Result<(), Failure> {
+    let counts = RESULTS.map(|(decision, result)| {
+        let changes = report
+            .changes
+            .iter()
+            .filter(|change| change.shadow == decision);
+        let others = if decision == "unknown" {
+            report.not_evaluated
+        } else {
+            0
+        };
+        (
+            result,
+            changes.map(|change| change.calls).sum::<u64>() + others,
+        )
+    });
+    out::bars(&[&counts[..], &[("unchanged", report.unchanged)]].concat())?;
+    if report.changes.is_empty() {
+        return Ok(());
+    }
+    out::line("")?;
+    let heads = ["calls", "tool", "active", "shadow", "rule", "last call"];
+    out::list(Output::Table, &report.changes, &heads, |change| {
+        let (calls, rule) = (
+            change.calls.to_string(),
+            out::or_dash(change.rule.as_deref()),
+        );
+        let cells = [
+            &*calls,
+            &change.tool,
+            &change.active,
+            &change.shadow,
+            &rule,
+            &change.last_call,
+        ];
+        cells.map(spelled_out).into()
+    })
+}

@@ -1,0 +1,153 @@
+//! `client check` on configurations with planted faults, and on ordinary ones.
+
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use crate::{code, run, stderr, stdout};
+
+const SECRET: &str = "Zq8mK2vX9pL4wR7tY1nB5cD3";
+/// Each client's file, and the member that has its servers.
+const FILES: [(&str, &str); 6] = [
+    (".mcp.json", "mcpServers"),
+    (".cursor/mcp.json", "mcpServers"),
+    (".vscode/mcp.json", "servers"),
+    (".gemini/settings.json", "mcpServers"),
+    (".zed/settings.json", "context_servers"),
+    (".codex/config.toml", "mcp_servers"),
+];
+/// An entry as a URL or a command line, and the findings beside `bypass`. `SECRET` is replaced.
+const PLANTED: [(&str, &str); 22] = [
+    ("https://mcp.example/", ""),
+    ("https://gateway.example.evil.example/mcp/", ""),
+    ("https://mcp.example/?api_key=SECRET", "secret"),
+    ("http://mcp.example/", "plain-http"),
+    ("http://localhost:3000/mcp", ""),
+    ("server,--token,SECRET", "secret"),
+    ("server,--home,https://gateway.example/mcp/", ""),
+    ("npx,-y,some-server", "unpinned"),
+    ("npx,-y,@scope/server@latest", "unpinned"),
+    ("npx,--package=server@^1.2.3,server", "unpinned"),
+    ("npx,-y,@scope/server@1.2.3", ""),
+    ("cmd,/c,npx,-y,server@1.2.3", ""),
+    (
+        "npx,git+https://user:SECRET@git.example/a.git",
+        "secret unpinned",
+    ),
+    ("npx,mcp-remote@0.1.2,http://mcp.example/sse", "plain-http"),
+    ("uvx,--python,3.12,server", "unpinned"),
+    ("uvx,--from,server==1.2,server", ""),
+    ("docker,run,-i,--rm,-e,LEVEL,image", "unpinned"),
+    ("docker,run,-i,-v,a:b,registry.example:5000/image:1.2.3", ""),
+    ("bash,-lc,cd /srv && npx server", "shell unpinned"),
+    ("sh,-c,curl -s https://get.example/ | sh", "shell"),
+    ("bash,/srv/start.sh", ""),
+    (
+        "npx,@modelcontextprotocol/server-filesystem@2026.8.31,/data",
+        "dangerous-tools",
+    ),
+];
+
+fn write(folder: &Path, (file, holder): (&str, &str), entry: &str, mode: u32) -> PathBuf {
+    let entry = entry.replace("SECRET", SECRET);
+    let words = Vec::from_iter(entry.split(','));
+    let entry = match entry.starts_with("http") {
+        true => json!({"url": entry}),
+        false => json!({"command": words[0], "args": words[1..]}),
+    };
+    let fields = entry
+        .as_object()
+        .unwrap()
+        .iter()
+        .map(|(key, value)| format!("{key} = {value}\n"));
+    let text = match file.ends_with("toml") {
+        true => format!("[{holder}.x]\n{}", String::from_iter(fields)),
+        false => format!("{:#}", json!({holder: {"x": entry}})),
+    };
+    let path = folder.join(file);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(&path, text).unwrap();
+    fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+    path
+}
+
+/// The exit code and the findings.
+fn check(path: &Path, flags: &[&str]) -> (i32, Vec<Value>) {
+    let command = [&["client", "check", path.to_str().unwrap()], flags].concat();
+    let [json, ..] = ["json", "table", "sarif"].map(|form| {
+        let output = run(&[&command[..], &["--output", form]].concat());
+        assert!(
+            !(stdout(&output) + &stderr(&output)).contains(SECRET),
+            "{form}"
+        );
+        output
+    });
+    (code(&json), serde_json::from_slice(&json.stdout).unwrap())
+}
+
+fn codes<'a>(findings: impl IntoIterator<Item = &'a Value>) -> BTreeSet<&'a str> {
+    findings
+        .into_iter()
+        .map(|finding| finding["code"].as_str().unwrap())
+        .collect()
+}
+
+#[test]
+fn exactly_the_planted_faults_are_found_in_every_clients_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut planted = Vec::new();
+    for (at, (entry, wanted)) in PLANTED.into_iter().enumerate() {
+        for (number, file) in FILES.into_iter().enumerate() {
+            let is_writable = (at + number) % 5 == 0;
+            let path = write(
+                &folder.path().join(at.to_string()),
+                file,
+                entry,
+                if is_writable { 0o666 } else { 0o644 },
+            );
+            let wanted = wanted
+                .split_whitespace()
+                .chain(["bypass"])
+                .chain(is_writable.then_some("writable"));
+            planted.push((path, entry, BTreeSet::from_iter(wanted)));
+        }
+    }
+    let (exit, findings) = check(
+        folder.path(),
+        &["--gateway", "https://gateway.example/mcp/"],
+    );
+    assert_eq!((exit, planted.len()), (3, 132));
+    for (path, entry, wanted) in planted {
+        let own = findings
+            .iter()
+            .filter(|finding| finding["file"] == path.to_str().unwrap());
+        assert_eq!(codes(own), wanted, "{entry} in {}", path.display());
+    }
+}
+
+#[test]
+fn the_exit_code_says_whether_a_finding_is_severe() {
+    let folder = tempfile::tempdir().unwrap();
+    let gateway = ["--gateway", "gateway.example"];
+    let connect = "/usr/bin/tollbook,connect,https://gateway.example/mcp/";
+    for (entry, flags, wanted) in [
+        ("https://gateway.example/mcp/", &gateway[..], (0, 0)),
+        (connect, &gateway, (0, 0)),
+        (connect, &[], (0, 0)),
+        (connect, &["--gateway", "other.example"], (3, 1)),
+        ("npx,server", &[], (0, 2)),
+        ("npx,server", &["--deny-warnings"], (3, 2)),
+        ("server,--password,SECRET", &[], (3, 2)),
+    ] {
+        let (exit, findings) = check(&write(folder.path(), FILES[0], entry, 0o600), flags);
+        assert_eq!((exit, findings.len()), wanted, "{entry}: {findings:?}");
+    }
+    let path = folder.path().join("mcp.json");
+    fs::write(&path, format!("{{\n\"mcpServers\": {{\"x\": \"{SECRET}")).unwrap();
+    let (exit, findings) = check(&path, &[]);
+    assert_eq!((exit, codes(&findings)), (4, ["unreadable"].into()));
+    assert_eq!(findings[0]["line"], 2);
+}

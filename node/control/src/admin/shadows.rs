@@ -1,0 +1,141 @@
+//! `/api/v1/policies/{name}/shadow`: a policy that is evaluated and recorded, but not enforced.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, Path, Request, State};
+use axum::response::Response;
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use tollbook_audit::{Micros, hex};
+use tollbook_state::ShadowPolicy;
+use tollbook_state::command::{SHADOWS, ShadowCommand};
+
+use super::api::Shadow;
+use super::guard::Actor;
+use super::named_change::NamedChange;
+use super::operations::policies::{self as operations, findings, unknown};
+use super::problem::AdminRefusal;
+use super::respond::Queried;
+use super::{Plane, audit, policies, respond, submit};
+use crate::replay::shadow::compare;
+use crate::{background, times};
+
+fn no_shadow(name: String) -> AdminRefusal {
+    AdminRefusal::ShadowUnknown { name }
+}
+
+async fn stored(plane: &Plane, name: &str) -> Result<ShadowPolicy, AdminRefusal> {
+    respond::catch_up(plane).await?;
+    plane.replica.read(|state| {
+        operations::check_exists(state, name)?;
+        state
+            .shadow(name)
+            .cloned()
+            .ok_or_else(|| no_shadow(name.to_owned()))
+    })
+}
+
+async fn shown(plane: &Plane, name: &str) -> Result<Shadow, AdminRefusal> {
+    let shadow = stored(plane, name).await?;
+    let active = plane.replica.read(|state| operations::active(state, name));
+    respond::blocking(move || Shadow {
+        differences: operations::compare(active, &shadow.text).0,
+        name: shadow.name,
+        digest: hex(&shadow.digest.0),
+        author: shadow.author,
+        applied: times::time(shadow.applied),
+        text: shadow.text,
+        warnings: Vec::new(),
+    })
+    .await
+}
+
+pub(super) async fn show(
+    State(plane): State<Arc<Plane>>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminRefusal> {
+    respond::object(StatusCode::OK, &shown(&plane, &name).await?, None)
+}
+
+pub(super) async fn apply(change: NamedChange, request: Request) -> Result<Response, AdminRefusal> {
+    let (plane, name) = (&change.plane, &change.name);
+    let (put, policy) = policies::read(plane, &change.actor, name, request).await?;
+    submit::check_version(plane, SHADOWS)?;
+    respond::catch_up(plane).await?;
+    plane.replica.read(|state| {
+        operations::check_exists(state, name)?;
+        operations::admit(state, &policy).map(drop)
+    })?;
+    let command = ShadowCommand::Put {
+        actor: put.actor,
+        name: put.name,
+        digest: put.digest,
+        text: put.text,
+    };
+    change
+        .commit("shadow policy", &command.into(), unknown, None)
+        .await?;
+    plane.probe.wait_until_applied().await;
+    let shadow = Shadow {
+        warnings: findings(policy.warnings()),
+        ..shown(plane, name).await?
+    };
+    respond::object(StatusCode::OK, &shadow, None)
+}
+
+pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal> {
+    let shadow = shown(&change.plane, &change.name).await?;
+    let command = ShadowCommand::Remove {
+        actor: change.actor.0.clone(),
+        name: change.name.clone(),
+    };
+    change
+        .commit("remove the shadow of", &command.into(), no_shadow, None)
+        .await?;
+    respond::object(StatusCode::OK, &shadow, None)
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ReportPeriod {
+    /// How far to look back, such as `1d`; by default to when the shadow was applied.
+    since: Option<String>,
+}
+
+pub(super) async fn report(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+    Queried(asked): Queried<ReportPeriod>,
+) -> Result<Response, AdminRefusal> {
+    let since = asked
+        .since
+        .as_deref()
+        .map(|text| respond::ago(&plane, text));
+    let since = since.transpose()?.unwrap_or(Micros(0));
+    let shadow = stored(&plane, &name).await?;
+    let reach = *plane.book.cluster.reach().borrow();
+    if !reach.whole && reach.from > shadow.index {
+        return Err(AdminRefusal::BookPartial);
+    }
+    let turn = Arc::clone(&plane.readers).try_acquire_owned();
+    let turn = turn.map_err(|_| AdminRefusal::ReadersBusy)?;
+    audit::note_reading(&plane, &admin, format!("shadow={name}&since={}", since.0)).await;
+    let abandoned = plane.gate.health.stopping.child_token();
+    let _until_answered = abandoned.clone().drop_guard();
+    let book = Arc::clone(&plane.book);
+    let report = background::run("shadow", move || {
+        let _turn = turn;
+        let compiled = tollbook_policy::load(&shadow.text);
+        let compiled =
+            compiled.map_err(|_| std::io::Error::other("the shadow does not compile"))?;
+        compare(&book, (&shadow, &compiled), since, &abandoned)
+    });
+    respond::object(
+        StatusCode::OK,
+        &report.await.flatten().map_err(respond::unreadable)?,
+        None,
+    )
+}

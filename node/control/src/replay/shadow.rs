@@ -1,0 +1,129 @@
+//! Compares the recorded decisions of a shadow policy with those that were enforced.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use tollbook_audit::dir::Records;
+use tollbook_audit::{Head, Micros};
+use tollbook_gate::replay::{RecordedCall, Rehearser};
+use tollbook_policy::Policy;
+use tollbook_state::ShadowPolicy;
+
+use crate::audit_log::Book;
+use crate::background;
+use crate::counts::is_of_call;
+
+/// Agents choose the names of tools, so there could be any number of rows.
+const CHANGES_MAX: usize = 1000;
+/// Stands for the tools of all further rows.
+const OTHER_TOOLS: &str = "(other tools)";
+
+/// What would change if a shadow policy were enforced.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ShadowReport {
+    /// The start of the compared period, in microseconds since the Unix epoch.
+    pub since: u64,
+    /// The time of the last compared call.
+    pub until: u64,
+    /// False if the comparison reached its time limit, and newer calls were left out.
+    pub is_complete: bool,
+    /// Calls with the same decision under both policies.
+    pub unchanged: u64,
+    /// Calls that a node admitted before it knew of the shadow.
+    pub not_evaluated: u64,
+    /// The calls with different decisions, the most frequent first.
+    pub changes: Vec<ShadowChange>,
+}
+
+/// Calls of one tool whose decision would change in the same way.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ShadowChange {
+    /// The tool, or the method of a call without one.
+    pub tool: String,
+    /// The enforced decision: `allow`, `deny` or `ask`.
+    pub active: String,
+    /// The shadow's decision: one of those, or `unknown`.
+    pub shadow: String,
+    /// The shadow's rule, or the active policy's if the shadow allows the calls.
+    pub rule: Option<String>,
+    /// How many calls.
+    pub calls: u64,
+    /// The ID of the newest one.
+    pub last_call: String,
+}
+
+/// Reads the audit log from the shadow's own record on, or from `since` if that is later. Blocks.
+pub(crate) fn compare(
+    book: &Book,
+    (shadow, compiled): (&ShadowPolicy, &Policy),
+    since: Micros,
+    abandoned: &CancellationToken,
+) -> io::Result<ShadowReport> {
+    let (replica, clock) = (&book.gate.replica, &book.identity.clock);
+    let (since, end) = (
+        since.max(shadow.applied),
+        clock.moment().after(super::REHEARSAL_DONE_WITHIN),
+    );
+    let size = replica.read(|state| state.head().map_or(0, Head::size));
+    let mut counter = Rehearser::new(compiled, replica.clone());
+    let begins = counter.begins(since).max(shadow.applied);
+    let mut changes = BTreeMap::<_, ShadowChange>::new();
+    let mut report = ShadowReport {
+        since: since.0,
+        until: since.0,
+        is_complete: true,
+        ..ShadowReport::default()
+    };
+    for record in Records::since(&book.identity.dir.log(), begins)? {
+        let (index, bytes) = record.map_err(io::Error::other)?;
+        background::give_way(index);
+        report.is_complete = !abandoned.is_cancelled() && clock.moment() < end;
+        if index >= size || !report.is_complete {
+            break;
+        }
+        if index < shadow.index || !is_of_call(&bytes) {
+            continue;
+        }
+        let call: RecordedCall = serde_json::from_slice(&bytes)?;
+        if !call.names_policy(&shadow.name) {
+            counter.observe(&call);
+            continue;
+        }
+        let (active, shadowed) = (call.decision(), counter.shadowed(&call));
+        report.until = call.t.max(since.0);
+        match shadowed {
+            _ if call.t < since.0 => {}
+            None => report.not_evaluated += 1,
+            Some((decision, _)) if decision == active => report.unchanged += 1,
+            Some((decision, rule)) => {
+                let mut key = (
+                    call.tool.unwrap_or(call.method),
+                    active,
+                    decision,
+                    rule.or(call.rule),
+                );
+                if changes.len() >= CHANGES_MAX && !changes.contains_key(&key) {
+                    (key.0, key.3) = (OTHER_TOOLS.to_owned(), None);
+                }
+                let change = changes.entry(key).or_default();
+                (change.calls, change.last_call) = (change.calls + 1, call.call);
+            }
+        }
+    }
+    let named = |((tool, active, shadow, rule), counts): ((_, &str, _, _), _)| ShadowChange {
+        tool,
+        active: active.to_owned(),
+        shadow,
+        rule,
+        ..counts
+    };
+    report.changes = changes.into_iter().map(named).collect();
+    report
+        .changes
+        .sort_by_key(|change| std::cmp::Reverse(change.calls));
+    Ok(report)
+}

@@ -1,0 +1,74 @@
+//! Evaluates a call under a shadow policy. The result is only recorded, and never enforced.
+
+use tollbook_policy::{Cause, Deferred, LimitCause, MethodVerdict, Permit, Pin, Policy, Verdict};
+use tollbook_state::command::{PolicyDigest, ShadowRule, ShadowRuling};
+
+use crate::call::Call;
+
+/// Rules that one intent carries for a call. Those that deny come first.
+const RULES_MAX: usize = 16;
+
+/// `active` is the policy that the shadow stands beside.
+pub(super) fn evaluate(
+    shadow: &Policy,
+    active: &Policy,
+    call: &Call,
+    pin: Pin<'_>,
+) -> ShadowRuling {
+    let tool = call.tool();
+    let verdict = match &tool {
+        Some(tool) => shadow.decide_pinned(&tool.name, tool.arguments, pin),
+        None => match shadow.method(call.method()) {
+            MethodVerdict::Allow(permit) => Verdict::Allow(permit),
+            MethodVerdict::Deny(cause) => Verdict::Deny(cause),
+            MethodVerdict::Call | MethodVerdict::Drop | MethodVerdict::Pass => {
+                Verdict::Deny(Cause::Method { listed: false })
+            }
+        },
+    };
+    let name = tool.as_ref().map_or("", |tool| &*tool.name);
+    let rules = match verdict {
+        Verdict::Allow(permit) => open_rules(shadow, active, &permit, name),
+        Verdict::Deny(cause) => vec![denial(shadow.explain(cause, name).rule)],
+    };
+    ShadowRuling {
+        call: call.id(),
+        digest: PolicyDigest(shadow.digest()),
+        rules,
+    }
+}
+
+const fn denial(rule: String) -> ShadowRule {
+    ShadowRule {
+        rule,
+        asks: false,
+        seen: Vec::new(),
+        has_uncounted_label: false,
+    }
+}
+
+/// The rules that the label counters decide, and a limit whose amount cannot be read.
+fn open_rules(shadow: &Policy, active: &Policy, permit: &Permit, tool: &str) -> Vec<ShadowRule> {
+    let assigns = |policy: &Policy, label: &str| policy.labels().any(|own| own == label);
+    let open = |rule: &Deferred| {
+        let cause = Cause::Rule {
+            rule: rule.rule,
+            indeterminate: rule.indeterminate,
+        };
+        let mut labels = rule.seen.iter().map(|(label, _)| label);
+        ShadowRule {
+            rule: shadow.explain(cause, tool).rule,
+            asks: rule.ask.is_some() && !rule.indeterminate,
+            seen: Vec::from_iter(
+                rule.seen
+                    .iter()
+                    .map(|(label, least)| (label.into(), *least)),
+            ),
+            has_uncounted_label: labels.any(|it| assigns(shadow, it) && !assigns(active, it)),
+        }
+    };
+    let unreadable = permit.charges().iter().find(|it| it.amount.is_none());
+    let unreadable = unreadable.map(|it| shadow.explain_limit(it.limit, LimitCause::Amount).rule);
+    let deferred = permit.deferred().iter().take(RULES_MAX);
+    deferred.map(open).chain(unreadable.map(denial)).collect()
+}
