@@ -6,11 +6,12 @@
 
 use std::error::Error;
 use std::fs;
-use std::time::Instant;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use tollbook_authoring::learn::{KnownArguments, Learner, ObservedCall};
+use tollbook_bench::measure::wall_ns;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Counters, Pin, Policy, check};
 
@@ -71,7 +72,7 @@ fn allowed(
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let (started, mut learner) = (Instant::now(), Learner::default());
+    let (started, mut learner) = (wall_ns(), Learner::default());
     for at in 0..CALLS {
         let (tool, arguments) = call(at);
         let json = parse(arguments.to_string(), &ProfileLimits::CALL)?;
@@ -82,7 +83,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         });
     }
     let learned = learner.finish(MARGIN_PERCENT)?;
-    let (seconds, memory) = (started.elapsed().as_secs_f64(), peak_memory());
+    let (seconds, memory) = (
+        Duration::from_nanos(wall_ns() - started).as_secs_f64(),
+        peak_memory(),
+    );
     println!("learned from {CALLS} calls in {seconds:.1} s, with at most {memory}");
     let policy = check(&learned.policy).map_err(|_| "the learned policy is invalid")?;
     let same = allowed(&policy, (0..CALLS).map(call))?;

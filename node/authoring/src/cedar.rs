@@ -1,7 +1,8 @@
 //! Translates policies to and from Cedar, in the form that Amazon Bedrock `AgentCore` uses.
 //!
-//! A translation never allows more than its original. Each condition becomes a test that is *surely*
-//! true or *surely* false. Where there is no such test, the calls are denied and a note says so.
+//! A translation never allows more than its original. Each condition becomes a test that is
+//! *surely* true or *surely* false. Where there is no such test, the calls are denied and a note
+//! says so.
 
 mod export;
 mod formula;

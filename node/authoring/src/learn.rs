@@ -145,7 +145,7 @@ impl Learner {
                 let arguments = arguments.filter(|all| all.kind() == Kind::Object);
                 let keys = arguments.into_iter().flat_map(Value::entries);
                 keys.for_each(|(key, _)| {
-                    tool.name(&key.as_str().unwrap_or_default(), &mut self.room)
+                    tool.name(&key.as_str().unwrap_or_default(), &mut self.room);
                 });
                 tool.arguments.add_arguments(arguments, &mut self.room);
             }
@@ -198,7 +198,8 @@ impl Learner {
             "Learned from {} calls, with a margin of {margin_percent}% on ranges and rates.",
             self.calls
         );
-        let mut document = json!({"version": "1", "description": description, "default": "deny", "tools": entries});
+        let mut document = json!({"version": "1", "description": description, "default": "deny",
+            "tools": entries});
         if !self.methods.is_empty() {
             set(
                 &mut document,

@@ -9,8 +9,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::classify::{ClassifiedTool, ToolClass, classify};
-use crate::document::UnwritablePolicy;
-use crate::recommend::{KnownTool, Recommendation, render};
 use crate::tools::DescribedTool;
 
 macro_rules! files {
@@ -87,6 +85,9 @@ pub struct LibraryMatch {
     pub notes: Vec<String>,
 }
 
+/// A tool's classes, and the rules that the library adds for it.
+pub(crate) type KnownTool = (ClassifiedTool, Vec<&'static Value>);
+
 impl LibraryEntry {
     /// All entries, ordered by name.
     #[must_use]
@@ -130,10 +131,8 @@ impl LibraryEntry {
             .map(|(_, entry)| entry)
     }
 
-    /// The entry's policy.
-    pub fn policy(&'static self, read_only: bool) -> Result<Recommendation, UnwritablePolicy> {
-        let tools = self.tools.iter().map(|(name, own)| self.known(name, own));
-        render(tools, Some(self), read_only)
+    pub(crate) fn known_tools(&'static self) -> impl Iterator<Item = KnownTool> {
+        self.tools.iter().map(|(name, own)| self.known(name, own))
     }
 
     /// The tools and their classes.

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::classify::ToolClass::{Destroy, Execute, Money, Read, Secret, Send};
 use crate::classify::{ClassifiedTool, classify};
 use crate::document::{UnwritablePolicy, condition, formatted, name_fault, push, set};
-use crate::library::{LibraryEntry, LibraryMatch};
+use crate::library::{KnownTool, LibraryEntry, LibraryMatch};
 use crate::tools::DescribedTool;
 
 /// The labels of recommended policies. All use the same, so that they protect each other.
@@ -72,8 +72,12 @@ pub struct Recommendation {
     pub library: Option<LibraryMatch>,
 }
 
-/// A tool's classes, and the rules that the library adds for it.
-pub(crate) type KnownTool = (ClassifiedTool, Vec<&'static Value>);
+impl LibraryEntry {
+    /// The entry's policy.
+    pub fn policy(&'static self, read_only: bool) -> Result<Recommendation, UnwritablePolicy> {
+        render(self.known_tools(), Some(self), read_only)
+    }
+}
 
 /// The classes of each tool. The library is used for the tools that it knows.
 #[must_use]
@@ -101,7 +105,7 @@ pub fn recommend(
     })
 }
 
-pub(crate) fn render(
+fn render(
     tools: impl Iterator<Item = KnownTool>,
     entry: Option<&LibraryEntry>,
     read_only: bool,
@@ -232,7 +236,7 @@ fn rules_of(shown: &mut RecommendedTool, extra: &[&Value]) -> Value {
 }
 
 fn approval_rules(tool: &ClassifiedTool, treatment: ToolTreatment) -> Vec<Value> {
-    let ask = |conditions: &[Value], why: &str| json!({"conditions": conditions, "ask": ASK_WITHIN, "on_deny": why});
+    let ask = |all: &[Value], why| json!({"conditions": all, "ask": ASK_WITHIN, "on_deny": why});
     match treatment {
         ToolTreatment::Allow | ToolTreatment::Deny => Vec::new(),
         ToolTreatment::ApprovalAfterReading => {

@@ -207,7 +207,8 @@ fn server_risks(
     };
     let is_used = !matches!(entry.does, Does::List(SkipReason::Ignored)) || own.is_empty();
     if !is_gateway && is_used {
-        let message = "its calls do not pass the gateway, so no policy applies and none is recorded; \
+        let message = "its calls do not pass the gateway, so no policy applies and none is \
+            recorded; \
                        move it with `tollbook client import` or `tollbook server add`";
         add(
             ClientRisk::Bypass,
@@ -225,7 +226,8 @@ fn server_risks(
             && !url.host.contains('$')
     };
     if urls.iter().any(|url| is_plain(&url)) {
-        let message = "it uses plain HTTP, so others on the network can read and change its calls; use `https://`";
+        let message = "it uses plain HTTP, so others on the network can read and change its \
+            calls; use `https://`";
         add(ClientRisk::PlainHttp, true, message.to_owned());
     }
     if launch.runs_download {
@@ -240,7 +242,8 @@ fn server_risks(
         if !is_pinned {
             let shown = name.map_or_else(|| "its package".to_owned(), |name| format!("`{name}`"));
             let message = format!(
-                "{shown} has no fixed version, so any new release runs unreviewed; name an exact version"
+                "{shown} has no fixed version, so any new release runs unreviewed; name an exact \
+                 version"
             );
             add(ClientRisk::Unpinned, false, message);
         }

@@ -24,7 +24,8 @@ const DOWNLOADS: [&str; 6] = [
 /// Programs that connect a stdio client to a URL.
 const BRIDGES: [&str; 4] = ["mcp-remote", "mcp-proxy", "supergateway", "tollbook"];
 /// Options of `uvx` and `pipx run` that take a value, and those of `docker run` that take none.
-const PYTHON_VALUES: &str = "--python -p --with --with-requirements --index --index-url -i --default-index \
+const PYTHON_VALUES: &str = "--python -p --with --with-requirements --index --index-url -i \
+    --default-index \
                              --extra-index-url --directory --env-file --pip-args --constraints -c";
 const NODE_VALUES: &str = "--registry --cache --prefix --userconfig --node-options";
 const DOCKER_SWITCHES: &str =

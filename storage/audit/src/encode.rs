@@ -348,6 +348,11 @@ fn intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
         w.out.push(b']');
     });
     w.more("clear_more", excess(record.clear.len(), CLEAR_MAX));
+    intent_context(w, record);
+}
+
+/// The optional fields at the end of an intent.
+fn intent_context(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
     w.optional("traceparent", record.traceparent, ID_BYTES_MAX);
     w.optional("rpc_id", record.rpc_id, ID_BYTES_MAX);
     w.optional("from", record.from, ID_BYTES_MAX);

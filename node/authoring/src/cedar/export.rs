@@ -97,7 +97,8 @@ pub fn export(text: &str, options: ExportOptions<'_>) -> Result<CedarExport, Vec
         };
         let action = string_literal(&action(tool));
         policies += &format!(
-            "\npermit (\n  principal,\n  action == AgentCore::Action::{action},\n  resource {resource}\n)"
+            "\npermit (\n  principal,\n  action == AgentCore::Action::{action},\n  resource \
+             {resource}\n)"
         );
         if !tests.is_empty() {
             policies += &format!("\nwhen {{\n  {}\n}}", tests.join(" &&\n  "));
@@ -196,7 +197,11 @@ fn tests_of(
                 others.map(|key| Some(format!("!({})", to_cedar::field("context.input", key).1))),
             );
         }
-        notes.add(only, "Cedar cannot list a call's arguments, so only the schema rejects those that it does not declare");
+        notes.add(
+            only,
+            "Cedar cannot list a call's arguments, so only the schema rejects those \
+            that it does not declare",
+        );
     }
     tests.into_iter().collect()
 }

@@ -201,7 +201,8 @@ impl SureTest {
     }
 }
 
-/// The operator that is true for exactly those values of the right type for which this one is false.
+/// The operator that is true for exactly those values of the right type for which this one is
+/// false.
 pub(super) fn opposite(op: &str) -> Option<&'static str> {
     let pairs = [
         ("eq", "neq"),

@@ -332,7 +332,8 @@ impl<'p> SetTranslation<'p> {
     fn rules(&mut self, allowed: &Formula, at: usize) -> Option<Value> {
         let rules = (!allowed.is_false()).then(|| allowed.rules());
         if allowed.is_cut || rules == Some(None) {
-            let message = "the conditions have too many alternatives for a policy, so some or all calls are denied";
+            let message = "the conditions have too many alternatives for a policy, so some or all \
+                calls are denied";
             self.notes.push((at, message.to_owned()));
         }
         rules.flatten()

@@ -7,7 +7,7 @@ const SIGNS: [&str; 25] = [
 ];
 
 /// A byte offset, and what is wrong there.
-pub(super) type SyntaxProblem = (usize, String);
+pub(super) type CedarSyntaxError = (usize, String);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum CedarToken<'t> {
@@ -20,7 +20,7 @@ pub(super) enum CedarToken<'t> {
 }
 
 /// Each token with its offset. The last one is `End`.
-pub(super) fn tokens(text: &str) -> Result<Vec<(usize, CedarToken<'_>)>, SyntaxProblem> {
+pub(super) fn tokens(text: &str) -> Result<Vec<(usize, CedarToken<'_>)>, CedarSyntaxError> {
     let (mut all, mut rest) = (Vec::new(), text.trim_start_matches('\u{feff}'));
     loop {
         rest = rest.trim_start();

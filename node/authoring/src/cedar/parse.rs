@@ -1,7 +1,7 @@
 //! Parses Cedar policies. It reads the whole language, and keeps of each expression only what a
 //! translation can use.
 
-use super::lex::{CedarToken, SyntaxProblem, tokens, unescaped};
+use super::lex::{CedarSyntaxError, CedarToken, tokens, unescaped};
 
 /// Expressions inside each other, and accesses after each other.
 const DEPTH_MAX: usize = 64;
@@ -50,7 +50,7 @@ struct CedarParser<'t> {
     depth: usize,
 }
 
-type Parsing<T = CedarExpr> = Result<T, SyntaxProblem>;
+type Parsing<T = CedarExpr> = Result<T, CedarSyntaxError>;
 
 pub(super) fn policies(text: &str) -> Parsing<Vec<CedarPolicy>> {
     let mut parser = CedarParser {
@@ -349,9 +349,9 @@ impl<'t> CedarParser<'t> {
         while !self.take(end) {
             if end == "}" {
                 if self.is_string() {
-                    self.string().map(drop)?
+                    self.string()?;
                 } else {
-                    self.word().map(drop)?
+                    self.word()?;
                 };
                 self.need(":")?;
             }

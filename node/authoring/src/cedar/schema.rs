@@ -123,7 +123,8 @@ pub(super) fn text<'a>(actions: impl Iterator<Item = (String, &'a CedarType)>) -
     for (action, input) in actions {
         _ = write!(
             out,
-            "\n  action {} in [\"CallTool\"] appliesTo {{\n    principal: [OAuthUser, IamEntity],\n    \
+            "\n  action {} in [\"CallTool\"] appliesTo {{\n    principal: [OAuthUser, \
+             IamEntity],\n    \
              resource: [Gateway],\n    context: {{\n      input: ",
             string_literal(&action)
         );

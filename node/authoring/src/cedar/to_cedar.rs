@@ -1,5 +1,6 @@
 //! Translates one condition into a Cedar expression that is true only if the condition surely has
-//! the wanted result. On a value of the wrong type, the expression is false or its evaluation fails.
+//! the wanted result. On a value of the wrong type, the expression is false or its evaluation
+//! fails.
 
 use tollbook_policy::json::{Kind, Value};
 use tollbook_policy::{PathPart, path_parts};

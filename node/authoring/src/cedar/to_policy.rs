@@ -120,7 +120,7 @@ pub(super) fn translate(
         let mut what = "this expression";
         expr.each(&mut |part| match &part.form {
             ExprForm::Variable(name) if name == "principal" => {
-                what = "a condition on the principal"
+                what = "a condition on the principal";
             }
             ExprForm::Other(other) => what = other,
             _ => {}

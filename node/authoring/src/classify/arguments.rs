@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::ToolClass::{Destroy, Execute, Money, Secret, Send, Write};
-use super::words::{self, Words};
+use super::words::{self, WordList};
 use super::{ClassifiedTool, vocabulary as known};
 
 /// One property, at any depth of the schema.
@@ -19,7 +19,7 @@ struct ToolArgument<'s> {
 #[derive(Debug)]
 pub(super) struct ToolArguments<'s> {
     all: Vec<ToolArgument<'s>>,
-    words: Vec<Words>,
+    words: Vec<WordList>,
 }
 
 fn takes(argument: &ToolArgument<'_>) -> String {
@@ -43,7 +43,7 @@ impl<'s> ToolArguments<'s> {
                     continue;
                 };
                 for (name, schema) in properties {
-                    let name = Words::of(name).0.concat();
+                    let name = WordList::of(name).0.concat();
                     all.push(ToolArgument {
                         name,
                         schema,
@@ -55,13 +55,17 @@ impl<'s> ToolArguments<'s> {
         }
         all.sort_by(|one, two| (one.depth, &one.name).cmp(&(two.depth, &two.name)));
         let top = schema.get("properties").and_then(Value::as_object);
-        let mut words = Vec::from_iter(top.into_iter().flatten().map(|(name, _)| Words::of(name)));
+        let mut words = Vec::from_iter(
+            top.into_iter()
+                .flatten()
+                .map(|(name, _)| WordList::of(name)),
+        );
         words.sort_by(|one, two| one.0.cmp(&two.0));
         Self { all, words }
     }
 
     /// The words of the top-level arguments' names.
-    pub(super) fn words(&self) -> &[Words] {
+    pub(super) fn words(&self) -> &[WordList] {
         &self.words
     }
 
@@ -78,7 +82,12 @@ impl<'s> ToolArguments<'s> {
     }
 
     /// Finds arguments that choose an operation or hold a program, whatever the name says.
-    pub(super) fn operations(&self, name: &Words, texts: &[Words], found: &mut ClassifiedTool) {
+    pub(super) fn operations(
+        &self,
+        name: &WordList,
+        texts: &[WordList],
+        found: &mut ClassifiedTool,
+    ) {
         let selectors = "action operation op method mode command subcommand";
         for argument in self.named(selectors) {
             for choice in choices(argument.schema) {
@@ -142,14 +151,14 @@ impl<'s> ToolArguments<'s> {
     }
 
     /// Finds what else the arguments let a caller do.
-    pub(super) fn effects(&self, name: &Words, texts: &[Words], found: &mut ClassifiedTool) {
+    pub(super) fn effects(&self, name: &WordList, texts: &[WordList], found: &mut ClassifiedTool) {
         if let Some(url) = self.url() {
             found.add(
                 Send,
                 &format!("it takes `{url}`, which can carry data to any host"),
             );
         }
-        let secret = |name: &Words| {
+        let secret = |name: &WordList| {
             name.find(known::SECRET).is_some() || name.find_pair(known::SECRET_PAIRS).is_some()
         };
         let names_key = name.iter().any(|word| matches!(word, "key" | "keys"))
@@ -165,17 +174,21 @@ impl<'s> ToolArguments<'s> {
                 "its name has `key`, and its definition is about credentials",
             );
         }
-        if !found.is(Write) {
-            return;
+        if found.is(Write) {
+            self.effects_of_writing(name, texts, found);
         }
+    }
+
+    fn effects_of_writing(&self, name: &WordList, texts: &[WordList], found: &mut ClassifiedTool) {
         if let Some(argument) = self
             .named("delete overwrite force purge prune hard permanent")
             .next()
         {
             found.add(Destroy, &takes(argument));
         }
-        let is_program =
-            |name: &&Words| matches!(name.iter().next_back(), Some("script" | "command" | "cmd"));
+        let is_program = |name: &&WordList| {
+            matches!(name.iter().next_back(), Some("script" | "command" | "cmd"))
+        };
         if let Some(argument) = self
             .words
             .iter()
@@ -225,7 +238,7 @@ impl<'s> ToolArguments<'s> {
             .words
             .iter()
             .chain(texts)
-            .flat_map(Words::iter)
+            .flat_map(WordList::iter)
             .find(|it| is_finance(it));
         if let Some(word) = context.filter(|_| self.named("amount").next().is_some()) {
             found.add(
@@ -236,13 +249,13 @@ impl<'s> ToolArguments<'s> {
     }
 }
 
-fn described(schema: &Value) -> Vec<Words> {
+fn described(schema: &Value) -> Vec<WordList> {
     let text = schema.get("description").and_then(Value::as_str);
     text.into_iter().flat_map(words::sentences).collect()
 }
 
 /// The values of an `enum` or `const`, also inside `anyOf` and `oneOf`.
-fn choices(schema: &Value) -> Vec<Words> {
+fn choices(schema: &Value) -> Vec<WordList> {
     let list = |schema: &'_ Value, key| schema.get(key).and_then(Value::as_array).cloned();
     let alternatives = ["anyOf", "oneOf"]
         .into_iter()
@@ -251,7 +264,7 @@ fn choices(schema: &Value) -> Vec<Words> {
     for one in alternatives.flatten().chain([schema.clone()]) {
         let values = list(&one, "enum").unwrap_or_default();
         let values = values.iter().chain(one.get("const"));
-        found.extend(values.filter_map(Value::as_str).map(Words::of));
+        found.extend(values.filter_map(Value::as_str).map(WordList::of));
     }
     found
 }

@@ -4,9 +4,9 @@ use super::vocabulary::WordList;
 
 /// The words of a name or a sentence.
 #[derive(Debug)]
-pub(crate) struct Words(pub(super) Vec<String>);
+pub(crate) struct WordList(pub(super) Vec<String>);
 
-impl Words {
+impl WordList {
     /// Splits at punctuation and at the capitals of `camelCase` and `HTTPRequest`.
     pub(crate) fn of(text: &str) -> Self {
         let mut words = Vec::new();
@@ -49,13 +49,13 @@ impl Words {
 }
 
 /// The sentences, lines and list items of a text.
-pub(super) fn sentences(text: &str) -> impl Iterator<Item = Words> {
+pub(super) fn sentences(text: &str) -> impl Iterator<Item = WordList> {
     let ends = ['\n', '!', '?', ';', ':', ']', '|'];
     let parts = text.split(ends).flat_map(|line| line.split(". "));
-    parts.map(Words::of).filter(|words| !words.0.is_empty())
+    parts.map(WordList::of).filter(|words| !words.0.is_empty())
 }
 
 /// The first word of any sentence that is in the list.
-pub(super) fn find<'w>(sentences: &'w [Words], list: &WordList) -> Option<&'w str> {
+pub(super) fn find<'w>(sentences: &'w [WordList], list: &WordList) -> Option<&'w str> {
     sentences.iter().find_map(|words| words.find(list))
 }

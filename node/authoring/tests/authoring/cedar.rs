@@ -25,6 +25,7 @@ fn exported(policy: &str) -> CedarExport {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn imported_conditions_decide_as_cedar_does() {
     let forbid =
         |clauses: &str| permit("t", "") + &permit("t", clauses).replace("permit", "forbid");
@@ -159,7 +160,10 @@ fn text_that_is_not_cedar_is_refused_with_its_place() {
 
 #[test]
 fn what_cedar_cannot_express_is_named_and_denied() {
-    let rule = |op: &str, value: &str| json!([{"conditions": [{"path": "args.a", "op": op, "value": value}]}]);
+    let rule = |op: &str, value: &str| {
+        json!([{"conditions": [{"path": "args.a", "op": op,
+        "value": value}]}])
+    };
     let tools = json!({
         "limited": {"limits": [{"counter": "c", "window": "day", "scope": "grant", "max": 1}]},
         "pattern": {"require": rule("regex", "^[a-z]+$")},
@@ -218,7 +222,8 @@ proptest! {
     #[test]
     fn any_sequence_of_tokens_gives_a_valid_policy_or_an_error(
         tokens in prop::collection::vec(prop::sample::select(Vec::from_iter(
-            r#"context.input.a context.input principal action ( ) [ ] { } , ! - && || == < has like is in
+            r#"context.input.a context.input principal action ( ) [ ] { } , ! - && || == <
+            has like is in
                if then else .contains( .isEmpty() decimal( "a*" "\u{1}" "\x" "1.5" 1 true a :: ? é"#
                 .split_whitespace(),
         )), 0..9),

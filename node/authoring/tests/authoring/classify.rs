@@ -82,7 +82,10 @@ fn no_description_or_annotation_lowers_a_class() {
 
 #[test]
 fn names_and_definitions_give_these_classes() {
-    let takes = |name: &str, argument: &str| json!({"name": name, "inputSchema": {"properties": {argument: {"type": "string"}}}});
+    let takes = |name: &str, argument: &str| {
+        json!({"name": name,
+        "inputSchema": {"properties": {argument: {"type": "string"}}}})
+    };
     let hinted = |hint: &str, value: bool| json!({"name": "get_a", "annotations": {hint: value}});
     for (tool, wanted) in [
         (

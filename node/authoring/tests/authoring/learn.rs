@@ -25,8 +25,9 @@ fn learn(calls: &[String], margin: u32) -> LearnedPolicy {
 
 /// Values that are hard to put into a condition, as JSON.
 const HARD: &str = r#"null true false 0 -0 1 1.0 1e2 -7 0.1 0.30000000000000004 0.30000000000000001
-    1e-320 -1e-320 2.2250738585072014e-308 9007199254740991 -9007199254740991 9007199254740992 123456.789
-    99999.99999 4503599627370497.5 0.123456789012345678 1e300 "" "a" "A" "\u0061" "*.env" "\u0000" "a,b"
+    1e-320 -1e-320 2.2250738585072014e-308 9007199254740991 -9007199254740991 9007199254740992
+    123456.789 99999.99999 4503599627370497.5 0.123456789012345678 1e300
+    "" "a" "A" "\u0061" "*.env" "\u0000" "a,b"
     "https://a.example/x" "https://a.example" "https://A.example/" "https://a.example/%2e%2e/x"
     "https://a.example?b" "https://a.example:443/" "http://127.0.0.1:8/" "https://u@a.example/"
     "https://a.example/\n" "https://a..example/" "https://0x7f.1/" [] {}"#;
@@ -77,7 +78,8 @@ proptest! {
 fn a_call_that_differs_in_one_learned_respect_is_denied() {
     let call = |at: usize| {
         let mut call = json!({
-            "amount": 10 + at % 91, "currency": (["eur", "usd"][at % 2]), "note": format!("note {at}"),
+            "amount": 10 + at % 91, "currency": (["eur", "usd"][at % 2]),
+                "note": format!("note {at}"),
             "url": format!("https://shop.example/orders/{at}"), "order_id": at,
             "items": [{"sku": (["A1", "B2"][at % 2])}], "api_key": "hunter2-hunter2",
         });

@@ -1,6 +1,5 @@
 //! Tests of the classifier, the library, learning and the Cedar translation.
 #![expect(
-    clippy::disallowed_methods,
     clippy::unwrap_used,
     reason = "a test that cannot set itself up must stop"
 )]

@@ -29,7 +29,7 @@ pub(super) enum Clients {
     ///
     /// Finds servers that bypass the gateway, plaintext secrets, unpinned packages, plain HTTP,
     /// shell commands, files that others can change, and dangerous tools. It starts no program and
-    /// prints no secret. Exits with 3 if a finding is severe, or else with 4 if a file is unreadable.
+    /// prints no secret. Exits with 3 on a severe finding, or else with 4 on an unreadable file.
     #[command(after_help = "Examples:\n  \
         tollbook client check\n  \
         tollbook client check . --gateway gateway.example.com --output sarif")]

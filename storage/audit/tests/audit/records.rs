@@ -640,6 +640,7 @@ fn the_longest_records_stay_under_the_limit_and_are_read_back() {
 }
 
 /// The records that hold lists or many texts, all too long.
+#[expect(clippy::too_many_lines, reason = "it sets every field")]
 fn longest_lists(long: &str) -> [String; 4] {
     let reservation = Reservation {
         counter: long,

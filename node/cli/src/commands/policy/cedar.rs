@@ -18,7 +18,7 @@ use crate::text::plural;
 
 #[derive(Args, Debug)]
 struct CedarArgs {
-    /// Use Cedar, in the form of Amazon Bedrock AgentCore
+    #[arg(help = "Use Cedar, in the form of Amazon Bedrock AgentCore")]
     #[arg(long, required = true)]
     cedar: bool,
     /// The gateway's ARN
@@ -39,7 +39,7 @@ pub(in crate::commands) struct PolicyExportArgs {
     /// The server's `tools/list` result, for the types of arguments
     #[arg(long, value_name = "FILE")]
     tools: Option<PathBuf>,
-    /// Write policies.cedar and schema.cedarschema into this directory [default: print the policies]
+    /// Write policies.cedar and schema.cedarschema into this directory, and not to stdout
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     #[command(flatten)]

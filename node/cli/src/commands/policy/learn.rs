@@ -49,7 +49,8 @@ pub(in crate::commands) struct LearnArgs {
     #[arg(long)]
     no_values: bool,
     /// Learn from a file of calls, as `policy eval --jsonl` reads it, without rates (offline)
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["copy", "server", "grant", "user", "since", "until", "no_values"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["copy", "server", "grant", "user",
+        "since", "until", "no_values"])]
     calls: Option<PathBuf>,
     #[command(flatten)]
     source: CallSourceArgs,
@@ -150,7 +151,8 @@ fn of_log(asked: LearnArgs, learner: &mut Learner) -> Result<LogGaps, Failure> {
     };
     if !asked.no_values && source.lacks_keys() {
         warn(
-            "values are left open, because only a backup with --seal-key or --recovery-key has them",
+            "values are left open, because only a backup with --seal-key or --recovery-key has \
+             them",
         );
     }
     let (mut gaps, mut calls, mut progress) = (LogGaps::default(), 0_u64, ProgressLine::default());
@@ -220,12 +222,14 @@ impl LogGaps {
         if self.first_record > 0 {
             let first = self.first_record;
             warn(&format!(
-                "the records before index {first} were not read, because they are pruned or not here"
+                "the records before index {first} were not read, because they are pruned or not \
+                 here"
             ));
         }
         for (status, (count, first)) in &self.unread {
             warn(&format!(
-                "the policy may deny {} whose arguments were not read, the first at record {first} ({})",
+                "the policy may deny {} whose arguments were not read, the first at record \
+                 {first} ({})",
                 plural(*count, "call"),
                 why_unavailable(status)
             ));

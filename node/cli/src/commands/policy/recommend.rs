@@ -155,7 +155,8 @@ fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Resu
         rows,
     );
     note(
-        "\nSecrets are redacted from all results. Review the policy, then run `tollbook policy apply`.",
+        "\nSecrets are redacted from all results. Review the policy, then run `tollbook policy \
+         apply`.",
     );
     Ok(())
 }

@@ -144,7 +144,8 @@ impl Dice {
             0 | 1 => tool["only"] = json!(["s", "n", "d", "t", "l", "o"]),
             2 => tool["deny"] = "no".into(),
             3 => {
-                tool["limits"] = json!([{"counter": "c", "window": "day", "scope": "grant", "max": 5, "increment_from": "args.n"}])
+                tool["limits"] = json!([{"counter": "c", "window": "day", "scope": "grant",
+                    "max": 5, "increment_from": "args.n"}])
             }
             4 => tool["deny_if"] = json!([{"conditions": [self.condition()], "ask": "1h"}]),
             _ => {}
@@ -162,7 +163,8 @@ impl Dice {
         } else {
             json!([])
         };
-        json!({"version": "1", "default": self.pick(&["deny", "deny", "allow"]), "hide": hide, "tools": tools})
+        json!({"version": "1", "default": self.pick(&["deny", "deny", "allow"]), "hide": hide,
+            "tools": tools})
     }
 
     fn comparison(&mut self) -> String {

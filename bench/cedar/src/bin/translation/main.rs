@@ -79,7 +79,8 @@ fn main() -> ExitCode {
             copy,
         } = counts;
         println!(
-            "{name}: of {calls} calls the original allows {original}, and the copy {copy} of those and no other"
+            "{name}: of {calls} calls the original allows {original}, and the copy {copy} of \
+             those and no other"
         );
         // A translation that denied everything would pass the comparison.
         if copy * 2 < original {
