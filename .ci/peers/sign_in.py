@@ -107,7 +107,7 @@ def start_nodes() -> None:
                 tollbook join {first} --dir {name} --name {name} --token-file join {anywhere}""")
         with open(f"{name}/tollbook.toml", "a") as settings:
             settings.write(f'\n[sso]\nlisten = "127.0.0.1:{port}"\nurl = "{GATE}"\n')
-            settings.write('account_check = "1s"\n')
+            settings.write('account_check = "1s"\ndpop = true\n')
         start(name, "tollbook", "serve", "--dir", name)
         wait_for(name, "ready data=")
     os.environ["TOLLBOOK_DIR"] = "a"
@@ -122,6 +122,7 @@ def clients_sign_in(url: str, prefixes: list[str]) -> int:
     clients = {
         "TypeScript SDK 1": [*CLIENT, "legacy", url, CALLBACK],
         "TypeScript SDK 2": [*CLIENT, "modern", url, CALLBACK],
+        "TypeScript SDK 2 with DPoP": [*CLIENT, "dpop", url, CALLBACK],
         "Python SDK": [sys.executable, str(HERE / "signing_client.py"), url, CALLBACK],
         "mcp-remote": [*CLIENT, "stdio", NODE, remote, url],
         "tollbook connect": [*CLIENT, "stdio", "tollbook", "connect", url, "--sign-in"],
@@ -137,6 +138,9 @@ def clients_sign_in_for_one_server() -> None:
     clients = clients_sign_in(f"{GATE}/mcp/shop", [""])
     assert len(json.loads(shell("tollbook sso list --output json"))) == clients
     assert len(json.loads(shell("tollbook grant list --output json"))) == 1
+    intents = shell("tollbook audit search --kind intent --output jsonl")
+    # The SDK's key, and that of `tollbook connect`.
+    assert len(set(re.findall(r'"dpop_key":"[^"]+"', intents))) == 2, intents
 
 
 def clients_sign_in_for_all_servers() -> None:

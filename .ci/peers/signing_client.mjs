@@ -1,11 +1,11 @@
 // Clients of npm that are given an address and no token. Each signs in, lists, calls, and prints.
-//   node signing_client.mjs legacy|modern URL CALLBACK      then again after a refresh
+//   node signing_client.mjs legacy|modern|dpop URL CALLBACK then again after a refresh
 //   node signing_client.mjs stdio COMMAND...                a bridge does the signing in
 import { execFileSync } from "node:child_process";
 
 const [kind, ...rest] = process.argv.slice(2);
 const old = (part) => import(`@modelcontextprotocol/sdk/client/${part}.js`);
-const sdk = kind === "modern"
+const sdk = ["modern", "dpop"].includes(kind)
   ? await import("@modelcontextprotocol/client")
   : Object.assign({}, ...(await Promise.all(["index", "stdio", "streamableHttp"].map(old))));
 
@@ -30,11 +30,15 @@ async function signIn(url, redirectUrl) {
     authProvider[name] = () => kept[name];
     authProvider[`save${name[0].toUpperCase()}${name.slice(1)}`] = (value) => { kept[name] = value; };
   }
+  if (kind === "dpop") {
+    const session = sdk.DpopSession.create({ alg: "PS256" });
+    authProvider.dpop = () => session;
+  }
   const transport = () => new sdk.StreamableHTTPClientTransport(new URL(url), { authProvider });
   const first = transport();
   await call(first).catch((error) => { if (!kept.address) throw error; });
   const back = new URL(execFileSync(process.env.BROWSER, [kept.address])).searchParams;
-  await first.finishAuth(kind === "modern" ? back : back.get("code"));
+  await first.finishAuth(kind === "legacy" ? back.get("code") : back);
   await call(transport());
   kept.tokens.access_token = "lost";
   await call(transport());

@@ -379,6 +379,7 @@ fn denied(entry: &FrameOrigin, gs: u64) -> Vec<u8> {
         request: None,
         payload: None,
         shadow: None,
+        sender: None,
         gs,
         grant: GRANT,
         label: "ci-bot",

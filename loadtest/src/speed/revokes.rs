@@ -134,6 +134,7 @@ fn call(mut line: Line, holder: &Holder, acknowledged: &AtomicBool) -> Vec<(u64,
 
 fn grant(at: &AdminClient, name: String) -> Result<Holder, PeerError> {
     let new = GrantNew {
+        binding: None,
         collect: false,
         more_servers: Vec::new(),
         name,

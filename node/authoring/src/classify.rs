@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use self::arguments::ToolArguments;
 use self::vocabulary as known;
-pub(crate) use self::words::WordList;
+pub(crate) use self::words::SplitWords;
 use crate::tools::DescribedTool;
 
 /// What a tool can do. Every tool has either `read` or `write`.
@@ -124,8 +124,8 @@ pub fn classify(tool: &DescribedTool) -> ClassifiedTool {
         name: tool.name().to_owned(),
         ..ClassifiedTool::default()
     };
-    let name = WordList::of(tool.name());
-    let sentences: Vec<WordList> = tool.texts().flat_map(words::sentences).collect();
+    let name = SplitWords::of(tool.name());
+    let sentences: Vec<SplitWords> = tool.texts().flat_map(words::sentences).collect();
     let arguments = ToolArguments::of(tool.schema());
     name::verbs(&name, &mut found);
     annotations(tool, &mut found);
@@ -156,7 +156,7 @@ fn annotations(tool: &DescribedTool, found: &mut ClassifiedTool) {
 /// What a read returns is private unless it comes from the web or its name says that it is public.
 fn results(
     tool: &DescribedTool,
-    (name, texts): (&WordList, &[WordList]),
+    (name, texts): (&SplitWords, &[SplitWords]),
     takes_url: bool,
     found: &mut ClassifiedTool,
 ) {

@@ -34,6 +34,8 @@ pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
         (called, row.tool_or_method().to_owned()),
         ("arguments", arguments),
     ];
+    lines.extend(row.sender.clone().map(|checks| ("proven by", checks)));
+    lines.extend(row.certificate.clone().map(|it| ("certificate", it)));
     let clear = row.clear.iter();
     lines.extend(clear.map(|(path, value)| ("in the log", format!("{path} = {value}"))));
     lines.extend(row.resumes.clone().map(|call| ("continues", call)));

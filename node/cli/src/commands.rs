@@ -42,6 +42,7 @@ mod run;
 mod sarif;
 mod seal;
 mod server;
+mod signing_key;
 mod sso;
 mod status;
 #[cfg(test)]
@@ -184,6 +185,9 @@ enum ProgramCommand {
     /// Manage the keys that encrypt stored credentials
     #[command(subcommand)]
     Seal(seal::SealCommand),
+    /// Manage the keys that sign requests and receipts
+    #[command(subcommand)]
+    SigningKey(signing_key::SigningKeyCommand),
     /// Load-test any MCP endpoint
     #[command(subcommand)]
     Load(load::Load),
@@ -299,6 +303,7 @@ fn run(command: ProgramCommand, asked: Option<OutputForm>) -> Result<Exit, Failu
         ProgramCommand::Approval(command) => approval::run(command, form.plain()?),
         ProgramCommand::TwoPerson(asked) => policy::two_person::run(asked, form.plain()?),
         ProgramCommand::Sso(command) => sso::run(command, form.plain()?),
+        ProgramCommand::SigningKey(command) => signing_key::run(command, form.plain()?),
         ProgramCommand::Seal(command) => seal::run(command, form.plain()?),
         ProgramCommand::Cluster(cluster) => cluster::run(cluster, form.plain()?),
         ProgramCommand::Backup(backup) => backup::run(backup, form.plain()?),

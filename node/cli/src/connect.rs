@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use http::header::{ACCEPT, CONTENT_TYPE, HeaderName};
+use http::header::{ACCEPT, CONTENT_TYPE, HeaderName, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt as _;
 use parking_lot::{Mutex, MutexGuard};
@@ -30,7 +30,9 @@ use tollbook_mcp::inspect::{ResponseClass, ServerMessage, inspect};
 use tollbook_mcp::methods::{LISTEN, TOOLS_LIST, mirrored_param};
 use tollbook_mcp::{Id, reply, sse};
 use tollbook_upstream::clock::Clock;
-use tollbook_upstream::headers::{JSON, LAST_EVENT_ID, PROTOCOL_VERSION, SESSION_ID};
+use tollbook_upstream::headers::{
+    JSON, LAST_EVENT_ID, PROTOCOL_VERSION, SESSION_ID, challenge_parameter,
+};
 use tollbook_upstream::stdio::one_line;
 use tollbook_upstream::text_files;
 use tollbook_upstream::{Broken, NotSent, Pool, PoolLimits, ReplyBody, Target, trust};
@@ -42,7 +44,7 @@ pub(crate) mod sign_in;
 
 use self::messages::{VERSION_AT, addressed, is_events, is_modern, retry_of};
 use self::params::HeaderParams;
-use self::sign_in::{SignInClient, SignInError};
+use self::sign_in::{GatewayAccess, SignInClient, SignInError};
 
 /// Bytes of one message, either way.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
@@ -69,7 +71,7 @@ const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 struct Bridge {
     pool: Pool,
     target: Target,
-    token: Mutex<HeaderValue>,
+    token: Mutex<GatewayAccess>,
     /// Gets the next token, where a person signs in.
     sign_in: Option<SignInClient>,
     clock: Clock,
@@ -116,8 +118,8 @@ enum RelayFault {
     Broken(#[from] Broken),
     #[error("sign-in failed: {0}")]
     SignIn(#[from] SignInError),
-    #[error("the gateway rejected the token; ask your administrator for a new one")]
-    Token,
+    #[error("the gateway rejected the token; {0}")]
+    Token(String),
     #[error("cannot connect to the endpoint; the request was not sent")]
     Unsent(#[from] NotSent),
     #[error("the server responded with status {0} and no message")]
@@ -137,7 +139,7 @@ enum EventStreamEnd {
 /// Joins the two until the client closes its end and has all answers.
 pub(crate) async fn connect(
     target: Target,
-    (bearer, sign_in): (HeaderValue, Option<SignInClient>),
+    (bearer, sign_in): (GatewayAccess, Option<SignInClient>),
     stdin: impl AsyncRead + Unpin,
     stdout: impl AsyncWrite + Unpin + Send + 'static,
 ) -> std::io::Result<()> {
@@ -328,7 +330,10 @@ impl Bridge {
         }
         let (head, body) = response;
         if head.status == StatusCode::UNAUTHORIZED {
-            return Err(RelayFault::Token);
+            let challenges = head.headers.get_all(WWW_AUTHENTICATE);
+            let reason = challenge_parameter(challenges, "error_description");
+            let advice = || "ask your administrator for a new one".to_owned();
+            return Err(RelayFault::Token(reason.unwrap_or_else(advice)));
         }
         if method == "initialize" {
             self.session().id = head.headers.get(SESSION_ID).cloned();
@@ -501,7 +506,8 @@ impl Bridge {
                 Ok(EventStreamEnd::Open { last: seen, retry }) => (last, wait) = (seen, retry),
                 // No such stream, or no longer: what is asked is answered all the same.
                 Err(RelayFault::Wordless(status)) if status != StatusCode::NOT_FOUND => return,
-                Ok(EventStreamEnd::Answered) | Err(RelayFault::SignIn(_) | RelayFault::Token) => {
+                Ok(EventStreamEnd::Answered)
+                | Err(RelayFault::SignIn(_) | RelayFault::Token(_)) => {
                     return;
                 }
                 // It comes back, or the next request begins a session anew.

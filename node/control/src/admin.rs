@@ -74,6 +74,7 @@ mod servers;
 pub(crate) mod sessions;
 mod shadows;
 mod sign_in;
+mod signing_keys;
 mod sso_roles;
 mod static_files;
 mod submit;

@@ -7,6 +7,7 @@ use http::Uri;
 
 use tollbook_gate::inbound::OwnNames;
 use tollbook_gate::ingress::{Door, Tls, TlsError};
+use tollbook_gate::sender::parse_network;
 use tollbook_upstream::clock::Clock;
 use tollbook_upstream::tls::{PrivateCa, TlsFileError};
 
@@ -42,8 +43,16 @@ impl Certificates {
         };
         let files = config.tls.certificate.as_ref().zip(config.tls.key.as_ref());
         let own = files.map(|(certificate, key)| Tls::read(certificate.as_ref(), key.as_ref()));
+        let mut own = own.transpose()?;
+        if let Some(clients) = ca("tls.client_ca_file", &config.tls.client_ca_file)? {
+            let is_required = !config.tls.client_certificate_optional;
+            own = Some(
+                own.ok_or(TlsError::ClientCa)?
+                    .verifying_clients(&clients, is_required)?,
+            );
+        }
         Ok(Self {
-            own: own.transpose()?,
+            own,
             upstream_ca: ca("upstream.ca_file", &config.upstream.ca_file)?,
             provider_ca: ca("sso.ca_file", &config.people.ca_file)?,
         })
@@ -96,5 +105,10 @@ pub(crate) fn names(config: &Config, data: SocketAddr, certificate: Option<Tls>)
         hosts: hosts.iter().map(plain).collect(),
         origins: http.allowed_origins.clone(),
         certificate,
+        proxies: http
+            .trusted_proxies
+            .iter()
+            .filter_map(|text| parse_network(text))
+            .collect(),
     }
 }

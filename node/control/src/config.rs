@@ -122,6 +122,8 @@ pub struct HttpConfig {
     pub plain_from_others: bool,
     /// Whether results say where in the book their call stands.
     pub record_in_answers: bool,
+    /// Networks of the proxies whose `X-Forwarded-For` counts.
+    pub trusted_proxies: Vec<String>,
 }
 
 /// The way to servers.
@@ -144,6 +146,10 @@ pub struct TlsFiles {
     pub key: Option<String>,
     /// Whether the admin plane speaks TLS as well.
     pub admin: bool,
+    /// PEM file of the CAs that issue client certificates.
+    pub client_ca_file: Option<String>,
+    /// Whether a client without a certificate is served, unless its grant is bound to one.
+    pub client_certificate_optional: bool,
 }
 
 /// What the program says about itself on stderr.

@@ -344,8 +344,13 @@ impl Node {
                 &key,
                 service.own_access(),
             );
-            let url = broker.url("");
-            listeners.push((listener, Some(Arc::new(PeopleDoor { url, routes }))));
+            let door = PeopleDoor {
+                url: broker.url(""),
+                routes,
+                check_proof: crate::oauth::dpop::verify,
+                requires_proof: broker.people.require_dpop,
+            };
+            listeners.push((listener, Some(Arc::new(door))));
         }
         Ok((listeners, service))
     }

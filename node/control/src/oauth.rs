@@ -8,6 +8,7 @@ mod claims;
 pub mod client;
 pub mod connector;
 pub mod discovery;
+pub mod dpop;
 pub mod error;
 pub mod fetch;
 pub mod form;

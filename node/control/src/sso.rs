@@ -12,6 +12,7 @@ mod clients;
 mod flow;
 mod keys;
 mod page;
+mod proofs;
 mod rate_limit;
 mod rejected;
 mod token;
@@ -29,6 +30,8 @@ use serde_json::{Value, json};
 
 use tollbook_gate::inbound::is_aggregate_path;
 use tollbook_gate::listen::{ALL_SERVERS, Routes};
+use tollbook_state::State;
+use tollbook_state::command::SENDERS;
 
 use self::builtin_clients::LOGIN_CODE;
 use self::clients::ClientDocuments;
@@ -38,6 +41,7 @@ use self::rejected::{Rejected, json};
 use crate::cluster::status::Probe;
 use crate::config::is_name;
 use crate::oauth::broker::TokenBroker;
+use crate::oauth::dpop;
 use crate::oauth::form::Parameters;
 
 /// Bytes of a form or a registration.
@@ -204,7 +208,7 @@ impl AuthorizationServer {
         let provider = self.broker.provider();
         // Clients prefer documents where they are offered, so only a gate that may fetch them does.
         let documents = provider.is_ok_and(|known| !known.rules.client_documents.is_empty());
-        json!({
+        let document = json!({
             "issuer": self.broker.url(""),
             "authorization_endpoint": self.broker.url("/authorize"),
             "token_endpoint": self.broker.url("/token"),
@@ -219,18 +223,46 @@ impl AuthorizationServer {
             "revocation_endpoint_auth_methods_supported": ["none"],
             "authorization_response_iss_parameter_supported": true,
             "client_id_metadata_document_supported": documents,
-        })
+        });
+        self.with_dpop(document)
+    }
+
+    /// Whether a new sign-in can be bound to a key.
+    fn offers_dpop(&self) -> bool {
+        let (people, version) = (
+            &self.broker.people,
+            self.broker.store.replica.read(State::version),
+        );
+        (people.dpop || people.require_dpop) && version >= SENDERS
+    }
+
+    /// Adds what RFC 9449 and RFC 9728 say about proofs of possession to a metadata document.
+    fn with_dpop(&self, mut document: Value) -> Value {
+        if let Some(members) = document.as_object_mut().filter(|_| self.offers_dpop()) {
+            members.insert(
+                "dpop_signing_alg_values_supported".into(),
+                json!(dpop::ALGORITHMS),
+            );
+            if members.contains_key("resource") {
+                let is_required = self.broker.people.require_dpop;
+                members.insert(
+                    "dpop_bound_access_tokens_required".into(),
+                    is_required.into(),
+                );
+            }
+        }
+        document
     }
 
     /// RFC 9728. The name is repeated as the client wrote it, since the client compares the two.
     fn resource(&self, path: &str, server: Option<&str>) -> Value {
         let scopes = server.map(|name| json!(scopes(name.trim_end_matches('/'))));
-        json!({
+        self.with_dpop(json!({
             "resource": self.broker.url(path),
             "authorization_servers": [self.broker.url("")],
             "scopes_supported": scopes.unwrap_or_else(|| json!([SCOPE])),
             "bearer_methods_supported": ["header"],
-        })
+        }))
     }
 }
 

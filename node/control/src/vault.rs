@@ -28,11 +28,13 @@ mod plugin;
 mod proof;
 mod requests;
 mod rotate;
+mod signing;
 
 pub(crate) use self::keys::by;
 pub(crate) use self::payloads::{VaultSecrets, read_secret};
 pub(crate) use self::proof::{ASK, hook};
 pub(crate) use self::rotate::{RotateError, keep_sealed, key_put, new_id, rotate};
+pub(crate) use self::signing::VaultSigningKeys;
 
 /// Between two looks at what else there is to open.
 const VAULT_CHECK_EVERY: Duration = Duration::from_secs(1);

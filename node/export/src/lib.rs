@@ -31,10 +31,11 @@ fn iso_time(time: Micros) -> String {
 /// returned for one call does not, and neither does anything that the client did.
 #[must_use]
 pub fn is_server_failure(status: &str, cause: Option<&str>) -> bool {
-    const CAUSES: [&str; 7] = [
+    const CAUSES: [&str; 8] = [
         "http_401",
         "no_connection",
         "no_credential",
+        "no_signing_key",
         "no_stream",
         "program",
         "redirected",

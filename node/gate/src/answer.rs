@@ -2,6 +2,7 @@
 
 pub(crate) mod denial;
 pub(crate) mod position;
+pub(crate) mod receipt;
 pub(crate) mod refusal;
 pub(crate) mod reply;
 pub(crate) mod upstream_error;

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use http::header::USER_AGENT;
 use http::{HeaderMap, Method};
@@ -15,6 +15,7 @@ use tollbook_mcp::{Era, Message, MessageHead, ToolCall, Wire, is_traceparent};
 use tollbook_state::command::{CallId, Decision, Element, Handle};
 use tollbook_upstream::clock::Moment;
 
+use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Asker, Refusal};
 use crate::readers::Readers;
 use crate::sessions::resumable::Debt;
@@ -50,6 +51,10 @@ pub(crate) struct Call {
     pub(crate) takes_requests: bool,
     /// Why the server's session did not open. The call is evaluated and recorded, but not sent.
     pub(crate) unsendable: Option<Box<Refusal>>,
+    /// Set if its client has asked for a receipt.
+    pub(crate) receipt: Option<Arc<ReceiptDraft>>,
+    /// The index of its intent record.
+    record: OnceLock<u64>,
 }
 
 /// Who sent a message, and when.
@@ -87,7 +92,22 @@ impl Call {
             is_in_batch: false,
             takes_requests: true,
             unsendable: None,
+            receipt: None,
+            record: OnceLock::new(),
         }
+    }
+
+    /// Notes where its intent was recorded.
+    pub(crate) fn note_record(&self, index: u64, frame: [u8; 32]) {
+        self.record.get_or_init(|| index);
+        if let Some(receipt) = &self.receipt {
+            receipt.intent.get_or_init(|| (self.id, index, frame));
+        }
+    }
+
+    /// Its ID and the index of its intent record, once it has one.
+    pub(crate) fn record(&self) -> Option<(CallId, u64)> {
+        self.record.get().map(|index| (self.id, *index))
     }
 
     /// Its id, which the book knows it by.

@@ -16,7 +16,7 @@ use tollbook_raft::{Members, Replica};
 use tollbook_upstream::clock::Clock;
 use tollbook_upstream::routes::Servers;
 
-use crate::answer::refusal::Refusal;
+use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::call::Call;
 use crate::commitments::Committers;
 use crate::decide::approvals::{Approvals, Sealer};
@@ -28,7 +28,9 @@ use crate::limits::{Deadlines, Limits, SharedDeadlines};
 use crate::metrics::Metrics;
 use crate::readers::Readers;
 use crate::record::ledger::{Admitted, Ledger, Unadmitted};
+use crate::sender::SenderFault;
 use crate::sessions::Sessions;
+use crate::signing::Signer;
 
 /// Answers to servers' own requests on their way at once.
 const SERVER_ANSWERS: usize = 64;
@@ -111,6 +113,8 @@ pub struct GateParts {
     pub sealer: Arc<dyn Sealer>,
     /// Commits to arguments and results, and encrypts them.
     pub committers: Committers,
+    /// Signs assertions and receipts.
+    pub signer: Signer,
 }
 
 /// See `request.rs`.
@@ -180,13 +184,20 @@ impl Gate {
             told,
             sealer,
             committers,
+            signer,
         } = parts;
         let approvals = Approvals::new(replica.clone(), sealer, &sessions.key);
         let deadlines = SharedDeadlines::new(deadlines);
         let of_ledger = (deadlines.clone(), told, tasks.clone());
         Self {
             policies: Policies::new(replica.clone(), Arc::clone(&health), approvals),
-            ledger: Ledger::new(replica.clone(), clock, &limits, of_ledger, committers),
+            ledger: Ledger::new(
+                replica.clone(),
+                clock,
+                &limits,
+                of_ledger,
+                (committers, signer),
+            ),
 
             readers: Readers::new(&limits),
             metrics: Metrics::new(traces),
@@ -203,6 +214,11 @@ impl Gate {
             tasks,
             admit,
         }
+    }
+
+    /// Signs assertions and receipts.
+    pub const fn signer(&self) -> &Signer {
+        &self.ledger.signer
     }
 
     /// How long each wait may last.
@@ -265,6 +281,12 @@ impl Gate {
     pub(crate) fn note_stranger(&self, source: Option<IpAddr>, refusal: &Refusal) {
         self.metrics.refused(refusal);
         self.ledger.note_stranger(source, refusal);
+    }
+
+    /// Counts a proof of possession that the token endpoint has rejected.
+    pub fn note_unproven(&self, fault: SenderFault) {
+        let reason = Unauthenticated::Sender(fault, None);
+        self.note_stranger(None, &Refusal::Unauthenticated(reason));
     }
 
     /// The labels that the policies in force give to results, but for the policy of this name.

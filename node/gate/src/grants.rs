@@ -7,13 +7,14 @@ use subtle::ConstantTimeEq as _;
 
 use tollbook_raft::Replica;
 use tollbook_state::command::{
-    GrantId, Micros, ServerId, SignInId, SignedIn, TokenHash, Transport, Upstream,
+    GrantId, Micros, SenderEvidence, ServerId, SignInId, SignedIn, TokenHash, Transport, Upstream,
 };
 use tollbook_state::{Grant as StoredGrant, State};
 use tollbook_upstream::stdio::ProcessOwner;
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::inbound::Inbound;
+use crate::sender::{RequestSender, SenderFault};
 use crate::token::{Token, TokenClass};
 
 /// A grant whose token was presented and found live, as it stood then. Only this module makes one.
@@ -37,8 +38,14 @@ pub(crate) struct Grant {
 }
 
 /// What a client has shown.
+#[derive(Clone, Debug)]
+struct Presented {
+    token: PresentedToken,
+    sender: RequestSender,
+}
+
 #[derive(Clone, Copy, Debug)]
-enum Presented {
+enum PresentedToken {
     /// An access token of this sign-in, valid until then. What it began lasts with the sign-in.
     Access(SignedIn, Micros),
     /// Hash of a grant's own token.
@@ -47,7 +54,7 @@ enum Presented {
 
 impl Grant {
     /// None if its server does not exist.
-    fn of(state: &State, grant: &StoredGrant, presented: Presented) -> Option<Self> {
+    fn of(state: &State, grant: &StoredGrant, presented: &Presented) -> Option<Self> {
         let server = state.server(&grant.server)?;
         Some(Self {
             id: grant.id,
@@ -57,13 +64,13 @@ impl Grant {
             upstream: server.upstream.clone(),
             policy: grant.policy.clone(),
             is_connected: state.connector(&grant.server).is_some(),
-            presented,
+            presented: presented.clone(),
         })
     }
 
     /// Stands for all servers of a grant until a request is rewritten for one of them. It has no
     /// server and no policy, so no call could be admitted by it.
-    fn whole(grant: &StoredGrant, presented: Presented) -> Self {
+    fn whole(grant: &StoredGrant, presented: &Presented) -> Self {
         Self {
             id: grant.id,
             server: ServerId::ALL,
@@ -75,16 +82,29 @@ impl Grant {
             },
             policy: None,
             is_connected: false,
-            presented,
+            presented: presented.clone(),
         }
     }
 
     /// The sign-in that it is used by, and when the access token that was shown ends.
     pub(crate) fn sign_in(&self) -> Option<(SignedIn, Micros)> {
-        match self.presented {
-            Presented::Access(under, until) => Some((under, until)),
-            Presented::Token(_) => None,
+        match self.presented.token {
+            PresentedToken::Access(under, until) => Some((under, until)),
+            PresentedToken::Token(_) => None,
         }
+    }
+
+    /// What its sender has proven beyond the token.
+    pub(crate) fn evidence(&self, state: &State) -> SenderEvidence {
+        let holder = state
+            .parent_of(&self.id)
+            .map_or(self.id, |parent| parent.id);
+        self.presented.sender.evidence(state.binding(&holder))
+    }
+
+    /// Whether it stands for the gateway itself, and for no client.
+    pub(crate) const fn is_own(&self) -> bool {
+        self.revision == 0
     }
 
     /// For whom its server keeps a process or a stream.
@@ -125,7 +145,10 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
         upstream: server.upstream.clone(),
         policy: None,
         is_connected,
-        presented: Presented::Token(NOBODY),
+        presented: Presented {
+            token: PresentedToken::Token(NOBODY),
+            sender: RequestSender::default(),
+        },
     })
 }
 
@@ -133,17 +156,23 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
 /// path names, or the whole.
 /// An unknown id and a wrong secret take the same way and the same time.
 pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant, Refusal> {
-    let token = presented(&inbound.headers).map_err(Refusal::Unauthenticated)?;
+    let sender = inbound.sender.clone();
+    let proof = inbound
+        .proof
+        .map_err(|fault| Unauthenticated::Sender(fault, None));
+    let token = proof.and_then(|_| presented(&inbound.headers, &sender));
+    let token = token.map_err(Refusal::Unauthenticated)?;
     // Each listener has its own tokens. A peer that passes a request on has seen to that.
     let takes_access = inbound.of_people || inbound.source.is_none();
     let found = if token.class() == TokenClass::Grant && !inbound.of_people {
-        Ok((GrantId(token.id()), Presented::Token(token.hash())))
+        Ok((GrantId(token.id()), PresentedToken::Token(token.hash())))
     } else if token.class() == TokenClass::Access && takes_access {
-        signed_in(replica, &token)
+        signed_in(replica, &token, &sender)
     } else {
         Err(Unauthenticated::Malformed)
     };
-    let (id, presented) = found.map_err(Refusal::Unauthenticated)?;
+    let (id, token) = found.map_err(Refusal::Unauthenticated)?;
+    let presented = &Presented { token, sender };
     let grant = live(replica, id, presented, |state, grant| {
         match inbound.server {
             None => inbound.aggregate.map(|_| Grant::whole(grant, presented)),
@@ -165,7 +194,11 @@ pub(crate) fn authenticate(replica: &Replica, inbound: &Inbound) -> Result<Grant
 }
 
 /// The sign-in of an access token whose time is not over.
-fn signed_in(replica: &Replica, token: &Token) -> Result<(GrantId, Presented), Unauthenticated> {
+fn signed_in(
+    replica: &Replica,
+    token: &Token,
+    sender: &RequestSender,
+) -> Result<(GrantId, PresentedToken), Unauthenticated> {
     let (id, hash, wall) = (SignInId(token.id()), token.hash(), replica.now());
     replica.read(|state| {
         let sign_in = state.sign_in(&id).ok_or(Unauthenticated::Unknown)?;
@@ -177,10 +210,16 @@ fn signed_in(replica: &Replica, token: &Token) -> Result<(GrantId, Presented), U
         if wall.max(state.now()) >= pair.until {
             return Err(Unauthenticated::Expired);
         }
+        if state.sign_in_key(&id) != sender.dpop_key() {
+            let fault = sender
+                .dpop_key()
+                .map_or(SenderFault::ProofMissing, |_| SenderFault::ProofKey);
+            return Err(Unauthenticated::Sender(fault, Some(sign_in.grant)));
+        }
         let rules = pair.rules;
         Ok((
             sign_in.grant,
-            Presented::Access(SignedIn { id, rules }, pair.until),
+            PresentedToken::Access(SignedIn { id, rules }, pair.until),
         ))
     })
 }
@@ -189,8 +228,8 @@ fn signed_in(replica: &Replica, token: &Token) -> Result<(GrantId, Presented), U
 /// admission, and for deciding again. A token that a rotation has ended meanwhile opens nothing
 /// more.
 pub(crate) fn refresh(replica: &Replica, grant: &Grant) -> Result<Grant, Refusal> {
-    let now = live(replica, grant.id, grant.presented, |state, now| {
-        Grant::of(state, now, grant.presented)
+    let now = live(replica, grant.id, &grant.presented, |state, now| {
+        Grant::of(state, now, &grant.presented)
     })?;
     let now = now.filter(|now| now.server == grant.server);
     now.ok_or(Refusal::ServerUnknown)
@@ -205,9 +244,9 @@ pub(crate) struct GrantPart {
 
 /// The servers that a grant has now, ordered by prefix, if it is still active.
 pub(crate) fn parts(replica: &Replica, whole: &Grant) -> Result<Vec<GrantPart>, Refusal> {
-    live(replica, whole.id, whole.presented, |state, grant| {
+    live(replica, whole.id, &whole.presented, |state, grant| {
         let parts = state.parts_of(grant).filter_map(|(prefix, part)| {
-            let grant = Grant::of(state, part, whole.presented)?;
+            let grant = Grant::of(state, part, &whole.presented)?;
             Some(GrantPart {
                 prefix: prefix.into(),
                 grant,
@@ -223,8 +262,8 @@ pub(crate) fn part(
     whole: &Grant,
     prefix: &str,
 ) -> Result<Option<GrantPart>, Refusal> {
-    live(replica, whole.id, whole.presented, |state, grant| {
-        let grant = Grant::of(state, state.part_named(grant, prefix)?, whole.presented)?;
+    live(replica, whole.id, &whole.presented, |state, grant| {
+        let grant = Grant::of(state, state.part_named(grant, prefix)?, &whole.presented)?;
         Some(GrantPart {
             prefix: prefix.into(),
             grant,
@@ -236,7 +275,7 @@ pub(crate) fn part(
 fn live<T>(
     replica: &Replica,
     id: GrantId,
-    presented: Presented,
+    presented: &Presented,
     read: impl FnOnce(&State, &StoredGrant) -> T,
 ) -> Result<T, Refusal> {
     let wall = replica.now();
@@ -247,10 +286,10 @@ fn live<T>(
         let holder = grant.map(|grant| state.token_holder(grant));
         let stored = holder.map_or(NOBODY, |grant| grant.token);
         let former = holder.and_then(|grant| grant.former_at(now));
-        let opens = match presented {
-            Presented::Access(under, _) => state.is_signed_in(under, &id, now),
+        let opens = match presented.token {
+            PresentedToken::Access(under, _) => state.is_signed_in(under, &id, now),
             // Both are compared, whatever the first comparison comes to.
-            Presented::Token(token) => {
+            PresentedToken::Token(token) => {
                 (token.0.ct_eq(&stored.0) | token.0.ct_eq(&former.unwrap_or(NOBODY).0)).into()
             }
         };
@@ -264,16 +303,19 @@ fn live<T>(
         if grant.not_before.is_some_and(|from| now < from) {
             return Err(Unauthenticated::NotYet);
         }
+        let holder = holder.map_or(id, |holder| holder.id);
+        let checked = presented.sender.check(state.binding(&holder), now);
+        checked.map_err(|fault| Unauthenticated::Sender(fault, Some(holder)))?;
         Ok(read(state, grant))
     });
     found.map_err(Refusal::Unauthenticated)
 }
 
-fn presented(headers: &HeaderMap) -> Result<Token, Unauthenticated> {
+fn presented(headers: &HeaderMap, sender: &RequestSender) -> Result<Token, Unauthenticated> {
     let value = headers.get(AUTHORIZATION).ok_or(Unauthenticated::Missing)?;
     let text = value.to_str().map_err(|_| Unauthenticated::Malformed)?;
     let (scheme, token) = text.split_once(' ').ok_or(Unauthenticated::Malformed)?;
-    if !scheme.eq_ignore_ascii_case("bearer") {
+    if !scheme.eq_ignore_ascii_case(sender.dpop_key().map_or("bearer", |_| "dpop")) {
         return Err(Unauthenticated::Malformed);
     }
     Token::parse(token.trim()).map_err(|_| Unauthenticated::Malformed)

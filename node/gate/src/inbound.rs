@@ -1,6 +1,7 @@
 //! Validates an incoming HTTP request, as far as possible without its grant or its body.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,28 +12,29 @@ use http::header::{
 use http::request::Parts;
 use http::{Method, Request, Version};
 use hyper::body::Incoming;
+use ipnet::IpNet;
 use uuid::Uuid;
 
 use tollbook_mcp::versions::names_modern_era;
 use tollbook_mcp::{Era, HeaderFault};
-use tollbook_state::command::ServerId;
+use tollbook_state::command::{ServerId, UsedProof};
+use tollbook_upstream::assertion::ASSERTION;
+use tollbook_upstream::jws::sha256_hex;
 
 mod body;
 
 use self::body::RequestBody;
+use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::Reply;
 use crate::limits::{Deadlines, Limits};
+use crate::sender::{ClientCertificate, RequestSender, SenderFault, VerifiedProof, client_address};
 use crate::tls::Tls;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::headers::PROTOCOL_VERSION;
 
 /// `Mcp-Session-Id`.
 pub(crate) const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
-
-/// What a node tells another of a request that it passes on: where the client is. Of a client's own
-/// request nobody looks at it.
-pub(crate) const PASSED_FROM: HeaderName = HeaderName::from_static("tollbook-passed-from");
 
 /// Headers that decide who asks and for which host: two of one kind would let two readers choose
 /// differently. Those about the message are checked with it (`tollbook_mcp::headers`).
@@ -55,6 +57,8 @@ pub(crate) enum RequestPath {
     OAuth,
     /// `/readyz`, for what spreads clients over nodes.
     Ready,
+    /// `/.well-known/jwks.json`, for servers that verify assertions.
+    Keys,
     /// Anything else.
     Unknown,
 }
@@ -103,6 +107,12 @@ pub(crate) struct Inbound {
     pub(crate) received: Moment,
     /// Whether it came to the people's listener.
     pub(crate) of_people: bool,
+    /// What it proves about its sender.
+    pub(crate) sender: RequestSender,
+    /// The proof of possession that it must use up, or why no token would make it acceptable.
+    pub(crate) proof: Result<Option<UsedProof>, SenderFault>,
+    /// Set if the client has asked for a receipt.
+    pub(crate) receipt: Option<Arc<ReceiptDraft>>,
     body: RequestBody,
 }
 
@@ -120,9 +130,10 @@ pub(crate) struct Unaccepted {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Twofold;
 
-/// Marks a request that came to the people's listener.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct OfPeople;
+/// Marks a request that came to the SSO listener. It has the result of checking the request's proof
+/// of possession.
+#[derive(Clone, Debug)]
+pub(crate) struct OfPeople(pub(crate) Result<Option<VerifiedProof>, SenderFault>);
 
 /// Which hosts and origins are ours.
 #[derive(Clone, Debug)]
@@ -133,6 +144,8 @@ pub struct OwnNames {
     pub origins: Vec<String>,
     /// The certificate that clients are shown. Every name and address in it is an allowed host.
     pub certificate: Option<Tls>,
+    /// The proxies whose `X-Forwarded-For` counts.
+    pub proxies: Vec<IpNet>,
 }
 
 impl RequestPath {
@@ -143,6 +156,9 @@ impl RequestPath {
         }
         if path == "/readyz" {
             return Self::Ready;
+        }
+        if path == "/.well-known/jwks.json" {
+            return Self::Keys;
         }
         let name = match last_segment(path) {
             _ if matches!(path, "/mcp" | "/mcp/") => return Self::Aggregate(AggregatePath::Tools),
@@ -218,6 +234,10 @@ impl Inbound {
     ) -> Result<Self, Box<Unaccepted>> {
         let (head, incoming) = request.into_parts();
         let body = RequestBody::new(&head.headers, incoming);
+        let (sender, proof) = match source {
+            Some(source) => identify(&head, source, names),
+            None => (RequestSender::passed(&head.headers), Ok(None)),
+        };
         match check(&head, source.is_some().then_some(names), server_named) {
             Ok((server, aggregate)) => Ok(Self {
                 method: head.method,
@@ -227,6 +247,9 @@ impl Inbound {
                 source,
                 received,
                 of_people: head.extensions.get::<OfPeople>().is_some(),
+                sender,
+                proof,
+                receipt: None,
                 body,
             }),
             Err(refusal) => Err(Box::new(Unaccepted {
@@ -237,11 +260,9 @@ impl Inbound {
         }
     }
 
-    /// The address that the client's connection came from, to whichever node.
-    pub(crate) fn from(&self) -> Option<IpAddr> {
-        let passed = || self.header(&PASSED_FROM)?.parse().ok();
-        let from: Option<IpAddr> = self.source.or_else(passed);
-        from.map(|from| from.to_canonical())
+    /// The client's address.
+    pub(crate) const fn from(&self) -> Option<IpAddr> {
+        self.sender.address
     }
 
     /// A header's text, where it is visible ASCII.
@@ -260,7 +281,11 @@ impl Inbound {
         bytes_max: usize,
         time: Duration,
     ) -> Result<Bytes, Refusal> {
-        self.body.take(bytes_max, time).await
+        let body = self.body.take(bytes_max, time).await?;
+        if let Some(receipt) = &self.receipt {
+            receipt.request_sha256.get_or_init(|| sha256_hex(&body));
+        }
+        Ok(body)
     }
 
     /// Whom a refusal is for that no message was read for.
@@ -286,6 +311,31 @@ impl Unaccepted {
     }
 }
 
+/// The sender of a request that came straight from a client, and the proof that it must use up.
+fn identify(
+    head: &Parts,
+    source: IpAddr,
+    names: &OwnNames,
+) -> (RequestSender, Result<Option<UsedProof>, SenderFault>) {
+    let certificate = head.extensions.get::<Arc<ClientCertificate>>();
+    let needs_certificate = names
+        .certificate
+        .as_ref()
+        .is_some_and(Tls::requires_client_certificate);
+    let proof = match head.extensions.get::<OfPeople>() {
+        _ if head.headers.contains_key(ASSERTION) => Err(SenderFault::ClientAssertion),
+        Some(OfPeople(proof)) => proof.as_ref().map(Option::as_ref).map_err(|fault| *fault),
+        None if needs_certificate && certificate.is_none() => Err(SenderFault::CertificateMissing),
+        None => Ok(None),
+    };
+    let sender = RequestSender::new(
+        client_address(source, &head.headers, &names.proxies),
+        certificate.map(|it| &**it),
+        proof.ok().flatten().map(|proof| &*proof.key),
+    );
+    (sender, proof.map(|proof| proof.map(|proof| proof.used)))
+}
+
 /// What the path names, if the request may come in. From a peer the host was checked.
 fn check(
     head: &Parts,
@@ -300,7 +350,7 @@ fn check(
         RequestPath::Server(server) => (Some(server), None),
         RequestPath::Aggregate(path) => (None, Some(path)),
         RequestPath::Named => (last_segment(head.uri.path()).and_then(server_named), None),
-        RequestPath::OAuth | RequestPath::Ready | RequestPath::Unknown => {
+        RequestPath::OAuth | RequestPath::Ready | RequestPath::Keys | RequestPath::Unknown => {
             return Err(Refusal::PathUnknown);
         }
     };
@@ -440,6 +490,7 @@ mod tests {
             ],
             origins: vec!["https://console.acme.example".to_owned()],
             certificate: None,
+            proxies: Vec::new(),
         };
         for ours in [
             "localhost",

@@ -27,10 +27,14 @@ mod record;
 pub mod replay;
 pub mod request;
 pub mod scenario;
+pub mod sender;
 pub mod session_routing;
 pub mod sessions;
+pub mod signing;
 mod tls;
 pub mod token;
 pub mod tool_poll;
 mod trace;
 pub mod units;
+
+pub use self::answer::receipt::{RECEIPT_TYPE, ReceiptClaims};

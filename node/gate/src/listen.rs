@@ -32,15 +32,17 @@ pub use self::accept::next_connection;
 use self::detach::carry;
 use self::shutdown::Farewell;
 use self::socket::{ConnectionFacts, WatchedStream};
-pub use self::sso::{ALL_SERVERS, PeopleDoor, Routes};
+pub use self::sso::{ALL_SERVERS, PeopleDoor, ProofCheck, Routes};
 pub use self::worker::Lane;
-use crate::answer::refusal::{self, Asker, Refusal};
+use crate::answer::refusal::{self, Asker, Refusal, Unauthenticated};
 use crate::answer::reply::{Answer, AnswerBody, Reply};
 use crate::gate::Gate;
 use crate::inbound::{Inbound, RequestPath, Twofold};
 use crate::ingress::Tls;
 use crate::request;
+use crate::sender::ClientCertificate;
 use crate::session_routing;
+use crate::tls::{certificate_fault, client_certificate};
 
 /// First byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -173,12 +175,22 @@ async fn serve(
         return;
     }
     let Some(tls) = &gate.door.tls() else {
-        return speak(gate, stream, Some(source), people).await;
+        return speak(gate, stream, Some(source), None, people).await;
     };
     // A client has as long to shake hands as it has for a head.
-    match tokio::time::timeout(gate.deadlines().head, shake_hands(&gate, tls, stream)).await {
-        Ok(Ok(Some(stream))) => speak(Arc::clone(&gate), stream, Some(source), people).await,
-        Ok(Err(error)) => tracing::debug!(%error, "the TLS handshake of a client failed"),
+    let handshake = shake_hands(&gate, tls, stream, people.is_some());
+    match tokio::time::timeout(gate.deadlines().head, handshake).await {
+        Ok(Ok(Some(stream))) => {
+            let certificate = client_certificate(&stream).map(Arc::new);
+            speak(Arc::clone(&gate), stream, Some(source), certificate, people).await;
+        }
+        Ok(Err(error)) => {
+            if let Some(fault) = certificate_fault(&error) {
+                let refusal = Refusal::Unauthenticated(Unauthenticated::Sender(fault, None));
+                gate.note_stranger(Some(source), &refusal);
+            }
+            tracing::debug!(%error, "the TLS handshake of a client failed");
+        }
         Ok(Ok(None)) | Err(_) => {}
     }
 }
@@ -188,10 +200,16 @@ async fn shake_hands(
     gate: &Gate,
     tls: &Tls,
     stream: TcpStream,
+    is_for_browsers: bool,
 ) -> std::io::Result<Option<TlsStream<TcpStream>>> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 || first == [HANDSHAKE] {
-        return tls.accept(stream).await.map(Some);
+        let stream = if is_for_browsers {
+            tls.accept(stream).await
+        } else {
+            tls.accept_client(stream).await
+        };
+        return stream.map(Some);
     }
     let why = "it sent plain HTTP to a TLS port; its URL must begin with `https://`";
     gate.door.unread("tls_missing", why);
@@ -206,6 +224,7 @@ pub(crate) async fn speak<S>(
     gate: Arc<Gate>,
     stream: S,
     source: Option<IpAddr>,
+    certificate: Option<Arc<ClientCertificate>>,
     people: Option<Arc<PeopleDoor>>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -219,6 +238,9 @@ pub(crate) async fn speak<S>(
             let (gate, told) = (Arc::clone(&gate), Arc::clone(&told));
             if findings.serve() {
                 request.extensions_mut().insert(Twofold);
+            }
+            if let Some(certificate) = &certificate {
+                request.extensions_mut().insert(Arc::clone(certificate));
             }
             let people = people.clone();
             async move {
@@ -264,7 +286,7 @@ pub fn peers(gate: Arc<Gate>) -> ConnectHook {
     Arc::new(move |_from, channel| {
         let gate = Arc::clone(&gate);
         Box::pin(async move {
-            speak(gate, session_routing::connection(channel), None, None).await;
+            speak(gate, session_routing::connection(channel), None, None, None).await;
         })
     })
 }
@@ -278,6 +300,9 @@ async fn answer(
     // Whoever spreads clients over nodes has no token, and often no name for this one either.
     if path == RequestPath::Ready && source.is_some() {
         return ready(gate, request.method()).into();
+    }
+    if path == RequestPath::Keys {
+        return Box::pin(keys(gate, request.method().clone())).await.into();
     }
     let (page, accepted) = {
         let names = gate.door.names();
@@ -330,6 +355,22 @@ fn ready(gate: &Gate, method: &Method) -> Reply {
     };
     refusal::common_headers(&mut reply.headers);
     reply.with(CACHE_CONTROL, HeaderValue::from_static("no-store"))
+}
+
+/// The public keys that verify assertions.
+async fn keys(gate: &Gate, method: Method) -> Reply {
+    let mut reply = if ![Method::GET, Method::HEAD].contains(&method) {
+        Reply::text(StatusCode::METHOD_NOT_ALLOWED, "Use GET.")
+            .with(ALLOW, HeaderValue::from_static("GET, HEAD"))
+    } else if let Some(keys) = gate.signer().published().await {
+        Reply::json(StatusCode::OK, keys.to_string())
+            .with(CACHE_CONTROL, HeaderValue::from_static("max-age=60"))
+    } else {
+        let text = "This node cannot read the signing keys. Ask another node.";
+        Reply::text(StatusCode::SERVICE_UNAVAILABLE, text)
+    };
+    refusal::common_headers(&mut reply.headers);
+    reply
 }
 
 /// Takes a request through the steps of a call.

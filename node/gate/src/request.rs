@@ -24,7 +24,7 @@ use crate::{forward, session_routing};
 
 /// Answers one request. Every way out is a reply that says why.
 pub(crate) async fn handle(gate: &Arc<Gate>, mut inbound: Inbound, mut answer: Answer) {
-    let grant = match grants::authenticate(&gate.replica, &inbound) {
+    let grant = match enter::authenticate(gate, &mut inbound, &mut answer).await {
         Ok(grant) => grant,
         Err(refusal) => return enter::turn_away(gate, &inbound, &refusal, answer).await,
     };

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, TRANSFER_ENCODING};
-use http::{HeaderName, HeaderValue, Method, Request, Response};
+use http::{HeaderName, Method, Request, Response};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
@@ -36,7 +36,7 @@ use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, Reply};
 use crate::gate::Gate;
 use crate::grants::Grant;
-use crate::inbound::{Inbound, PASSED_FROM, SESSION_ID};
+use crate::inbound::{Inbound, SESSION_ID};
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::last_event;
 
@@ -217,7 +217,6 @@ async fn whole(
         ServerMessage::Notification { .. } | ServerMessage::Response(_) => asker.waits = false,
         ServerMessage::Rubbish(_) => {}
     }
-    let from = inbound.from().map(|from| from.to_string());
     let of_server = |server: ServerId| format!("/mcp/{}/", Uuid::from_bytes(server.0));
     let path = inbound.aggregate.map(|all| all.path().to_owned());
     let path = path.or_else(|| inbound.server.map(of_server));
@@ -229,11 +228,7 @@ async fn whole(
     for name in HOP {
         request.headers_mut().remove(name);
     }
-    // In place of whatever the client put there.
-    request.headers_mut().remove(PASSED_FROM);
-    if let Some(from) = from.and_then(|from| HeaderValue::try_from(from).ok()) {
-        request.headers_mut().insert(PASSED_FROM, from);
-    }
+    inbound.sender.pass_on(request.headers_mut());
     Ok(request)
 }
 

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use rustls::server::WebPkiClientVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{InconsistentKeys, ServerConfig};
+use rustls::{CertificateError, InconsistentKeys, ServerConfig};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -13,7 +14,9 @@ use tokio_rustls::server::TlsStream;
 use webpki::{EndEntityCert, KeyUsage};
 
 use tollbook_state::Micros;
-use tollbook_upstream::tls::{TlsFileError, read_certificates, read_key, utc};
+use tollbook_upstream::tls::{PrivateCa, TlsFileError, read_certificates, read_key, utc};
+
+use crate::sender::{ClientCertificate, SenderFault};
 
 /// Why a certificate cannot be shown to clients, or would be rejected by them.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +27,11 @@ pub enum TlsError {
     /// The key file.
     #[error("`tls.key`: {0}")]
     KeyFile(TlsFileError),
+    /// Client certificates without TLS, or without a usable CA.
+    #[error(
+        "`tls.client_ca_file` needs `tls.certificate`, `tls.key`, and at least one CA certificate"
+    )]
+    ClientCa,
     /// A kind of key that the TLS library lacks.
     #[error(
         "the key in `{}` is of a kind that is not supported; use RSA with 2048 to 4096 bits, \
@@ -99,6 +107,15 @@ pub struct Tls {
     /// Seconds since 1970.
     not_before: u64,
     not_after: u64,
+    clients: Option<Arc<ClientCheck>>,
+}
+
+/// How the client listener verifies client certificates.
+#[derive(Debug)]
+struct ClientCheck {
+    config: Arc<ServerConfig>,
+    ca: PrivateCa,
+    is_required: bool,
 }
 
 impl Tls {
@@ -140,13 +157,53 @@ impl Tls {
             files: Arc::new([certificate.to_owned(), key.to_owned()]),
             not_before,
             not_after,
+            clients: None,
         })
+    }
+
+    /// The same, with the client listener asking for a certificate from these CAs.
+    ///
+    /// The handshake succeeds without one, so that health checks work and a client gets a readable
+    /// error. A certificate that is presented must be valid.
+    pub fn verifying_clients(
+        mut self,
+        ca: &PrivateCa,
+        is_required: bool,
+    ) -> Result<Self, TlsError> {
+        let provider = Arc::clone(self.config.crypto_provider());
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(ca.roots(), Arc::clone(&provider));
+        let verifier = verifier.allow_unauthenticated().build();
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(|_| TlsError::ClientCa)?
+            .with_client_cert_verifier(verifier.map_err(|_| TlsError::ClientCa)?)
+            .with_cert_resolver(Arc::clone(&self.config.cert_resolver));
+        config
+            .alpn_protocols
+            .clone_from(&self.config.alpn_protocols);
+        self.clients = Some(Arc::new(ClientCheck {
+            config: Arc::new(config),
+            ca: ca.clone(),
+            is_required,
+        }));
+        Ok(self)
+    }
+
+    pub(crate) fn requires_client_certificate(&self) -> bool {
+        self.clients
+            .as_ref()
+            .is_some_and(|clients| clients.is_required)
     }
 
     /// Reads the same files again. Blocks.
     pub fn read_again(&self) -> Result<Self, TlsError> {
         let [certificate, key] = &*self.files;
-        Self::read(certificate, key)
+        let next = Self::read(certificate, key)?;
+        match &self.clients {
+            Some(clients) => next.verifying_clients(&clients.ca, clients.is_required),
+            None => Ok(next),
+        }
     }
 
     /// When each of the two files was last modified. Blocks.
@@ -210,11 +267,44 @@ impl Tls {
         both.is_some_and(|(leaf, name)| leaf.verify_is_valid_for_subject_name(&name).is_ok())
     }
 
-    /// The handshake.
+    /// The handshake, without a client certificate.
     pub async fn accept(&self, stream: TcpStream) -> std::io::Result<TlsStream<TcpStream>> {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.config));
         acceptor.accept(stream).await
     }
+
+    /// The handshake of the client listener.
+    pub(crate) async fn accept_client(
+        &self,
+        stream: TcpStream,
+    ) -> std::io::Result<TlsStream<TcpStream>> {
+        let config = self
+            .clients
+            .as_ref()
+            .map_or(&self.config, |clients| &clients.config);
+        TlsAcceptor::from(Arc::clone(config)).accept(stream).await
+    }
+}
+
+/// The certificate that a client has presented, and that the handshake has verified.
+pub(crate) fn client_certificate(stream: &TlsStream<TcpStream>) -> Option<ClientCertificate> {
+    ClientCertificate::parse(stream.get_ref().1.peer_certificates()?.first()?)
+}
+
+/// What was wrong with the client's certificate, if a handshake has failed because of it.
+pub(crate) fn certificate_fault(error: &std::io::Error) -> Option<SenderFault> {
+    let rustls::Error::InvalidCertificate(fault) = error.get_ref()?.downcast_ref()? else {
+        return None;
+    };
+    let is_of_dates = matches!(
+        fault,
+        CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. }
+    );
+    Some(if is_of_dates {
+        SenderFault::CertificateExpired
+    } else {
+        SenderFault::CertificateUntrusted
+    })
 }
 
 /// webpki has no accessor for the dates, but names them in its errors for a time outside of them.

@@ -73,7 +73,11 @@ pub(super) async fn connect(
             return Ok(UpstreamSocket::Plain(gated));
         }
         let config = origin.ca.as_ref().map_or(config, PrivateCa::config);
-        let connector = TlsConnector::from(Arc::clone(config));
+        let own = origin
+            .identity
+            .as_ref()
+            .map(|identity| identity.added_to(config));
+        let connector = TlsConnector::from(own.unwrap_or_else(|| Arc::clone(config)));
         let stream = connector.connect(server_name(origin)?, gated).await;
         Ok(UpstreamSocket::Tls(Box::new(
             stream.map_err(ConnectFailure::Tls)?,

@@ -10,10 +10,12 @@
 //! either. A guard around each socket (`send_guard.rs`) sees the actual writes, and allows the
 //! first byte only before the admit timeout.
 
+pub mod assertion;
 pub mod broker;
 pub mod clock;
 mod connect;
 pub mod headers;
+pub mod jws;
 pub mod mask;
 mod pool;
 mod reserved;
@@ -91,6 +93,9 @@ pub enum NotSent {
     /// A value that the server is to be sent.
     #[error("a credential for the server is missing")]
     Secret(#[source] SecretError),
+    /// The request must be signed, and this node cannot do that.
+    #[error("this node cannot create or decrypt the signing key")]
+    NoSigningKey,
     /// Connections to too many different servers are open.
     #[error("the limit of connections to {origins} different servers is reached")]
     TooManyOrigins {

@@ -28,5 +28,5 @@ pub(crate) fn is_ours(name: &HeaderName) -> bool {
         || *name == COOKIE
         || text.starts_with("mcp-")
         || text.starts_with("proxy-")
-        || ["keep-alive", "last-event-id"].contains(&text)
+        || ["keep-alive", "last-event-id", "tollbook-assertion"].contains(&text)
 }

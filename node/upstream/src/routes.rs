@@ -64,6 +64,15 @@ pub enum RouteError {
     /// A private CA for a server without TLS.
     #[error("a CA certificate needs an `https` URL; change the URL, or add `--without ca`")]
     CaWithoutTls,
+    /// A client certificate that is not `stored:NAME`, or is for a server without TLS.
+    #[error(
+        "a client certificate needs an `https` URL, and must be `stored:NAME`: a stored credential \
+         with the certificate and its key"
+    )]
+    ClientCertificate,
+    /// Signed requests over HTTP+SSE.
+    #[error("signed requests need the Streamable HTTP transport; add `--without sign-requests`")]
+    SignedEvents,
     /// A header.
     #[error("a header configured for the server is invalid")]
     Header(#[source] HeaderError),
@@ -110,11 +119,15 @@ impl Route {
                 if ca.is_some() && !target.is_tls() {
                     return Err(RouteError::CaWithoutTls);
                 }
-                let target = target.issued_by(ca);
+                let certificate = client_certificate(upstream, &target)?;
+                let target = target.issued_by(ca).presenting_stored(certificate);
                 let passed = upstream.passed().iter().map(|name| passable(name));
                 let passed = passed.collect::<Result<_, _>>();
                 let passed = passed.map_err(RouteError::Header)?;
                 Ok(match upstream.transport() {
+                    Transport::Events if upstream.signs_requests() => {
+                        return Err(RouteError::SignedEvents);
+                    }
                     Transport::Events => Self::Events(Events {
                         target,
                         fixed,
@@ -151,8 +164,18 @@ impl Route {
         }
     }
 
-    /// What it needs of elsewhere.
+    /// All secrets that it needs.
     pub fn references(&self) -> impl Iterator<Item = &Reference> {
+        self.sent_references().chain(self.certificate())
+    }
+
+    /// The stored credential with its client certificate.
+    pub fn certificate(&self) -> Option<&Reference> {
+        self.target()?.certificate()
+    }
+
+    /// The secrets in its URL, headers and environment.
+    pub fn sent_references(&self) -> impl Iterator<Item = &Reference> {
         let (fixed, environment) = match self {
             Self::Http { fixed, .. } | Self::Events(Events { fixed, .. }) => (&**fixed, &[][..]),
             Self::Program(program) => (&[][..], program.environment()),
@@ -189,6 +212,17 @@ impl Route {
             Self::Http { .. } => false,
             Self::Events(_) | Self::Program(_) => true,
         }
+    }
+}
+
+fn client_certificate(
+    upstream: &Upstream,
+    target: &Target,
+) -> Result<Option<Reference>, RouteError> {
+    match upstream.client_certificate().map(Reference::parse) {
+        None => Ok(None),
+        Some(Ok(stored @ Reference::Stored(_))) if target.is_tls() => Ok(Some(stored)),
+        Some(_) => Err(RouteError::ClientCertificate),
     }
 }
 
@@ -304,7 +338,13 @@ impl Servers {
     /// Whether all kept credentials are there that a grant's calls need: asked before anything is
     /// recorded.
     pub fn check_kept(&self, route: &Route, grant: &GrantId) -> Result<(), SecretError> {
-        let mut kept = route.references().filter(|reference| reference.is_kept());
+        if let Some(reference) = route.certificate() {
+            self.secrets
+                .client_identity(grant, reference, &mut Vec::new())?;
+        }
+        let mut kept = route
+            .sent_references()
+            .filter(|reference| reference.is_kept());
         kept.try_for_each(|reference| {
             let value = self.secrets.kept(grant, reference)?.value;
             match route {

@@ -21,14 +21,16 @@ use tollbook_state::command::GrantId;
 
 use crate::clock::{Clock, Moment};
 use crate::reserved::is_ours;
-use crate::vault::VaultError;
 use crate::{ConnectFailure, ProxyCredentials};
 
+mod certificates;
+mod error;
 mod template;
 #[cfg(test)]
 mod tests;
 mod value;
 
+pub use self::error::SecretError;
 pub use self::template::{Template, TemplatePart};
 pub use self::value::SecretValue;
 
@@ -156,78 +158,6 @@ pub enum HeaderError {
          or `cred:NAME`; for a value that is not secret, use `text:VALUE`"
     )]
     Unreferenced,
-}
-
-/// Why a value could not be had.
-#[derive(Debug, thiserror::Error)]
-pub enum SecretError {
-    /// Empty, once the line's end is taken off.
-    #[error("{reference} is empty")]
-    Empty {
-        /// Where it should stand.
-        reference: Reference,
-    },
-    /// The keeper has no such credential.
-    #[error("{reference} is missing; store it with `tollbook credential set`")]
-    Missing {
-        /// What was asked for.
-        reference: Reference,
-    },
-    /// Kept, and this node cannot open it.
-    #[error("{reference} cannot be decrypted on this node; see `tollbook seal status`")]
-    Sealed {
-        /// What was asked for.
-        reference: Reference,
-        /// Why.
-        source: VaultError,
-    },
-    /// No such variable.
-    #[error("{reference} is not set")]
-    NotSet {
-        /// Where it should stand.
-        reference: Reference,
-    },
-    /// Any user of the machine can read it.
-    #[error("{reference} can be read by every user of this machine; run `chmod o-rwx` on it")]
-    Open {
-        /// The file.
-        reference: Reference,
-    },
-    /// A file of the node's own: a key, a token, the log.
-    #[error("{reference} is inside the node's data directory; store credentials elsewhere")]
-    Private {
-        /// The file.
-        reference: Reference,
-    },
-    /// Several lines, where only one can stand.
-    #[error(
-        "{reference} contains a line break; headers, URLs and client secrets must be a single \
-         line, and only a stdio server's `--env` accepts several"
-    )]
-    SeveralLines {
-        /// Where it stands.
-        reference: Reference,
-    },
-    /// More than a header's value.
-    #[error("{reference} is larger than {SECRET_BYTES_MAX} bytes")]
-    TooLong {
-        /// Where it stands.
-        reference: Reference,
-    },
-    /// Control characters or invisible ones inside.
-    #[error("{reference} contains a control character or an invisible character; remove it")]
-    Unprintable {
-        /// Where it stands.
-        reference: Reference,
-    },
-    /// The file cannot be read.
-    #[error("{reference} cannot be read")]
-    Unreadable {
-        /// The file.
-        reference: Reference,
-        /// Why.
-        source: io::Error,
-    },
 }
 
 impl Reference {
@@ -362,6 +292,7 @@ pub struct Secrets {
     /// server's definition says.
     private: PathBuf,
     files: Arc<Mutex<HashMap<PathBuf, CachedValue>>>,
+    identities: Arc<certificates::ParsedIdentities>,
     /// Of credentials that the gate itself keeps.
     keeper: Option<Arc<dyn CredentialStore>>,
 }
@@ -392,6 +323,7 @@ impl Secrets {
             clock,
             private,
             files: Arc::default(),
+            identities: Arc::default(),
             keeper: None,
         }
     }

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 use tollbook_state::command::GrantId;
 
 use crate::secret::{Reference, SecretError, SecretValue, Secrets, SentCredentials};
-use crate::tls::PrivateCa;
+use crate::tls::{ClientIdentity, PrivateCa};
 
 /// Bytes of a server's URL.
 const URL_BYTES_MAX: usize = 2048;
@@ -32,6 +32,8 @@ pub struct Target {
     /// With their values, for one request.
     sent: Option<PathAndQuery>,
     host_header: HeaderValue,
+    /// The stored credential with the client certificate.
+    certificate: Option<Arc<Reference>>,
 }
 
 /// What connections are shared by.
@@ -47,6 +49,8 @@ pub(super) struct Origin {
     pub(super) public: bool,
     /// The only CAs that are trusted for it; none: those of the pool.
     pub(super) ca: Option<PrivateCa>,
+    /// The client certificate to present.
+    pub(super) identity: Option<ClientIdentity>,
 }
 
 impl Origin {
@@ -149,11 +153,16 @@ impl Target {
             used.push(kept.value.clone());
             values.push(kept.value.into_line(reference)?);
         }
+        let mut target = Cow::Borrowed(self);
+        if let Some(reference) = &self.certificate {
+            let identity = secrets.client_identity(grant, reference, carried)?;
+            target = Cow::Owned(self.clone().presenting(Some(identity)));
+        }
         let Some(last) = self.references().last() else {
-            return Ok(Cow::Borrowed(self));
+            return Ok(target);
         };
         // What is percent-encoded is a path, unless it is longer than any.
-        let filled = self.with_values(&values).map(Cow::Owned);
+        let filled = target.with_values(&values).map(Cow::Owned);
         filled.ok_or_else(|| SecretError::TooLong {
             reference: last.clone(),
         })
@@ -203,11 +212,13 @@ impl Target {
                 networks,
                 public: false,
                 ca: None,
+                identity: None,
             }),
             path,
             references: Arc::default(),
             sent: None,
             host_header,
+            certificate: None,
         })
     }
 
@@ -238,12 +249,33 @@ impl Target {
         self
     }
 
-    /// The same, with the private CA of `server` if both have the same host and port.
+    /// The same, with this client certificate.
+    #[must_use]
+    pub fn presenting(mut self, identity: Option<ClientIdentity>) -> Self {
+        Arc::make_mut(&mut self.origin).identity = identity;
+        self
+    }
+
+    /// The same, with the client certificate that [`Self::filled`] finds in this credential.
+    #[must_use]
+    pub fn presenting_stored(mut self, reference: Option<Reference>) -> Self {
+        self.certificate = reference.map(Arc::new);
+        self
+    }
+
+    /// The stored credential with its client certificate.
+    pub fn certificate(&self) -> Option<&Reference> {
+        self.certificate.as_deref()
+    }
+
+    /// The same, with the private CA and the client certificate of `server` if both have the same
+    /// host and port.
     #[must_use]
     pub fn with_ca_of(self, server: &Self) -> Self {
         let (own, other) = (&self.origin, &server.origin);
         if (&own.host, own.port) == (&other.host, other.port) {
             self.issued_by(other.ca.clone())
+                .presenting(other.identity.clone())
         } else {
             self
         }

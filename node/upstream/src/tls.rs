@@ -3,10 +3,12 @@
 
 mod files;
 mod handshake;
+mod identity;
 mod trust;
 
 pub use self::files::{TlsFileError, TlsFileFault, read_certificates, read_key};
 pub use self::handshake::{explain_handshake, utc};
+pub use self::identity::ClientIdentity;
 #[cfg(test)]
 pub(crate) use self::trust::tls_config;
 pub use self::trust::{PrivateCa, ServerTrust, trust};

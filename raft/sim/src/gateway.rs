@@ -508,5 +508,6 @@ const fn name_of(command: &Command) -> &'static str {
         Command::Export(_) => "export",
         Command::Parts(_) => "parts",
         Command::Shadow(_) => "shadow",
+        Command::Sender(_) => "sender",
     }
 }

@@ -409,6 +409,7 @@ impl State {
         let tool_definition = text::hex_option(element.tool_definition.as_ref());
         let rpc_id = text::hex_option(element.rpc_id.as_ref());
         let sign_in = parts.under.map(|under| text::sign_in(&under.id));
+        let checks = parts.sender.as_ref().and_then(|sender| sender.checks());
         let record = Record::Intent(IntentRecord {
             gs,
             grant: &text::grant(&intent.grant),
@@ -440,6 +441,10 @@ impl State {
             shadow: shadows
                 .iter()
                 .find_map(|(of, it)| (*of == element.call).then_some(*it)),
+            sender: parts
+                .sender
+                .as_ref()
+                .map(|it| it.recorded(checks.as_deref())),
         });
         self.write(entry, Some(&element.call), &record)
     }

@@ -1,6 +1,7 @@
 //! Applies one Raft entry to the state and returns its effects.
 
 use alloc::vec::Vec;
+use core::convert::identity;
 
 use crate::State;
 use crate::applying::ApproverRuling;
@@ -170,6 +171,9 @@ impl State {
             Command::Console(command) => self.console_command(entry, *command),
             Command::Parts(command) => self.part_command(entry, *command),
             Command::Shadow(command) => self.shadow_command(entry, *command),
+            Command::Sender(command) => self
+                .sender_command(entry, *command)
+                .unwrap_or_else(identity),
             Command::GrantPut(put) => self.grant_put(entry, put),
             Command::GrantRevoke {
                 actor,

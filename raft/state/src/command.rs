@@ -17,6 +17,7 @@ mod oauth;
 mod parts;
 mod policies;
 mod quota;
+mod senders;
 mod servers;
 mod shadow;
 mod tools;
@@ -57,6 +58,8 @@ pub use oauth::{
 pub use parts::{NewPart, PartCommand};
 pub use policies::{LimitRow, PolicyPut, RuleRow, Scope, Window};
 pub use quota::{Account, Counter, CounterKey};
+pub(crate) use senders::signing_start;
+pub use senders::{SenderBinding, SenderCommand, SenderEvidence, UsedProof, signing_key_name};
 pub use servers::{ServerOption, ServerPut, Transport, Upstream};
 pub use shadow::{ShadowCommand, ShadowRule, ShadowRuling};
 pub use tools::{
@@ -91,6 +94,8 @@ pub struct Batch {
 /// The highest version of commands that this program knows: what it says in its `NodeStart`. A
 /// state whose `version` is above it was changed in ways that this program cannot follow.
 pub const SPEAKS: u16 = 17;
+/// From this cluster version on, tokens can be bound to their senders, and requests can be signed.
+pub const SENDERS: u16 = 17;
 /// From this cluster version on, a policy can have a shadow, and can use the operator `integer`.
 pub const SHADOWS: u16 = 17;
 /// From this cluster version on, there are destinations, a retention period and legal holds.
@@ -417,6 +422,14 @@ pub enum Command {
     Parts(Box<PartCommand>),
     /// See [`ShadowCommand`].
     Shadow(Box<ShadowCommand>),
+    /// See [`SenderCommand`].
+    Sender(Box<SenderCommand>),
+}
+
+impl From<SenderCommand> for Command {
+    fn from(command: SenderCommand) -> Self {
+        Self::Sender(Box::new(command))
+    }
 }
 
 impl From<ShadowCommand> for Command {
@@ -510,6 +523,7 @@ impl Command {
             Self::Export(_) => DESTINATIONS,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,
+            Self::Sender(_) => SENDERS,
             Self::IntentControlled(..) | Self::OutcomeInspected { .. } => TOOL_CONTROL,
             Self::IntentWith(_, fields) => {
                 let versions = fields.iter().map(IntentField::version);

@@ -105,7 +105,7 @@ impl State {
         let parent = self.parent_of(id).filter(|_| grant.is_part());
         let parent = parent.map(|parent| text::grant(&parent.id));
         let status = grant.revoked_at.map_or("active", |_| "revoked");
-        Vec::from([
+        let mut fields = Vec::from([
             ("name", grant.label.clone()),
             ("owner", grant.owner.clone().unwrap_or_default()),
             ("server", server.unwrap_or_default()),
@@ -116,7 +116,9 @@ impl State {
             ("old_token_until", time(grant.former.map(|old| old.until))),
             ("status", status.into()),
             ("parent", parent.unwrap_or_default()),
-        ])
+        ]);
+        fields.extend(self.binding_fields(id));
+        fields
     }
 
     pub(crate) fn server_fields(&self, id: &ServerId) -> DescribedFields {
@@ -151,6 +153,19 @@ impl State {
             ("passed_headers", upstream.passed().join(", ")),
             ("networks", upstream.networks().join(", ")),
             ("ca_sha256", ca.unwrap_or_default()),
+            (
+                "sign_requests",
+                if upstream.signs_requests() {
+                    "true"
+                } else {
+                    ""
+                }
+                .into(),
+            ),
+            (
+                "client_certificate",
+                upstream.client_certificate().unwrap_or_default().into(),
+            ),
         ]);
         fields
     }

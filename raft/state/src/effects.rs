@@ -399,6 +399,8 @@ pub enum Bound {
     TokenRows,
     /// `limits::TOKEN_ROWS_BYTES`.
     TokenRowsBytes,
+    /// `limits::USED_PROOFS`.
+    UsedProofs,
 }
 
 /// How many of what there may be: `262144 grants`.
@@ -435,6 +437,7 @@ impl Bound {
             Self::Groups => (limits::ALL_GROUPS_BYTES, "bytes of SSO group names"),
             Self::People => (limits::PEOPLE, "SSO users"),
             Self::SignIns => (limits::SIGN_INS, "sign-ins"),
+            Self::UsedProofs => (limits::USED_PROOFS, "recent DPoP proofs"),
             Self::TokenRows => (limits::TOKEN_ROWS, "sets of OAuth tokens"),
             Self::TokenRowsBytes => (limits::TOKEN_ROWS_BYTES, "bytes of OAuth tokens"),
         }

@@ -12,7 +12,7 @@ use crate::command::{GrantId, Micros, PAYLOADS};
 use crate::evidence::day_of;
 use crate::grants::AdminChange;
 use crate::limits;
-use crate::rows::{Grant, Row, Sweep};
+use crate::rows::{Grant, Row, SenderRow, Sweep};
 use crate::text;
 
 impl Grant {
@@ -32,6 +32,7 @@ impl State {
         self.forget_changes(entry);
         self.forget_tickets(entry);
         self.forget_day_keys(entry);
+        self.senders.forget_proofs(entry);
         if self.head.is_some() {
             self.forget_sign_ins(entry);
             let before = Micros(entry.t.0.saturating_sub(limits::GRANT_KEEP_US));
@@ -99,6 +100,7 @@ impl State {
             entry.touch(Row::Counted(id));
         }
         self.forget_parts(entry, id);
+        self.senders.remove(entry, SenderRow::Binding(id));
         self.forget_handles(entry, id);
         self.forget_rounds_of(entry, id);
         if !entry.changed.grants.contains(&id) {

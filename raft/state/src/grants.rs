@@ -3,7 +3,7 @@
 use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{GRANT_PARTS, GrantId, GrantPut, GrantRotate, LASTING, ServerId, SignInEnd};
-use crate::describe::{self, BeforeAndAfter};
+use crate::describe::{self, BeforeAndAfter, DescribedFields};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::genesis::too_large;
 use crate::limits;
@@ -171,9 +171,20 @@ impl State {
         action: &str,
         grant: Grant,
     ) -> CommandResult {
+        self.grant_change_from(entry, (actor, action), self.grant_fields(&grant.id), grant)
+    }
+
+    /// `old` has the grant's fields before the change.
+    pub(crate) fn grant_change_from(
+        &mut self,
+        entry: &mut Entry,
+        (actor, action): (&str, &str),
+        old: DescribedFields,
+        grant: Grant,
+    ) -> CommandResult {
         let (id, revision, name) = (grant.id, grant.revision, grant.label.clone());
         let row = Row::Grant(id);
-        let (before, old) = (self.row_digest(&row), self.grant_fields(&id));
+        let before = self.row_digest(&row);
         if let Some(old) = self.grants.get(&id) {
             self.grant_labels.remove(&old.label);
             if let Some(end) = old.end() {

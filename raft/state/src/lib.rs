@@ -42,6 +42,7 @@ mod policies;
 mod quota;
 mod retention;
 mod rows;
+mod senders;
 mod servers;
 mod shadows;
 mod text;
@@ -153,6 +154,7 @@ pub struct State {
     legal_holds: BTreeMap<String, LegalHold>,
     parts: parts::PartTables,
     shadows: BTreeMap<String, ShadowPolicy>,
+    senders: senders::SenderTables,
     /// Digest of all that was written, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }
@@ -185,6 +187,7 @@ impl State {
             retention: self.retention,
             parts: self.parts.clone(),
             shadows: self.shadows.clone(),
+            senders: self.senders.configuration(),
             ..Self::default()
         }
     }

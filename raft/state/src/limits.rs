@@ -263,3 +263,10 @@ pub const HOLD_USERS: usize = 64;
 
 /// Servers of one grant.
 pub const GRANT_SERVERS: usize = 256;
+
+/// Bytes of the certificate subject or SPIFFE ID that a grant is bound to.
+pub const SUBJECT_BYTES: usize = 512;
+/// Proofs of possession that are remembered. Each is kept for at most two minutes.
+pub const USED_PROOFS: usize = 1 << 20;
+/// Expired proofs that are forgotten with each entry, and with each new proof.
+pub const FORGET_PROOFS: usize = 16;

@@ -231,6 +231,7 @@ impl State {
             Row::Retention => encoded(self.retention.as_ref()),
             Row::Parts(grant) => encoded(self.parts.rows.get(grant)),
             Row::Shadow(name) => encoded(self.shadows.get(name)),
+            Row::Sender(row) => encoded(self.senders.get(*row).as_ref()),
             Row::Written => encoded(self.written.as_ref()),
         }
     }
@@ -299,6 +300,7 @@ impl State {
             .chain(self.retention.map(|_| Row::Retention))
             .chain(self.parts.rows.keys().copied().map(Row::Parts))
             .chain(self.shadows.keys().cloned().map(Row::Shadow))
+            .chain(self.senders.rows())
             .chain(written)
     }
 
@@ -472,6 +474,7 @@ impl State {
                 Row::LegalHold(name)
             }
             Some(rows::PARTS) => self.parts.insert(row.decode()?),
+            Some(rows::SENDER) => self.senders.insert(row.decode()?),
             Some(rows::SHADOW) => {
                 let shadow: ShadowPolicy = row.decode()?;
                 let name = shadow.name.clone();

@@ -55,6 +55,7 @@
 //! | `X` | retention setting | |
 //! | `Y` | the parts of a grant | grant id |
 //! | `0` | [`ShadowPolicy`](crate::ShadowPolicy) | name |
+//! | `1` | binding of a grant, key of a sign-in, or used proof | `b`, `k` or `p`, and its ID |
 
 pub(crate) mod console;
 pub(crate) mod oauth;
@@ -70,7 +71,8 @@ use self::oauth::OAuthRow;
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
 use crate::command::{
     CallId, CounterKey, CredentialId, DayKey, GrantId, Handle, JoinTokenId, LimitRow, Micros,
-    PolicyDigest, RuleRow, ServerId, TokenHash, Upstream, VaultId, WrappedDataKey,
+    PolicyDigest, RuleRow, ServerId, SignInId, TokenHash, Upstream, UsedProof, VaultId,
+    WrappedDataKey,
 };
 #[cfg(doc)]
 use crate::command::{Counter, DIGESTS, Pruned};
@@ -213,10 +215,16 @@ impl Credential {
         crate::command::generation_of(&self.name).filter(|_| self.owner.is_none())
     }
 
+    /// From when the key that it holds signs requests, if it holds such a key.
+    #[must_use]
+    pub fn signs_from(&self) -> Option<Micros> {
+        crate::command::signing_start(&self.name).filter(|_| self.owner.is_none())
+    }
+
     /// Whether the gateway made it for itself. Lists of credentials leave it out.
     #[must_use]
     pub fn is_internal(&self) -> bool {
-        self.is_oauth() || self.payload_generation().is_some()
+        self.is_oauth() || self.payload_generation().is_some() || self.signs_from().is_some()
     }
 }
 
@@ -571,7 +579,28 @@ pub(crate) enum Row {
     Retention,
     Parts(GrantId),
     Shadow(String),
+    Sender(SenderRow),
     Written,
+}
+
+/// A row about the senders of tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SenderRow {
+    Binding(GrantId),
+    Key(SignInId),
+    Proof(UsedProof),
+}
+
+impl SenderRow {
+    fn key(self) -> Vec<u8> {
+        match self {
+            Self::Binding(grant) => joined(b'b', &grant.0),
+            Self::Key(id) => joined(b'k', &id.0),
+            Self::Proof(UsedProof { until, hash }) => {
+                joined(b'p', &[&until.0.to_be_bytes()[..], &hash].concat())
+            }
+        }
+    }
 }
 
 pub(crate) const ROUND: u8 = b'a';
@@ -606,6 +635,7 @@ pub(crate) const RETENTION: u8 = b'X';
 pub(crate) const PARTS: u8 = b'Y';
 pub(crate) const CAPTURE: u8 = b'Z';
 pub(crate) const SHADOW: u8 = b'0';
+pub(crate) const SENDER: u8 = b'1';
 
 impl Row {
     /// Its key in the state family.
@@ -664,6 +694,7 @@ impl Row {
             Self::Retention => joined(RETENTION, &[]),
             Self::Parts(grant) => joined(PARTS, &grant.0),
             Self::Shadow(name) => joined(SHADOW, name.as_bytes()),
+            Self::Sender(row) => joined(SENDER, &row.key()),
             Self::Written => joined(WRITTEN, &[]),
         }
     }

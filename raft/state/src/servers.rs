@@ -178,7 +178,19 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
     for name in put.upstream.passed() {
         too_large("passed header", name.len(), limits::HEADER_BYTES)?;
     }
-    too_large("options", put.upstream.options().len(), 1)?;
+    let (upstream, certificate) = (&put.upstream, put.upstream.client_certificate());
+    let kinds = [
+        upstream.ca().is_some(),
+        upstream.signs_requests(),
+        certificate.is_some(),
+    ];
+    let kinds = kinds.into_iter().filter(|is_set| *is_set).count();
+    too_large("options", upstream.options().len(), kinds)?;
+    too_large(
+        "client certificate",
+        certificate.map_or(0, str::len),
+        limits::NAME_BYTES,
+    )?;
     let ca_bytes = put.upstream.ca().map_or(0, str::len);
     too_large("CA certificates", ca_bytes, limits::CA_BYTES)?;
     let networks = put.upstream.networks();

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use crate::State;
 use crate::audit_log::Entry;
 use crate::command::{
-    CHANGE_SETS, CredentialId, CredentialPut, GrantId, OAUTH_OPTIONS, Resealed, VaultCommand,
-    VaultKeyPut,
+    CHANGE_SETS, CredentialId, CredentialPut, GrantId, Micros, OAUTH_OPTIONS, Resealed,
+    VaultCommand, VaultKeyPut, signing_key_name,
 };
 use crate::describe::{self, BeforeAndAfter};
 use crate::effects::{Bound, CommandResult, Rejection};
@@ -125,6 +125,16 @@ pub fn sealed_by(sealed: &[u8]) -> Option<u32> {
 }
 
 impl State {
+    /// The credentials that hold signing keys, each with the time from which it signs, in that
+    /// order.
+    pub fn signing_keys(&self) -> impl Iterator<Item = (Micros, &Credential)> {
+        let first = (None, signing_key_name(Micros(0)), None);
+        self.credentials.names.range(first..).map_while(|(_, id)| {
+            let credential = self.credentials.get(id)?;
+            Some((credential.signs_from()?, credential))
+        })
+    }
+
     /// Applies a command about credentials or their keys.
     pub(crate) fn vault_command(
         &mut self,

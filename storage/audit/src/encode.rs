@@ -364,6 +364,12 @@ fn intent_context(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
         w.text("shadow", shadow.decision, WINDOW_BYTES_MAX);
         w.optional("shadow_rule", shadow.rule, FIELD_BYTES_MAX);
     }
+    if let Some(sender) = record.sender {
+        w.optional("sender", sender.checks, ID_BYTES_MAX);
+        w.optional("certificate", sender.certificate, FIELD_BYTES_MAX);
+        w.optional("dpop_key", sender.dpop_key, ID_BYTES_MAX);
+        w.optional("receipt_key", sender.receipt_key, ID_BYTES_MAX);
+    }
 }
 
 fn payload(w: &mut RecordWriter<'_>, payload: Option<RecordedPayload<'_>>) {

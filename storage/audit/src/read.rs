@@ -567,6 +567,10 @@ fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
         payload::read(c, view)?;
         c.optional("shadow")?;
         c.optional("shadow_rule")?;
+        c.optional("sender")?;
+        c.optional("certificate")?;
+        c.optional("dpop_key")?;
+        c.optional("receipt_key")?;
     }
     Ok(())
 }

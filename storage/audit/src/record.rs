@@ -163,6 +163,21 @@ pub struct IntentRecord<'a> {
     pub payload: Option<RecordedPayload<'a>>,
     /// What the shadow policy decided, if there is one. From version 2 on.
     pub shadow: Option<ShadowVerdict<'a>>,
+    /// What the sender proved beyond its token. From version 2 on.
+    pub sender: Option<RecordedSender<'a>>,
+}
+
+/// How a call's sender was proven, and which key signs its receipt.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordedSender<'a> {
+    /// Any of `certificate`, `dpop` and `network`, joined by `+`.
+    pub checks: Option<&'a str>,
+    /// The subject or SPIFFE ID of the client certificate.
+    pub certificate: Option<&'a str>,
+    /// The JWK thumbprint of the client's key.
+    pub dpop_key: Option<&'a str>,
+    /// The JWK thumbprint of the gateway's key.
+    pub receipt_key: Option<&'a str>,
 }
 
 /// The decision of a policy that is evaluated but not enforced. Its limits are not counted.

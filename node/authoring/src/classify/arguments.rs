@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::ToolClass::{Destroy, Execute, Money, Secret, Send, Write};
-use super::words::{self, WordList};
+use super::words::{self, SplitWords};
 use super::{ClassifiedTool, vocabulary as known};
 
 /// One property, at any depth of the schema.
@@ -19,7 +19,7 @@ struct ToolArgument<'s> {
 #[derive(Debug)]
 pub(super) struct ToolArguments<'s> {
     all: Vec<ToolArgument<'s>>,
-    words: Vec<WordList>,
+    words: Vec<SplitWords>,
 }
 
 fn takes(argument: &ToolArgument<'_>) -> String {
@@ -43,7 +43,7 @@ impl<'s> ToolArguments<'s> {
                     continue;
                 };
                 for (name, schema) in properties {
-                    let name = WordList::of(name).0.concat();
+                    let name = SplitWords::of(name).0.concat();
                     all.push(ToolArgument {
                         name,
                         schema,
@@ -58,14 +58,14 @@ impl<'s> ToolArguments<'s> {
         let mut words = Vec::from_iter(
             top.into_iter()
                 .flatten()
-                .map(|(name, _)| WordList::of(name)),
+                .map(|(name, _)| SplitWords::of(name)),
         );
         words.sort_by(|one, two| one.0.cmp(&two.0));
         Self { all, words }
     }
 
     /// The words of the top-level arguments' names.
-    pub(super) fn words(&self) -> &[WordList] {
+    pub(super) fn words(&self) -> &[SplitWords] {
         &self.words
     }
 
@@ -84,8 +84,8 @@ impl<'s> ToolArguments<'s> {
     /// Finds arguments that choose an operation or hold a program, whatever the name says.
     pub(super) fn operations(
         &self,
-        name: &WordList,
-        texts: &[WordList],
+        name: &SplitWords,
+        texts: &[SplitWords],
         found: &mut ClassifiedTool,
     ) {
         let selectors = "action operation op method mode command subcommand";
@@ -151,14 +151,19 @@ impl<'s> ToolArguments<'s> {
     }
 
     /// Finds what else the arguments let a caller do.
-    pub(super) fn effects(&self, name: &WordList, texts: &[WordList], found: &mut ClassifiedTool) {
+    pub(super) fn effects(
+        &self,
+        name: &SplitWords,
+        texts: &[SplitWords],
+        found: &mut ClassifiedTool,
+    ) {
         if let Some(url) = self.url() {
             found.add(
                 Send,
                 &format!("it takes `{url}`, which can carry data to any host"),
             );
         }
-        let secret = |name: &WordList| {
+        let secret = |name: &SplitWords| {
             name.find(known::SECRET).is_some() || name.find_pair(known::SECRET_PAIRS).is_some()
         };
         let names_key = name.iter().any(|word| matches!(word, "key" | "keys"))
@@ -179,14 +184,19 @@ impl<'s> ToolArguments<'s> {
         }
     }
 
-    fn effects_of_writing(&self, name: &WordList, texts: &[WordList], found: &mut ClassifiedTool) {
+    fn effects_of_writing(
+        &self,
+        name: &SplitWords,
+        texts: &[SplitWords],
+        found: &mut ClassifiedTool,
+    ) {
         if let Some(argument) = self
             .named("delete overwrite force purge prune hard permanent")
             .next()
         {
             found.add(Destroy, &takes(argument));
         }
-        let is_program = |name: &&WordList| {
+        let is_program = |name: &&SplitWords| {
             matches!(name.iter().next_back(), Some("script" | "command" | "cmd"))
         };
         if let Some(argument) = self
@@ -238,7 +248,7 @@ impl<'s> ToolArguments<'s> {
             .words
             .iter()
             .chain(texts)
-            .flat_map(WordList::iter)
+            .flat_map(SplitWords::iter)
             .find(|it| is_finance(it));
         if let Some(word) = context.filter(|_| self.named("amount").next().is_some()) {
             found.add(
@@ -249,13 +259,13 @@ impl<'s> ToolArguments<'s> {
     }
 }
 
-fn described(schema: &Value) -> Vec<WordList> {
+fn described(schema: &Value) -> Vec<SplitWords> {
     let text = schema.get("description").and_then(Value::as_str);
     text.into_iter().flat_map(words::sentences).collect()
 }
 
 /// The values of an `enum` or `const`, also inside `anyOf` and `oneOf`.
-fn choices(schema: &Value) -> Vec<WordList> {
+fn choices(schema: &Value) -> Vec<SplitWords> {
     let list = |schema: &'_ Value, key| schema.get(key).and_then(Value::as_array).cloned();
     let alternatives = ["anyOf", "oneOf"]
         .into_iter()
@@ -264,7 +274,7 @@ fn choices(schema: &Value) -> Vec<WordList> {
     for one in alternatives.flatten().chain([schema.clone()]) {
         let values = list(&one, "enum").unwrap_or_default();
         let values = values.iter().chain(one.get("const"));
-        found.extend(values.filter_map(Value::as_str).map(WordList::of));
+        found.extend(values.filter_map(Value::as_str).map(SplitWords::of));
     }
     found
 }

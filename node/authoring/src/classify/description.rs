@@ -2,7 +2,7 @@
 //! class.
 
 use super::ToolClass::{Destroy, Execute, Money, Send, Write};
-use super::words::WordList;
+use super::words::SplitWords;
 use super::{ClassifiedTool, vocabulary as known};
 
 /// Words before the verb of a sentence, as in "This tool will permanently delete".
@@ -31,7 +31,7 @@ fn is_among(word: &str, verbs: &str) -> bool {
 }
 
 /// A sentence from its verb on. A single word is a heading or the name of a field.
-fn predicate(sentence: &WordList) -> Option<(&str, impl Iterator<Item = &str>)> {
+fn predicate(sentence: &SplitWords) -> Option<(&str, impl Iterator<Item = &str>)> {
     let mut words = sentence
         .iter()
         .skip_while(|word| LEAD_INS.split(' ').any(|it| it == *word));
@@ -40,7 +40,7 @@ fn predicate(sentence: &WordList) -> Option<(&str, impl Iterator<Item = &str>)> 
 }
 
 /// Finds a sentence that says that the tool changes something.
-pub(super) fn verbs(sentences: &[WordList], found: &mut ClassifiedTool) {
+pub(super) fn verbs(sentences: &[SplitWords], found: &mut ClassifiedTool) {
     for (verb, rest) in sentences.iter().filter_map(predicate) {
         let is_code = |word: &&str| known::EXECUTE.has_noun(word) || *word == "code";
         // A tool that reads may say which command it runs for that, as in "runs the SHOW command".
@@ -61,7 +61,7 @@ pub(super) fn verbs(sentences: &[WordList], found: &mut ClassifiedTool) {
 }
 
 /// Finds what else a tool that changes something can do.
-pub(super) fn effects(name: &WordList, sentences: &[WordList], found: &mut ClassifiedTool) {
+pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut ClassifiedTool) {
     if !found.is(Write) {
         return;
     }

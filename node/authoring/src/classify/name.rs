@@ -1,7 +1,7 @@
 //! The rules that read a tool's name.
 
 use super::ToolClass::{Destroy, Execute, Money, Read, Secret, Send, Write};
-use super::words::{self, WordList};
+use super::words::{self, SplitWords};
 use super::{ClassifiedTool, vocabulary as known};
 
 fn has(word: &str) -> String {
@@ -9,7 +9,7 @@ fn has(word: &str) -> String {
 }
 
 /// Decides between `read` and `write`.
-pub(super) fn verbs(name: &WordList, found: &mut ClassifiedTool) {
+pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     if let Some(verb) = name.find_verb(known::DESTROY) {
         found.add(Destroy, &has(verb));
     }
@@ -46,7 +46,7 @@ pub(super) fn verbs(name: &WordList, found: &mut ClassifiedTool) {
 
 /// Adds the classes that depend on what is read or changed. `texts`: the description's sentences
 /// and the arguments' names.
-pub(super) fn objects(name: &WordList, texts: [&[WordList]; 2], found: &mut ClassifiedTool) {
+pub(super) fn objects(name: &SplitWords, texts: [&[SplitWords]; 2], found: &mut ClassifiedTool) {
     let secret = name.find(known::SECRET).map(str::to_owned);
     let last = name.iter().next_back();
     let token = last.filter(|word| matches!(*word, "token" | "tokens"));

@@ -4,9 +4,9 @@ use super::vocabulary::WordList;
 
 /// The words of a name or a sentence.
 #[derive(Debug)]
-pub(crate) struct WordList(pub(super) Vec<String>);
+pub(crate) struct SplitWords(pub(super) Vec<String>);
 
-impl WordList {
+impl SplitWords {
     /// Splits at punctuation and at the capitals of `camelCase` and `HTTPRequest`.
     pub(crate) fn of(text: &str) -> Self {
         let mut words = Vec::new();
@@ -49,13 +49,15 @@ impl WordList {
 }
 
 /// The sentences, lines and list items of a text.
-pub(super) fn sentences(text: &str) -> impl Iterator<Item = WordList> {
+pub(super) fn sentences(text: &str) -> impl Iterator<Item = SplitWords> {
     let ends = ['\n', '!', '?', ';', ':', ']', '|'];
     let parts = text.split(ends).flat_map(|line| line.split(". "));
-    parts.map(WordList::of).filter(|words| !words.0.is_empty())
+    parts
+        .map(SplitWords::of)
+        .filter(|words| !words.0.is_empty())
 }
 
 /// The first word of any sentence that is in the list.
-pub(super) fn find<'w>(sentences: &'w [WordList], list: &WordList) -> Option<&'w str> {
+pub(super) fn find<'w>(sentences: &'w [SplitWords], list: &WordList) -> Option<&'w str> {
     sentences.iter().find_map(|words| words.find(list))
 }

@@ -8,7 +8,7 @@ use tollbook_policy::{Detector, folded};
 
 use super::LearnedArgument;
 use super::argument::{NoSet, SeenArgument, SeenRange, VALUES_MAX};
-use crate::classify::WordList;
+use crate::classify::SplitWords;
 use crate::document::{condition, field_path, literal_pattern, push, set};
 
 /// Values count as a set of choices if each was seen this often on average.
@@ -220,7 +220,7 @@ impl RuleWriter {
 }
 
 fn snake_case(name: &str) -> String {
-    WordList::of(name)
+    SplitWords::of(name)
         .iter()
         .flat_map(|word| ["_", word])
         .collect()

@@ -27,6 +27,7 @@ mod evidence;
 mod history;
 mod proof;
 mod prune;
+mod receipt;
 mod recheck;
 mod record;
 mod retention;
@@ -136,6 +137,14 @@ pub(super) enum AuditCommand {
     #[command(after_help = "Example:\n  \
         tollbook audit check-proof call.proof --trust trust.policy")]
     CheckProof(proof::CheckProof),
+    /// Check a client's receipt against an export, offline
+    ///
+    /// Exits with 0 if the gateway signed the receipt and the export has its records, 3 if not, and
+    /// 4 if a file is unreadable or the export does not cover the call.
+    #[command(after_help = "Example:\n  \
+        tollbook audit check-receipt headers.txt evidence --trust trust.policy \
+        --request request.json --response response.json")]
+    CheckReceipt(receipt::CheckReceiptArgs),
     /// Let an auditor verify one argument, or the response, of one call
     ///
     /// Prints the record, its proof and the key for that value, but not the value. Anyone with the
@@ -307,6 +316,7 @@ pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> 
         AuditCommand::Changes(changes) => history::changes(changes, output),
         AuditCommand::CheckDisclosure(check) => disclosure::check(&check),
         AuditCommand::CheckProof(check) => proof::check(&check),
+        AuditCommand::CheckReceipt(args) => receipt::run(&args, output),
         AuditCommand::Consistency(consistency) => proof::consistency(&consistency),
         AuditCommand::Disclose(disclose) => disclosure::disclose(disclose),
         AuditCommand::Export(export) => evidence::export(&export),

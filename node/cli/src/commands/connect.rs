@@ -9,13 +9,13 @@ use tokio::io::{stdin, stdout};
 use tollbook_control::dir::read_token;
 use tollbook_gate::token::TokenClass;
 use tollbook_upstream::Target;
-use tollbook_upstream::tls::PrivateCa;
+use tollbook_upstream::tls::{ClientIdentity, PrivateCa};
 
 use super::run::{failure, runtime};
 use super::{Exit, Failure, note};
 use crate::client::ClientError;
 use crate::connect::connect;
-use crate::connect::sign_in::SignInClient;
+use crate::connect::sign_in::{GatewayAccess, SignInClient};
 
 /// Connect a stdio client to the gateway
 ///
@@ -38,6 +38,12 @@ pub(super) struct Connect {
     /// PEM file of the private CA that issued the gateway's certificate
     #[arg(long, value_name = "FILE", env = "TOLLBOOK_CA_FILE")]
     ca_file: Option<PathBuf>,
+    /// PEM file of the client certificate to present to the gateway
+    #[arg(long, value_name = "FILE")]
+    client_certificate: Option<PathBuf>,
+    /// PEM file of its key [default: the certificate's file]
+    #[arg(long, value_name = "FILE", requires = "client_certificate")]
+    client_key: Option<PathBuf>,
 }
 
 pub(super) fn run(asked: &Connect) -> Result<Exit, Failure> {
@@ -50,12 +56,26 @@ pub(super) fn run(asked: &Connect) -> Result<Exit, Failure> {
     let target = target.map_err(|error| failure("TB-CONNECT-URL", Exit::Usage, error))?;
     let ca = asked.ca_file.as_deref().map(PrivateCa::read).transpose();
     let target = target.issued_by(ca.map_err(ClientError::TlsFile)?);
+    let identity = asked.client_certificate.as_ref().map(|certificate| {
+        ClientIdentity::read(
+            certificate,
+            asked.client_key.as_ref().unwrap_or(certificate),
+        )
+    });
+    let target = target.presenting(identity.transpose().map_err(ClientError::TlsFile)?);
     let runtime = runtime()?;
     let access = if let Some(token) = token {
         let bearer = HeaderValue::try_from(format!("Bearer {}", token.expose()));
         let mut bearer = bearer.expect("a token has only letters, digits and `_`");
         bearer.set_sensitive(true);
-        (bearer, None)
+        let (authorization, proof_key) = (bearer, None);
+        (
+            GatewayAccess {
+                authorization,
+                proof_key,
+            },
+            None,
+        )
     } else {
         let failed = |error| failure("TB-CONNECT-SIGN-IN", Exit::Failed, error);
         let client = SignInClient::open(target.clone(), note).map_err(failed)?;

@@ -7,8 +7,8 @@ use http::Method;
 
 use tollbook_audit::evidence::{When, span};
 use tollbook_control::admin::api::{
-    self, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer, GrantServerNew, GrantStatus,
-    GrantTime, GrantTurn,
+    self, GrantBinding, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer,
+    GrantServerNew, GrantStatus, GrantTime, GrantTurn,
 };
 use tollbook_control::config::write_duration;
 use tollbook_control::times::time;
@@ -70,6 +70,22 @@ pub(super) enum GrantCommand {
         /// Server name or ID
         server: String,
     },
+    /// Let a grant's token work only with a client certificate, or only from some networks
+    ///
+    /// Replaces the grant's whole binding. The token stays the same.
+    #[command(after_help = "Examples:\n  \
+        tollbook grant bind ci-bot --certificate CN=ci-bot,O=Acme --network 10.0.0.0/8\n  \
+        tollbook grant bind ci-bot --certificate spiffe://acme.example/ci")]
+    #[command(mut_group("BindingArgs", |group| group.required(true)))]
+    Bind {
+        #[command(flatten)]
+        grant: GrantNameArgs,
+        #[command(flatten)]
+        binding: BindingArgs,
+    },
+    /// Let a grant's token work from anywhere again
+    #[command(after_help = "Example:\n  tollbook grant unbind ci-bot")]
+    Unbind(GrantNameArgs),
     /// Issue a new token for a grant
     ///
     /// The previous token stays valid during the overlap. A grant has at most two tokens, so a
@@ -106,7 +122,33 @@ pub(super) struct GrantCreateArgs {
     #[arg(long)]
     collect: bool,
     #[command(flatten)]
+    binding: BindingArgs,
+    #[command(flatten)]
     node: NodeArgs,
+}
+
+#[derive(Args, Debug, Default)]
+pub(super) struct BindingArgs {
+    /// Subject or SPIFFE ID of the client certificate that must come with the token
+    #[arg(long, value_name = "IDENTITY")]
+    certificate: Option<String>,
+    /// Network that the token must be used from, such as `10.0.0.0/8`; repeatable
+    #[arg(long = "network", value_name = "CIDR")]
+    networks: Vec<String>,
+}
+
+impl From<BindingArgs> for GrantBinding {
+    fn from(
+        BindingArgs {
+            certificate,
+            networks,
+        }: BindingArgs,
+    ) -> Self {
+        Self {
+            certificate,
+            networks,
+        }
+    }
 }
 
 #[derive(Args, Debug)]
@@ -149,21 +191,7 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
     match grant {
         GrantCommand::Create(create) => self::create(create, output)?,
         GrantCommand::List(GrantListArgs { node }) => {
-            let grants: Vec<api::Grant> = node.client()?.get(&["grants"])?;
-            let heads = [
-                "name", "id", "server", "policy", "owner", "status", "expires",
-            ];
-            out::list(output, &grants, &heads, |grant| {
-                vec![
-                    grant.name.clone(),
-                    grant.id.clone(),
-                    out::or_dash(Some(&*grant.server).filter(|name| !name.is_empty())),
-                    out::or_dash(grant.policy.as_deref()),
-                    out::or_dash(grant.owner.as_deref()),
-                    status(grant.status).to_owned(),
-                    out::or_dash(grant.expires.as_deref()),
-                ]
-            })?;
+            list(node, output)?;
         }
         GrantCommand::Show(GrantNameArgs { name, node }) => {
             let grant: api::Grant = node.client()?.get(&["grants", &name])?;
@@ -197,6 +225,8 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
             let path = ["grants", &grant.name, "servers", &server];
             show(&grant.node.client()?.delete(&path)?, output)?;
         }
+        GrantCommand::Bind { grant, binding } => bind(grant, binding, output)?,
+        GrantCommand::Unbind(grant) => bind(grant, BindingArgs::default(), output)?,
         GrantCommand::Rotate(rotate) => self::rotate(rotate, output)?,
         GrantCommand::Extend(extend) => self::extend(extend, output)?,
         GrantCommand::Revoke(GrantNameArgs { name, node }) => {
@@ -211,6 +241,35 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
         }
     }
     Ok(Exit::Done)
+}
+
+fn list(node: NodeArgs, output: Output) -> Result<(), Failure> {
+    let grants: Vec<api::Grant> = node.client()?.get(&["grants"])?;
+    let heads = [
+        "name", "id", "server", "policy", "owner", "status", "expires",
+    ];
+    out::list(output, &grants, &heads, |grant| {
+        vec![
+            grant.name.clone(),
+            grant.id.clone(),
+            out::or_dash(Some(&*grant.server).filter(|name| !name.is_empty())),
+            out::or_dash(grant.policy.as_deref()),
+            out::or_dash(grant.owner.as_deref()),
+            status(grant.status).to_owned(),
+            out::or_dash(grant.expires.as_deref()),
+        ]
+    })
+}
+
+fn bind(grant: GrantNameArgs, binding: BindingArgs, output: Output) -> Result<(), Failure> {
+    let (path, binding) = (
+        ["grants", &grant.name, "binding"],
+        GrantBinding::from(binding),
+    );
+    show(
+        &grant.node.client()?.send(Method::PUT, &path, &binding)?,
+        output,
+    )
 }
 
 fn set(
@@ -276,6 +335,7 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
         more_servers: servers.iter().skip(1).cloned().collect(),
         owner: create.owner,
         collect: create.collect,
+        binding: Some(create.binding.into()).filter(|it| *it != GrantBinding::default()),
         expires: Some(until(create.expires)),
     };
     let made: GrantMade = client.send(Method::POST, &["grants"], &new)?;
@@ -351,7 +411,7 @@ fn extend(extend: Extend, output: Output) -> Result<(), Failure> {
 }
 
 fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
-    let rows = [
+    let mut rows = vec![
         ("name", grant.name.clone()),
         ("id", grant.id.clone()),
         ("server", grant.server.clone()),
@@ -369,6 +429,14 @@ fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
         ("revision", grant.revision.to_string()),
         ("address", grant.address.clone()),
     ];
+    if let Some(GrantBinding {
+        certificate,
+        networks,
+    }) = grant.binding.clone()
+    {
+        rows.extend(certificate.map(|identity| ("certificate", identity)));
+        rows.extend((!networks.is_empty()).then(|| ("networks", networks.join(", "))));
+    }
     out::object(output, grant, &rows)?;
     if output != Output::Table || grant.client_entry().1 != grant.address {
         return Ok(());

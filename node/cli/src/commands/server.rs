@@ -97,6 +97,12 @@ pub(super) struct Add {
     /// PEM file of the private CA that issued the server's certificate; no other CA is then trusted
     #[arg(long, value_name = "FILE", conflicts_with = "stdio")]
     server_ca_file: Option<PathBuf>,
+    /// Add a signed assertion to every request, so that the server can reject direct calls
+    #[arg(long, conflicts_with = "stdio")]
+    sign_requests: bool,
+    /// Stored credential with a client certificate and its key in PEM, for mutual TLS
+    #[arg(long, value_name = "stored:NAME", conflicts_with = "stdio")]
+    client_certificate: Option<String>,
     /// How to treat a changed tool: `hold` quarantines it, `text` serves the pinned text if only
     /// texts changed, `note` records and accepts the change [default: hold]
     #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
@@ -195,6 +201,8 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         networks: add.networks,
         pass_headers: add.pass_headers,
         ca: read_ca(add.server_ca_file.as_deref())?,
+        sign_requests: add.sign_requests.then_some(true),
+        client_certificate: add.client_certificate,
         on_change: add.on_change,
     };
     let server: api::Server = client.send(Method::POST, &["servers"], &new)?;
@@ -263,6 +271,17 @@ fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
             .map(|mode| ("on change", mode.name().to_owned())),
     );
     rows.extend(server.ca.as_ref().map(|_| ("ca", "private".to_owned())));
+    rows.extend(
+        server
+            .sign_requests
+            .then(|| ("requests", "signed".to_owned())),
+    );
+    rows.extend(
+        server
+            .client_certificate
+            .clone()
+            .map(|it| ("client certificate", it)),
+    );
     rows.extend(server.sign_in.clone().map(|url| ("sign-in", url)));
     if let Some(oauth) = &server.oauth {
         let said = format!(

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::AUTHORIZATION;
 use http::response::Parts;
 use http::{HeaderMap, Method, StatusCode};
 
@@ -33,7 +32,7 @@ impl Bridge {
         };
         loop {
             let (token, now) = (self.token.lock().clone(), self.clock.moment());
-            outgoing.headers.insert(AUTHORIZATION, token.clone());
+            token.add_to(&mut outgoing.headers, &outgoing.method, &self.target);
             let sent = self
                 .pool
                 .send(&self.target, outgoing.clone(), now.after(SEND_WITHIN))
@@ -45,7 +44,7 @@ impl Bridge {
             else {
                 return Ok(response.into_parts());
             };
-            let next = Box::pin(sign_in.bearer(Some(&token))).await?;
+            let next = Box::pin(sign_in.bearer(Some(&token.authorization))).await?;
             *self.token.lock() = next;
         }
     }

@@ -5,18 +5,23 @@ use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use http::HeaderValue;
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderValue, Method};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use tollbook_control::dir::{DirError, write_whole};
 use tollbook_control::oauth::client::{Attempt, ClientSettings, IssuerClient, Tokens};
 use tollbook_control::oauth::connector::{ConnectOptions, KnownClients, discover};
+use tollbook_control::oauth::dpop;
 use tollbook_control::oauth::error::OAuthError;
 use tollbook_control::oauth::fetch::Fetcher;
 use tollbook_control::oauth::form::Parameters;
+use tollbook_gate::sender::DPOP;
 use tollbook_upstream::clock::Clock;
+use tollbook_upstream::jws::JwsKey;
 use tollbook_upstream::{ConnectRules, Target, trust};
 
 use crate::browser::{self, BrowserError, Callback};
@@ -39,6 +44,48 @@ pub(crate) enum SignInError {
 struct SavedSignIn {
     client: ClientSettings,
     tokens: Tokens,
+    /// The private key that the tokens are bound to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+}
+
+/// What a request is authorized with.
+#[derive(Clone, Debug)]
+pub(crate) struct GatewayAccess {
+    pub(crate) authorization: HeaderValue,
+    pub(crate) proof_key: Option<Arc<JwsKey>>,
+}
+
+impl SavedSignIn {
+    fn access(&self) -> GatewayAccess {
+        let key = self.key.as_deref().filter(|_| self.tokens.is_bound);
+        let proof_key = key.and_then(JwsKey::parse).map(Arc::new);
+        let scheme = proof_key.as_ref().map_or("Bearer ", |_| "DPoP ");
+        GatewayAccess {
+            authorization: self.tokens.header(scheme),
+            proof_key,
+        }
+    }
+}
+
+impl GatewayAccess {
+    /// Adds the token to a request, with a new proof of possession if it needs one.
+    pub(crate) fn add_to(&self, headers: &mut HeaderMap, method: &Method, target: &Target) {
+        headers.insert(AUTHORIZATION, self.authorization.clone());
+        let proof = self.proof_key.as_ref().and_then(|key| {
+            let (_, token) = self.authorization.to_str().ok()?.split_once(' ')?;
+            dpop::prove(
+                key,
+                (method, &target.to_string()),
+                Some(token),
+                Clock::default().wall(),
+            )
+        });
+        match proof {
+            Some(proof) => headers.insert(DPOP, proof),
+            None => headers.remove(DPOP),
+        };
+    }
 }
 
 /// A person's access to one address.
@@ -74,28 +121,36 @@ impl SignInClient {
     pub(crate) async fn bearer(
         &self,
         refused: Option<&HeaderValue>,
-    ) -> Result<HeaderValue, SignInError> {
+    ) -> Result<GatewayAccess, SignInError> {
         let lock = File::create(self.file.with_extension("lock"))?;
         let lock = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock));
         let _alone = lock.await.map_err(io::Error::from)??;
         let saved = std::fs::read(&self.file)
             .ok()
             .and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        if let Some(SavedSignIn { client, tokens }) = saved {
-            let bearer = tokens.header("Bearer ");
-            if refused != Some(&bearer) && !tokens.is_due(Clock::default().wall()) {
-                return Ok(bearer);
+        if let Some(saved) = saved {
+            let (
+                access,
+                SavedSignIn {
+                    client,
+                    tokens,
+                    key,
+                },
+            ) = (SavedSignIn::access(&saved), saved);
+            if refused != Some(&access.authorization) && !tokens.is_due(Clock::default().wall()) {
+                return Ok(access);
             }
-            let client = IssuerClient::new(&self.fetcher, client, None);
+            let mut client = IssuerClient::new(&self.fetcher, client, None);
+            client.proof_key = access.proof_key;
             match client.refresh(&tokens).await {
                 Err(error) if error.is_invalid_grant() || error.is_invalid_client() => {}
-                tokens => return self.save(client.settings, tokens?),
+                tokens => return self.save(client.settings, tokens?, key),
             }
         }
         Box::pin(self.by_browser()).await
     }
 
-    async fn by_browser(&self) -> Result<HeaderValue, SignInError> {
+    async fn by_browser(&self) -> Result<GatewayAccess, SignInError> {
         let callback = Callback::listen(0).await?;
         // A gate is its own issuer, in whatever network the person has chosen it.
         let address = self.target.to_string();
@@ -109,13 +164,17 @@ impl SignInClient {
             networks: ["0.0.0.0/0", "::/0"].map(str::to_owned).into(),
             ..ConnectOptions::default()
         };
-        let client = Box::pin(discover(
+        let mut client = Box::pin(discover(
             &self.fetcher,
             &self.target,
             options,
             KnownClients::default(),
         ))
         .await?;
+        let key = JwsKey::generate()
+            .filter(|_| client.offers_dpop())
+            .map(|key| key.to_string());
+        client.proof_key = key.as_deref().and_then(JwsKey::parse).map(Arc::new);
         let attempt = Attempt::draw();
         let address = client.address(&attempt)?;
         (self.tell)(&format!(
@@ -128,13 +187,22 @@ impl SignInClient {
             (self.tell)(&why.replace(char::is_control, " "));
         }
         let tokens = client.redeem(&attempt, &answer).await?;
-        self.save(client.settings, tokens)
+        self.save(client.settings, tokens, key)
     }
 
-    fn save(&self, client: ClientSettings, tokens: Tokens) -> Result<HeaderValue, SignInError> {
-        let bearer = tokens.header("Bearer ");
-        let json = serde_json::to_vec(&SavedSignIn { client, tokens }).map_err(io::Error::from)?;
+    fn save(
+        &self,
+        client: ClientSettings,
+        tokens: Tokens,
+        key: Option<String>,
+    ) -> Result<GatewayAccess, SignInError> {
+        let saved = SavedSignIn {
+            client,
+            tokens,
+            key,
+        };
+        let json = serde_json::to_vec(&saved).map_err(io::Error::from)?;
         write_whole(&self.file, &json, 0o600)?;
-        Ok(bearer)
+        Ok(saved.access())
     }
 }

@@ -39,6 +39,8 @@ mod prune;
 #[cfg(test)]
 mod retention;
 #[cfg(test)]
+mod senders;
+#[cfg(test)]
 mod sessions;
 #[cfg(test)]
 mod tools;

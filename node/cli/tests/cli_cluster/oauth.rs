@@ -6,6 +6,7 @@ mod browser;
 mod chaos;
 mod clients;
 mod company;
+mod dpop;
 mod issuer;
 mod issuers;
 mod login;

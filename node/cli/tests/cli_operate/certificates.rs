@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType,
+    date_time_ymd,
 };
+use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConnection, ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
@@ -40,7 +42,20 @@ impl Ca {
     /// A certificate that ends in `days` days, a year after its start.
     pub(crate) fn issue(&self, names: &[&str], days: i64) -> Issued {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        let mut params = CertificateParams::new(names).unwrap();
+        self.sign(CertificateParams::new(names).unwrap(), days)
+    }
+
+    /// A client's certificate for `CN=NAME` and `spiffe://acme.example/NAME`, with its key.
+    pub(crate) fn issue_client(&self, name: &str, days: i64) -> String {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        let uri = format!("spiffe://acme.example/{name}").try_into().unwrap();
+        params.subject_alt_names.push(SanType::URI(uri));
+        let Issued { certificate, key } = self.sign(params, days);
+        certificate.pem() + &key.serialize_pem()
+    }
+
+    fn sign(&self, mut params: CertificateParams, days: i64) -> Issued {
         let end = (Clock::default().wall().0 / 1_000_000).saturating_add_signed(days * 86_400);
         params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(end);
         params.not_before = params.not_after - Duration::from_hours(365 * 24);
@@ -77,7 +92,18 @@ impl Issued {
 
     /// Serves an MCP server with one tool, and an identity provider's documents. Returns its URL.
     pub(crate) fn serve(&self) -> String {
+        self.serve_clients_of(None)
+    }
+
+    /// The same, for clients with a certificate of this CA only.
+    pub(crate) fn serve_clients_of(&self, ca: Option<&Ca>) -> String {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let verifier = ca.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| {
+            let roots = PrivateCa::parse(ca.pem().as_bytes()).unwrap().roots();
+            WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
+                .build()
+                .unwrap()
+        });
         let (chain, key) = (
             vec![self.certificate.der().clone()],
             self.key.serialize_der(),
@@ -85,7 +111,7 @@ impl Issued {
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
-            .with_no_client_auth()
+            .with_client_cert_verifier(verifier)
             .with_single_cert(chain, key.try_into().unwrap());
         let config = Arc::new(config.unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -13,6 +13,8 @@ mod doctor;
 #[cfg(test)]
 mod machine;
 #[cfg(test)]
+mod mutual_tls;
+#[cfg(test)]
 mod service;
 #[cfg(test)]
 mod tls;

@@ -15,6 +15,7 @@ mod destinations;
 mod grant_servers;
 mod oauth;
 mod operate;
+mod senders;
 mod server;
 mod tools;
 mod words;
@@ -54,6 +55,7 @@ pub use self::oauth::{
     RulesInForce, SignIn,
 };
 pub use self::operate::{BackupRecorded, ClusterHealth, Diagnoses, NodeHealth};
+pub use self::senders::{GrantBinding, SigningKey, SigningKeyRotation, SigningKeys};
 pub use self::server::Server;
 pub use self::tools::{
     Acceptance, AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed, RoleHolder, RoleNew,
@@ -172,6 +174,13 @@ pub struct ServerNew {
     /// PEM certificates of the only CAs that are trusted for it. Absent: as before. Empty: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
+    /// Whether each request carries a signed assertion. Absent: as before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sign_requests: Option<bool>,
+    /// `stored:NAME` of the credential with a client certificate and its key. Absent: as before.
+    /// Empty: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_certificate: Option<String>,
     /// What happens when its tools change; absent: `hold` for a new server, else as before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<words::OnChangeWord>")]
@@ -249,6 +258,9 @@ pub struct Grant {
     /// If it only stands for one server of another grant: that grant's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
+    /// What the sender of its token must prove; absent if the token works from anywhere.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binding: Option<GrantBinding>,
 }
 
 impl Grant {
@@ -312,6 +324,9 @@ pub struct GrantNew {
     /// Further servers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub more_servers: Vec<GrantServerNew>,
+    /// What the sender of its token must prove.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binding: Option<GrantBinding>,
 }
 
 /// A new grant with its token, which is shown only once.

@@ -8,10 +8,12 @@ use http::StatusCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use tollbook_state::Server;
 use tollbook_state::command::{Command, VAULT, VaultCommand};
 use tollbook_state::{CommandResult, Credential, SHARED, State as ClusterState};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{Reference, SecretError, SecretValue};
+use tollbook_upstream::tls::ClientIdentity;
 
 use super::api::{self, CredentialSet, CredentialValue};
 use super::guard::Actor;
@@ -80,6 +82,7 @@ pub(super) async fn set(
             }));
         }
     }
+    check_certificate(&plane, &reference, &value)?;
     submit::create_keys(&plane, &admin, KeysNeeded::VAULT).await?;
     for _ in 0..TRIES {
         let (vault, owner) = (&plane.vault, of.owner.as_deref());
@@ -115,6 +118,23 @@ pub(super) async fn set(
     Err(AdminRefusal::Conflict { revision: 0 })
 }
 
+/// A server's client certificate is not replaced by a value that is none.
+fn check_certificate(
+    plane: &Plane,
+    reference: &Reference,
+    value: &SecretValue,
+) -> Result<(), AdminRefusal> {
+    let text = reference.to_string();
+    let uses = |server: &Server| server.upstream.client_certificate() == Some(&text);
+    if plane.replica.read(|state| state.servers().any(uses))
+        && let Err(fault) = ClientIdentity::parse(value.as_bytes())
+    {
+        let error = SecretError::Certificate(reference.name().to_owned(), fault);
+        return Err(AdminRefusal::CredentialValue(error));
+    }
+    Ok(())
+}
+
 /// Whether a header, a URL or the SSO client uses this credential. A value of several lines would
 /// replace one that works with one that cannot be sent.
 fn needs_one_line(plane: &Plane, reference: &Reference) -> bool {
@@ -128,7 +148,7 @@ fn needs_one_line(plane: &Plane, reference: &Reference) -> bool {
         .iter()
         .filter_map(|upstream| Route::new(upstream).ok());
     let is_sent = routes.any(|route| {
-        !matches!(route, Route::Program(_)) && route.references().any(|used| used == reference)
+        !matches!(route, Route::Program(_)) && route.sent_references().any(|used| used == reference)
     });
     is_sent || plane.broker.is_client_secret(reference)
 }

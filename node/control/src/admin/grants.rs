@@ -16,8 +16,8 @@ use tollbook_state::command::{
 use tollbook_state::{CommandResult, Grant, State as ClusterState};
 
 use super::api::{
-    self, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer, GrantServerNew, GrantStatus,
-    GrantTime, GrantTurn,
+    self, GrantBinding, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer,
+    GrantServerNew, GrantStatus, GrantTime, GrantTurn,
 };
 use super::guard::Actor;
 use super::named_change::NamedChange;
@@ -87,6 +87,10 @@ pub(super) async fn create(
     let more =
         |state: &ClusterState| more_servers(state, &admin.0, (GrantId(token.id()), server), &new);
     let mut commands = vec![put];
+    let bind = |state: &ClusterState| {
+        grants::bind(state, &admin.0, GrantId(token.id()), new.binding.as_ref())
+    };
+    commands.extend(plane.replica.read(bind)?);
     commands.extend(plane.replica.read(more)?.into_iter().chain(ticket));
     let (title, secret) = (
         format!("create grant {}", new.name),
@@ -112,7 +116,7 @@ pub(super) async fn create(
     respond::made(&format!("grants/{}", made.id), &made, 1)
 }
 
-/// A grant gets all of its servers or none.
+/// A grant never exists without its binding, or with only some of its servers.
 async fn commit_new(
     plane: &Plane,
     admin: &Actor,
@@ -129,7 +133,7 @@ async fn commit_new(
         }
         problem::done(result)
     };
-    if new.more_servers.is_empty() {
+    if new.more_servers.is_empty() && new.binding.is_none() {
         for command in commands {
             checked(plane.replica.commit(command).await?)?;
         }
@@ -271,6 +275,25 @@ pub(super) async fn set(
     changed(change, &grant.id, revision)
 }
 
+/// Replaces what the sender of a grant's token must prove.
+pub(super) async fn bind(
+    change: NamedChange,
+    JsonBody(wanted): JsonBody<GrantBinding>,
+) -> Result<Response, AdminRefusal> {
+    let (grant, held_to) = change.target(with_token).await?;
+    let bind = |state: &ClusterState| grants::bind(state, &change.actor.0, grant.id, Some(&wanted));
+    let revision = match change.plane.replica.read(bind)? {
+        Some(command) => {
+            change
+                .commit("change the binding of grant", &command, unknown, held_to)
+                .await?
+        }
+        None => grant.revision,
+    };
+    change.plane.probe.wait_until_applied().await;
+    changed(change, &grant.id, revision)
+}
+
 /// Gives a grant a new token; the former one stays valid for the time that was asked for.
 pub(super) async fn rotate(
     change: NamedChange,
@@ -324,7 +347,7 @@ fn changed(change: NamedChange, id: &GrantId, revision: u64) -> Result<Response,
 }
 
 /// How long a former token stays valid, in microseconds.
-fn overlap(text: Option<&str>) -> Result<u64, AdminRefusal> {
+pub(super) fn overlap(text: Option<&str>) -> Result<u64, AdminRefusal> {
     let time = match text {
         Some(text) => read_duration(text),
         None => Some(TOKEN_OVERLAP_DEFAULT),
@@ -393,6 +416,7 @@ pub(super) fn shown(plane: &Plane, state: &ClusterState, grant: &Grant) -> api::
             .map(|(prefix, part)| shown_server(plane, state, &prefix, part))
             .collect(),
         parent: parent.map(|parent| parent.label.clone()),
+        binding: state.binding(&state.token_holder(grant).id).map(Into::into),
     }
 }
 

@@ -136,6 +136,14 @@ pub(super) enum AdminRefusal {
     )]
     Overlap { found: String },
     #[error(
+        "`{0}` is no certificate subject or SPIFFE ID; give at most 512 bytes, such as \
+         `CN=ci-bot,O=Acme` or `spiffe://acme.example/ci`; `openssl x509 -noout -subject -nameopt \
+         RFC2253 -in FILE` prints the subject"
+    )]
+    BindingCertificate(String),
+    #[error("`{0}` is not a network; give an address, or CIDR notation such as `10.0.0.0/8`")]
+    BindingNetwork(String),
+    #[error(
         "this node cannot admit new nodes because it cannot use its keys; restore `keys/` in its \
          data directory"
     )]

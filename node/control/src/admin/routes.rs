@@ -30,6 +30,7 @@ fn all() -> Vec<AdminRoute> {
         access::server_routes(),
         access::policy_routes(),
         access::authoring_routes(),
+        access::sender_routes(),
         access::approval_routes(),
         access::grant_routes(),
         access::credential_routes(),

@@ -16,7 +16,7 @@ use super::guard::Actor;
 use super::problem::{self, AdminRefusal};
 use super::respond::Queried;
 use super::submit::{self, check_version};
-use super::{Plane, evidence, respond};
+use super::{Plane, evidence, respond, signing_keys};
 use crate::vault::{SealStanding, rotate};
 
 pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
@@ -61,6 +61,9 @@ pub(super) async fn change(
     if why.leaked {
         let renewed = plane.vault.renew_payload_secret(&admin.0).await;
         renewed.map_err(AdminRefusal::Vault)?;
+        if !plane.gate.signer().schedule().is_empty() {
+            signing_keys::replace(&plane, &admin, 0).await?;
+        }
     }
     status(State(plane)).await
 }

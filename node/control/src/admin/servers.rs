@@ -230,6 +230,8 @@ fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
         networks: upstream.networks().to_vec(),
         pass_headers: server.upstream.passed().to_vec(),
         ca: server.upstream.ca().map(str::to_owned),
+        sign_requests: upstream.signs_requests(),
+        client_certificate: upstream.client_certificate().map(str::to_owned),
         on_change: Some(state.inventory(server.id).on_change),
         tools: state.tools_of(server.id).count(),
         held: held(state, server.id),

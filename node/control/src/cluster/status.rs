@@ -272,12 +272,13 @@ impl Probe {
 /// The settings whose difference makes a request's result depend on the node that it reaches.
 /// They go by their stable names, which nodes of every version send.
 fn shared_settings(config: &Config) -> BTreeMap<String, String> {
-    const BY_VALUE: [&str; 17] = [
+    const BY_VALUE: [&str; 21] = [
         "deadlines.call",
         "deadlines.call_max",
         "deadlines.settle",
         "http.allowed_origins",
         "http.record_in_answers",
+        "http.trusted_proxies",
         "limits.body_bytes",
         "limits.event_bytes",
         "limits.head_bytes",
@@ -286,16 +287,20 @@ fn shared_settings(config: &Config) -> BTreeMap<String, String> {
         "limits.reply_bytes",
         "people.access_max",
         "people.account_check",
+        "people.dpop",
         "people.refresh_overlap",
+        "people.require_dpop",
         "people.url",
         "programs.mode",
         "rehearsal.keep",
+        "tls.client_certificate_optional",
     ];
     /// Addresses and paths may differ, as long as all nodes have one or none does.
-    const BY_PRESENCE: [&str; 4] = [
+    const BY_PRESENCE: [&str; 5] = [
         "people.ca_file",
         "people.listen",
         "tls.certificate",
+        "tls.client_ca_file",
         "upstream.ca_file",
     ];
     let shared = config.values().filter_map(|(key, value)| {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::text_formats::{BOOTSTRAP_NODE, BOOTSTRAP_ORIGIN, PUBLIC_URL, SEAL_KEY, Words};
 use super::text_formats::{
-    COLLECTOR, COLLECTOR_HEADER, FILE, FOLDER, HOST, LEVEL, LOG_ORIGIN, NAME, ORIGIN, PEOPLE_URL,
-    PROGRAM, PROXY_CREDENTIALS,
+    COLLECTOR, COLLECTOR_HEADER, FILE, FOLDER, HOST, LEVEL, LOG_ORIGIN, NAME, NETWORK, ORIGIN,
+    PEOPLE_URL, PROGRAM, PROXY_CREDENTIALS,
 };
 use super::{Address, Config, GivenValue, LogFormat, ProgramMode, read_duration, read_size};
 use super::{write_duration, write_size};
@@ -103,6 +103,11 @@ pub const KEYS: &[Setting] = &[
         SettingValue::Switch(|c| &mut c.http.record_in_answers),
     ),
     key(
+        "http",
+        "trusted_proxies",
+        SettingValue::List(|c| &mut c.http.trusted_proxies, NETWORK),
+    ),
+    key(
         "tls",
         "certificate",
         SettingValue::OptionText(|c| &mut c.tls.certificate, FILE),
@@ -113,6 +118,16 @@ pub const KEYS: &[Setting] = &[
         SettingValue::OptionText(|c| &mut c.tls.key, FILE),
     ),
     key("tls", "admin", SettingValue::Switch(|c| &mut c.tls.admin)),
+    key(
+        "tls",
+        "client_ca_file",
+        SettingValue::OptionText(|c| &mut c.tls.client_ca_file, FILE),
+    ),
+    key(
+        "tls",
+        "client_certificate_optional",
+        SettingValue::Switch(|c| &mut c.tls.client_certificate_optional),
+    ),
     key(
         "upstream",
         "proxy",
@@ -319,6 +334,12 @@ pub const KEYS: &[Setting] = &[
         "ca_file",
         SettingValue::OptionText(|c| &mut c.people.ca_file, FILE),
     ),
+    key("sso", "dpop", SettingValue::Switch(|c| &mut c.people.dpop)),
+    key(
+        "sso",
+        "require_dpop",
+        SettingValue::Switch(|c| &mut c.people.require_dpop),
+    ),
     key(
         "replay",
         "retention",
@@ -394,7 +415,9 @@ impl Setting {
     pub fn is_reloadable(&self) -> bool {
         match (self.section, self.name) {
             ("timeouts", name) => name != "connect",
-            ("http", name) => ["allowed_hosts", "allowed_origins"].contains(&name),
+            ("http", name) => {
+                ["allowed_hosts", "allowed_origins", "trusted_proxies"].contains(&name)
+            }
             ("tls", name) => name != "admin",
             (section, name) => (section, name) == ("log", "level"),
         }

@@ -21,6 +21,10 @@ pub struct People {
     pub refresh_overlap: Duration,
     /// PEM file of CAs that are trusted for the identity provider, in addition to the system's.
     pub ca_file: Option<String>,
+    /// Whether a client can bind its tokens to a key (RFC 9449).
+    pub dpop: bool,
+    /// Whether it must.
+    pub require_dpop: bool,
 }
 
 impl Default for People {
@@ -33,6 +37,8 @@ impl Default for People {
             account_check: Duration::from_mins(5),
             refresh_overlap: Duration::from_mins(1),
             ca_file: None,
+            dpop: false,
+            require_dpop: false,
         }
     }
 }

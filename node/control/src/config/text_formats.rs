@@ -1,5 +1,6 @@
 //! Validators for string settings, each with the hint that is shown for an invalid value.
 
+use tollbook_gate::sender::parse_network;
 use tollbook_upstream::Target;
 use tollbook_upstream::secret::{FixedHeader, Reference};
 
@@ -52,6 +53,10 @@ pub(super) const LEVEL: Words = Words {
 pub(super) const NAME: Words = Words {
     good: is_name,
     wanted: "1 to 64 letters, digits, `.`, `-` or `_`, such as `node-1`",
+};
+pub(super) const NETWORK: Words = Words {
+    good: |text| parse_network(text).is_some(),
+    wanted: "networks or addresses, such as `10.0.0.0/8`",
 };
 pub(super) const ORIGIN: Words = Words {
     good: is_origin,

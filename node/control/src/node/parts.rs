@@ -21,6 +21,7 @@ use tollbook_gate::listen::{self, Lane, PeopleDoor, Spread};
 use tollbook_gate::request;
 use tollbook_gate::sessions::Sessions;
 use tollbook_gate::sessions::session::SessionKey;
+use tollbook_gate::signing::Signer;
 use tollbook_raft::{Cluster, ClusterOptions, FatalFailure, JoinHook, Quic, QuicSettings};
 use tollbook_storage::{Paths, Rocks};
 use tollbook_upstream::broker::Broker;
@@ -40,7 +41,7 @@ use crate::identity::Identity;
 use crate::oauth::broker::TokenBroker;
 use crate::oauth::fetch::Fetcher;
 use crate::oauth::store::TokenStore;
-use crate::vault::{Vault, VaultSecrets};
+use crate::vault::{Vault, VaultSecrets, VaultSigningKeys};
 
 /// Binds the address for peers. With port 0 it is another one at each start, and members are told.
 pub(super) async fn bind_peers(
@@ -188,6 +189,15 @@ fn committers(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> Committ
     }
 }
 
+fn signer(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> Signer {
+    let store = VaultSigningKeys::new(Arc::clone(vault), cluster.members().clone());
+    Signer {
+        replica: cluster.replica().clone(),
+        store: Arc::new(store),
+        issuer: config.cluster.origin.as_str().into(),
+    }
+}
+
 /// The client for destinations and the trace collector, and the secrets of its headers.
 pub(super) type ReceiverParts = (ReceiverClient, Secrets);
 
@@ -238,6 +248,7 @@ pub(super) fn gate(
         traces: trace_queue(config),
         sealer: Arc::clone(vault) as _,
         committers: committers(cluster, vault, config),
+        signer: signer(cluster, vault, config),
         replica,
         members,
         health: Arc::new(health),

@@ -2,21 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding as _};
-use http::HeaderValue;
 use http::header::AUTHORIZATION;
+use http::{HeaderValue, Method};
 use oauth2::{ClientSecret, CsrfToken, PkceCodeChallenge, PkceCodeVerifier};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use url::Url;
 use url::form_urlencoded::{Serializer, byte_serialize};
 
+use tollbook_gate::sender::DPOP;
 use tollbook_state::Micros;
 use tollbook_upstream::Outgoing;
+use tollbook_upstream::jws::JwsKey;
 
-use super::discovery::{IssuerMetadata, is_same_issuer};
+use super::discovery::{IssuerMetadata, is_same_issuer, lists};
+use super::dpop;
 use super::error::OAuthError;
 use super::fetch::{Fetcher, post};
 use super::form::Parameters;
@@ -76,6 +80,8 @@ pub struct IssuerClient {
     pub settings: ClientSettings,
     pub(crate) secret: Option<ClientSecret>,
     pub(super) fetcher: Fetcher,
+    /// Proves possession in token requests (RFC 9449).
+    pub proof_key: Option<Arc<JwsKey>>,
 }
 
 /// What is remembered while a browser is at the issuer.
@@ -103,6 +109,9 @@ pub struct Tokens {
     pub(super) of_client: bool,
     /// Of the provider's tokens. None: an earlier release has stored them.
     pub(super) groups_source: Option<GroupsSource>,
+    /// They work only with a proof of possession.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_bound: bool,
     #[serde(skip)]
     pub(super) id_token: Option<String>,
 }
@@ -128,7 +137,7 @@ impl fmt::Debug for Tokens {
 
 impl Tokens {
     /// Reads a token response. Issuers differ from RFC 6749 in ways that leave its meaning clear.
-    fn read(response: &Value, asked: Micros) -> Result<Self, OAuthError> {
+    fn read(response: &Value, asked: Micros, has_key: bool) -> Result<Self, OAuthError> {
         // Slack has a user's tokens one level down, unless there is a bot's token.
         let issued = response
             .get("authed_user")
@@ -140,7 +149,8 @@ impl Tokens {
         };
         // Slack says there whom its bearer token is for, and others leave the type out.
         let kind = text("token_type").map(|kind| kind.to_ascii_lowercase());
-        if !matches!(kind.as_deref(), None | Some("bearer" | "bot" | "user")) {
+        let is_bound = has_key && kind.as_deref() == Some("dpop");
+        if !is_bound && !matches!(kind.as_deref(), None | Some("bearer" | "bot" | "user")) {
             return Err(OAuthError::TokenType);
         }
         let (access, refresh) = (
@@ -164,6 +174,7 @@ impl Tokens {
             after_refusal: false,
             of_client: false,
             groups_source: None,
+            is_bound,
             id_token: text("id_token"),
         })
     }
@@ -244,7 +255,18 @@ impl IssuerClient {
             fetcher: fetcher.reaching(&settings.networks),
             settings,
             secret: secret.map(ClientSecret::new),
+            proof_key: None,
         }
+    }
+
+    /// Whether the issuer can bind tokens to a key of ours.
+    pub fn offers_dpop(&self) -> bool {
+        let algorithms = self
+            .settings
+            .metadata
+            .dpop_signing_alg_values_supported
+            .as_deref();
+        lists(algorithms, "ES256") == Some(true)
     }
 
     /// Where the browser is sent.
@@ -377,7 +399,11 @@ impl IssuerClient {
             self.fetcher.clock.wall(),
         );
         let form: Vec<_> = form.iter().copied().chain(self.resource()).collect();
-        Tokens::read(&Box::pin(self.post(url, &form)).await?, asked)
+        Tokens::read(
+            &Box::pin(self.post(url, &form)).await?,
+            asked,
+            self.proof_key.is_some(),
+        )
     }
 
     /// Asks the issuer to end these tokens (RFC 7009). False: it has no address for that.
@@ -402,7 +428,13 @@ impl IssuerClient {
     /// client first, so such a refusal has not used up a code or a refresh token.
     async fn post(&self, url: &str, form: &[(&str, &str)]) -> Result<Value, OAuthError> {
         let target = self.fetcher.target(url)?;
-        let send = |place| self.fetcher.json(&target, self.signed(form, place));
+        let send = |place| {
+            let (mut outgoing, now) = (self.signed(form, place), self.fetcher.clock.wall());
+            let key = self.proof_key.as_ref();
+            let proof = key.and_then(|key| dpop::prove(key, (&Method::POST, url), None, now));
+            outgoing.headers.extend(proof.map(|proof| (DPOP, proof)));
+            self.fetcher.json(&target, outgoing)
+        };
         let (first, second) = if self.settings.secret_in_body {
             (SecretPlace::Body, SecretPlace::Header)
         } else {

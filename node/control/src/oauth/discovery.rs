@@ -31,6 +31,8 @@ pub struct IssuerMetadata {
     pub(super) token_endpoint_auth_methods_supported: Option<Vec<String>>,
     pub(super) authorization_response_iss_parameter_supported: Option<bool>,
     pub(super) client_id_metadata_document_supported: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) dpop_signing_alg_values_supported: Option<Vec<String>>,
 }
 
 /// Whether a list of the metadata has this word; none: there is no list.

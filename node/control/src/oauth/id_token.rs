@@ -72,6 +72,11 @@ impl Verifier<Vec<u8>> for ByRing {
     }
 }
 
+/// Lets the JWT library verify signatures with ring.
+pub(super) fn install_verifiers() {
+    let _installed_before = RING.install_default();
+}
+
 /// The claims of a token of this issuer for this client. None: none of these keys has signed it.
 pub(super) fn verify(
     token: &str,
@@ -79,7 +84,7 @@ pub(super) fn verify(
     issuer: &str,
     client: &str,
 ) -> Result<Option<Claims>, OAuthError> {
-    let _installed_before = RING.install_default();
+    install_verifiers();
     let why = "its signature algorithm is not supported";
     let header = jsonwebtoken::decode_header(token).map_err(|_| OAuthError::IdToken { why })?;
     let mut checks = Validation::new(header.alg);

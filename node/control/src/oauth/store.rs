@@ -7,7 +7,7 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 use tollbook_raft::{CommitError, Replica};
-use tollbook_state::command::{CredentialPut, CredentialVersion, OAuthCommand, ServerId};
+use tollbook_state::command::{Command, CredentialPut, CredentialVersion, OAuthCommand, ServerId};
 use tollbook_state::{
     CommandResult, GATE_ACTOR, Micros, PROVIDER_TOKENS, State, Unauthorised, limits, server_tokens,
 };
@@ -138,7 +138,10 @@ impl TokenStore {
         self.seal(slot, &tokens, after)
     }
 
-    pub(crate) async fn commit(&self, command: OAuthCommand) -> Result<CommandResult, OAuthError> {
+    pub(crate) async fn commit(
+        &self,
+        command: impl Into<Command>,
+    ) -> Result<CommandResult, OAuthError> {
         let commit = tokio::time::timeout(COMMIT_WITHIN, self.replica.commit(&command.into()));
         Ok(commit.await.unwrap_or(Err(CommitError::Unknown))?)
     }

@@ -12,8 +12,8 @@ use thiserror::Error;
 
 use tollbook_state::command::{
     AdminCommand, Command, ConsoleCommand, ExportCommand, Genesis, GrantId, GrantPut, GrantRotate,
-    Micros, NewPart, OAuthCommand, PartCommand, PolicyPut, SPEAKS, ScopedRole, ServerPut,
-    ShadowCommand, ToolCommand,
+    Micros, NewPart, OAuthCommand, PartCommand, PolicyPut, SPEAKS, ScopedRole, SenderCommand,
+    ServerPut, ShadowCommand, ToolCommand,
 };
 use tollbook_state::{Account, CommandResult, Counter, Grant, RowKind, State, UserKey, limits};
 use tollbook_upstream::clock::Clock;
@@ -237,7 +237,15 @@ impl RestoreSource<'_> {
         // The servers of an SSO grant are set again at its next sign-in.
         let several = live().filter(|held| held.has_token() && self.state.has_parts(&held.id));
         let puts = live().map(|held| grant(held, self.now));
+        let bindings = live().filter_map(|held| {
+            Some(Command::from(SenderCommand::Bind {
+                actor: ACTOR.to_owned(),
+                grant: held.id,
+                binding: self.state.binding(&held.id)?.clone(),
+            }))
+        });
         puts.chain(live().filter_map(|held| turn(held, self.now)))
+            .chain(bindings)
             .chain(several.flat_map(|held| parts(self.state, held)))
             .collect()
     }

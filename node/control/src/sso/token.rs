@@ -13,8 +13,8 @@ use url::Url;
 
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{
-    AuthorizationCode, GrantId, NewPart, OAuthCommand, PartCommand, ServerId, SignInEnd, SignInId,
-    Terms, TokenHash, TokenPair,
+    AuthorizationCode, Command, GrantId, NewPart, OAuthCommand, PartCommand, SenderCommand,
+    ServerId, SignInEnd, SignInId, Terms, TokenHash, TokenPair,
 };
 use tollbook_state::{CommandResult, Micros, SignIn};
 use tollbook_upstream::vault::VaultError;
@@ -95,12 +95,15 @@ impl AuthorizationServer {
         }
         .take()?;
         let client = self.client_of(form, headers)?;
+        let key = self
+            .proven_key(headers, refresh.as_ref().map(|token| SignInId(token.id())))
+            .await?;
         for _ in 0..TRIES {
             let response = match (form.get("grant_type"), &refresh) {
                 (Some("authorization_code"), _) => {
                     let client =
                         client.ok_or_else(|| Rejected::request("`client_id` is required"))?;
-                    self.redeem(form, &client).await?
+                    self.redeem(form, &client, key.clone()).await?
                 }
                 (Some("refresh_token"), Some(token)) => self.refresh(form, client, token).await?,
                 (Some("refresh_token"), None) => {
@@ -137,6 +140,7 @@ impl AuthorizationServer {
         &self,
         form: &Parameters,
         client: &[u8; 32],
+        key: Option<String>,
     ) -> Result<Option<Response<Bytes>>, Rejected> {
         let (code, store) = (self.code(form, client).await?, &self.broker.store);
         let is_same = |url: Url| Sha256::digest(url.as_str()) == code.redirect;
@@ -153,11 +157,21 @@ impl AuthorizationServer {
             .await?;
         let (id, proof, grant) = (code.id, code.proof, GrantId(random_id()?));
         let tokens = self.keys.next(id, &random_text());
-        let command = |terms| OAuthCommand::Redeem {
-            id,
-            proof,
-            grant,
-            terms,
+        let command = |terms| match key {
+            Some(key) => SenderCommand::Redeem {
+                key,
+                id,
+                proof,
+                grant,
+                terms,
+            }
+            .into(),
+            None => Command::from(OAuthCommand::Redeem {
+                id,
+                proof,
+                grant,
+                terms,
+            }),
         };
         self.issue(
             &tokens,
@@ -233,10 +247,12 @@ impl AuthorizationServer {
                     .admit_again(&sign_in)
                     .await?
                     .ok_or_else(unadmitted)?;
-                self.issue(&tokens, server, admission, |terms| OAuthCommand::Refresh {
-                    id,
-                    presented,
-                    terms,
+                self.issue(&tokens, server, admission, |terms| {
+                    Command::from(OAuthCommand::Refresh {
+                        id,
+                        presented,
+                        terms,
+                    })
                 })
                 .await
             }
@@ -293,7 +309,7 @@ impl AuthorizationServer {
         tokens: &NextTokens,
         server: ServerId,
         admission: Admission,
-        command: impl FnOnce(Terms) -> OAuthCommand,
+        command: impl FnOnce(Terms) -> Command,
     ) -> Result<Option<Response<Bytes>>, Rejected> {
         let (store, until) = (&self.broker.store, admission.access_ends);
         if server == ServerId::ALL && !self.set_servers(&admission).await? {
@@ -343,9 +359,15 @@ impl AuthorizationServer {
     }
 
     fn issued(&self, tokens: &NextTokens, server: ServerId, until: Micros) -> Response<Bytes> {
+        let id = SignInId(tokens.access.id());
+        let is_bound = self
+            .broker
+            .store
+            .replica
+            .read(|state| state.sign_in_key(&id).is_some());
         let answer = json!({
             "access_token": tokens.access.expose(),
-            "token_type": "Bearer",
+            "token_type": if is_bound { "DPoP" } else { "Bearer" },
             "expires_in": until.0.saturating_sub(self.broker.store.now().0).div_ceil(1_000_000),
             "refresh_token": tokens.refresh.expose(),
             "scope": scopes(&self.broker.server_name(&server)).join(" "),

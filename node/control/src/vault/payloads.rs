@@ -86,6 +86,16 @@ impl Vault {
         if let Some(generation) = self.replica.read(State::payload_generation) {
             return Ok(generation);
         }
+        self.begin_data_key(members, actor).await?;
+        self.put_payload_secret(1, actor).await
+    }
+
+    /// Creates the first data key, unless there is one.
+    pub(super) async fn begin_data_key(
+        &self,
+        members: &Members,
+        actor: &str,
+    ) -> Result<(), RotateError> {
         let is_missing = || self.replica.read(|state| state.vault().is_none());
         if is_missing()
             && let Err(error) = rotate(self, members, actor.to_owned(), false).await
@@ -93,7 +103,7 @@ impl Vault {
         {
             return Err(error);
         }
-        self.put_payload_secret(1, actor).await
+        Ok(())
     }
 
     /// Starts a new generation, if there is one, so that leaked keys decrypt no later payload.

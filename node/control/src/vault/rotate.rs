@@ -43,6 +43,9 @@ pub(crate) enum RotateError {
          credential, then try again"
     )]
     PayloadSecret,
+    /// The signing key was not stored.
+    #[error("the signing key was not stored; check the credential limits, and try again")]
+    SigningKey,
     #[error("`[seal] program` did not return a wrapped key")]
     Program(#[from] SealProgramError),
     #[error("node {node} cannot decrypt the new data key: {reason}")]

@@ -102,6 +102,12 @@ pub struct CallRow {
     /// The rule behind that decision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shadow_rule: Option<String>,
+    /// What the sender proved beyond its token: `certificate`, `dpop` and `network`, joined by `+`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sender: Option<String>,
+    /// The subject or SPIFFE ID of its client certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<String>,
     /// The names of the top-level arguments; null if the audit log does not have all of them.
     #[serde(default)]
     pub argument_names: Option<Vec<String>>,
@@ -242,6 +248,8 @@ struct RowIntent {
     argument_keys: Vec<String>,
     shadow: Option<String>,
     shadow_rule: Option<String>,
+    sender: Option<String>,
+    certificate: Option<String>,
     argument_keys_more: Option<IgnoredAny>,
     #[serde(default)]
     clear: Vec<(String, String)>,
@@ -326,6 +334,8 @@ impl CallRow {
             resumes: intent.resumes,
             shadow: intent.shadow,
             shadow_rule: intent.shadow_rule,
+            sender: intent.sender,
+            certificate: intent.certificate,
             argument_names: (!is_cut).then_some(keys),
             clear: intent.clear,
             outcome_index: None,

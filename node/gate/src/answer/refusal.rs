@@ -6,12 +6,14 @@ use http::{HeaderMap, StatusCode};
 
 use tollbook_mcp::headers::HeaderFault;
 use tollbook_mcp::{Era, Id, Malformed, reply};
+use tollbook_state::command::GrantId;
 use tollbook_upstream::broker::NoToken;
 use tollbook_upstream::headers::EVENTS;
 
 use crate::answer::position::Position;
 use crate::answer::reply::Reply;
 use crate::answer::upstream_error::{Ran, Trouble};
+use crate::sender::SenderFault;
 
 const NOT_RUN: &str = "not run: another call in the batch was denied";
 /// Seconds after which a refusal that time may heal is worth another try.
@@ -79,6 +81,8 @@ pub(crate) enum Refusal {
     NoPayloadKey,
     /// No quorum answered, or the ledger is full.
     NoQuorum,
+    /// A request or a receipt must be signed, and this node has no key for that.
+    NoSigningKey,
     /// The server wants a token of an issuer, and there is none.
     NoToken(NoToken),
     /// A task, or a request's state, that the server gave to another grant, or to none.
@@ -123,7 +127,7 @@ pub(crate) enum Refusal {
     VersionUnsupported,
 }
 
-/// Why a token is not accepted. The client is told none of it.
+/// Why a token is not accepted. The client is told only about a fault of the sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Unauthenticated {
     /// Past its expiry.
@@ -136,6 +140,8 @@ pub(crate) enum Unauthenticated {
     NotYet,
     /// Revoked.
     Revoked,
+    /// The sender lacks a proof. With the grant, if its token was valid.
+    Sender(SenderFault, Option<GrantId>),
     /// No such grant, or not its secret.
     Unknown,
 }
@@ -149,7 +155,17 @@ impl Unauthenticated {
             Self::Missing => "missing",
             Self::NotYet => "not_yet",
             Self::Revoked => "revoked",
+            Self::Sender(fault, _) => fault.reason(),
             Self::Unknown => "unknown",
+        }
+    }
+
+    /// The grant whose valid token the wrong sender has presented.
+    pub(crate) const fn grant(self) -> Option<GrantId> {
+        if let Self::Sender(_, grant) = self {
+            grant
+        } else {
+            None
         }
     }
 }
@@ -285,6 +301,10 @@ impl Refusal {
             Self::NoCredential => later("the gateway is missing a credential for the server"),
             Self::NoPayloadKey => later("this node lacks the key to record the call's arguments"),
             Self::NoQuorum => later("the call could not be recorded in the audit log"),
+            Self::NoSigningKey => later(
+                "this node cannot create or decrypt the signing key; the gateway's operator can \
+                 run `tollbook doctor`",
+            ),
             Self::NoToken(why) => later(&why.0),
             Self::NotHanded => {
                 let text = "this client was not issued that task or request state";
@@ -301,6 +321,12 @@ impl Refusal {
             Self::SessionUnknown => invalid(404, "no such session; initialize a new one"),
             Self::Stale => {
                 later("the grant, policy or server changed while the call was being evaluated")
+            }
+            Self::Unauthenticated(Unauthenticated::Sender(fault, _)) => {
+                let challenge = HeaderValue::try_from(fault.challenge());
+                let challenge = challenge.unwrap_or(HeaderValue::from_static("Bearer"));
+                Reply::text(StatusCode::UNAUTHORIZED, fault.advice())
+                    .with(WWW_AUTHENTICATE, challenge)
             }
             Self::Unauthenticated(_) => plain(StatusCode::UNAUTHORIZED)
                 .with(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")),
@@ -365,6 +391,7 @@ impl Refusal {
             Self::NoCredential => "no_credential",
             Self::NoPayloadKey => "no_payload_key",
             Self::NoQuorum => "no_quorum",
+            Self::NoSigningKey => "no_signing_key",
             Self::NoToken(_) => "no_token",
             Self::NotHanded => "not_handed",
             Self::NotRun => "not_run",

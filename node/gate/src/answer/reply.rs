@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ use tollbook_export::traces::TracedUpstream;
 use tollbook_mcp::sse::frame;
 pub(crate) use tollbook_upstream::headers::JSON;
 use tollbook_upstream::headers::is_event_stream;
+
+use super::receipt::ReceiptDraft;
 
 /// How many chunks of a streamed reply wait for a slow client before the upstream is read no
 /// further.
@@ -85,6 +88,8 @@ pub(crate) struct Answer {
     pub(crate) upstream: Option<TracedUpstream>,
     /// Set if the client does not talk to the server's own endpoint.
     pub(crate) filter: Option<Box<dyn AnswerFilter>>,
+    /// Set if the client has asked for a receipt.
+    pub(crate) receipt: Option<Arc<ReceiptDraft>>,
 }
 
 /// Turns what a server's own endpoint would send into what a client of all servers gets.
@@ -123,6 +128,7 @@ impl Answer {
                 state: AnswerState::Awaited(Mutex::new(head)),
                 upstream: None,
                 filter: None,
+                receipt: None,
             },
             Pending(pending),
         )
@@ -182,6 +188,9 @@ impl Answer {
     pub(crate) async fn finish(self, mut reply: Reply) {
         if let Some(filter) = &self.filter {
             reply = filter.end(reply, self.begun());
+        }
+        if let Some(receipt) = &self.receipt {
+            receipt.add_to(&mut reply.headers, &mut reply.body, self.begun());
         }
         match self.state {
             AnswerState::Awaited(head) => {

@@ -138,7 +138,7 @@ impl<'a> Exchange<'a> {
             position: None,
             follows: None,
             caller: (client, call.from()),
-            sent: SentParts::default(),
+            sent: SentParts::of(call),
         }
     }
 
@@ -469,7 +469,15 @@ impl<'a> Exchange<'a> {
                 return;
             }
             let mut carried = Vec::new();
-            let sent = send(&gate, &grant, &route, outgoing, send_by, &mut carried).await;
+            let sent = send(
+                &gate,
+                &grant,
+                &route,
+                (outgoing, None),
+                send_by,
+                &mut carried,
+            )
+            .await;
             if let Ok(sent) = sent {
                 let answered = sent.response(send_by).await;
                 tracing::debug!(
@@ -511,6 +519,7 @@ impl<'a> Exchange<'a> {
                 JudgedReply::unsent(Status::UpstreamDown, "no_connection", Refusal::UpstreamDown)
             }
             NotSent::HandedBack { .. } => lacks("no_connection", "it closes every connection"),
+            NotSent::NoSigningKey => not_sent("no_signing_key", Refusal::NoSigningKey),
             NotSent::NoStream => lacks("no_stream", "it does not open an event stream"),
             NotSent::NoToken(why) => not_sent("no_token", Refusal::NoToken(why.clone())),
             NotSent::Program(_) => not_sent("program", Refusal::UpstreamDown),

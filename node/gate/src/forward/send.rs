@@ -4,8 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::AUTHORIZATION;
+use uuid::Uuid;
 
 use tollbook_policy::{MethodVerdict, Policy};
+use tollbook_state::GATE_ACTOR;
+use tollbook_state::command::CallId;
+use tollbook_upstream::assertion::Assertion;
 use tollbook_upstream::clock::Moment;
 use tollbook_upstream::routes::{OnItsWay, Route, RouteError};
 use tollbook_upstream::secret::{SentCredentials, StoredCredential};
@@ -39,14 +43,50 @@ pub(super) fn authorize(
     Ok(Some(bearer))
 }
 
+/// Adds the assertion. `record` has the call's ID and the index of its intent record.
+async fn sign(
+    gate: &Gate,
+    grant: &Grant,
+    outgoing: &mut Outgoing,
+    record: Option<(CallId, u64)>,
+) -> Option<()> {
+    let (signer, url) = (gate.signer(), grant.upstream.url()?);
+    let key = signer.active().await?;
+    let names = gate.replica.read(|state| {
+        let stored = state.token_holder(state.grant(&grant.id).filter(|_| !grant.is_own())?);
+        Some((stored.label.clone(), stored.owner.clone()))
+    });
+    let (name, user) = names.unzip();
+    let call = record.map(|(call, _)| Uuid::from_bytes(call.0).to_string());
+    let assertion = Assertion {
+        iss: &signer.issuer,
+        aud: url.split('?').next()?,
+        sub: if grant.is_own() {
+            GATE_ACTOR
+        } else {
+            str::from_utf8(&grant.id.0).ok()?
+        },
+        grant: name.as_deref(),
+        user: user.as_ref().and_then(Option::as_deref),
+        call: call.as_deref(),
+        record: record.map(|(_, index)| index),
+        iat: signer.seconds(),
+    };
+    assertion.add_to(outgoing, &key)
+}
+
 pub(super) async fn send(
     gate: &Gate,
     grant: &Grant,
     route: &Route,
-    outgoing: Outgoing,
+    (mut outgoing, record): (Outgoing, Option<(CallId, u64)>),
     send_by: Moment,
     carried: &mut SentCredentials,
 ) -> Result<OnItsWay, NotSent> {
+    if grant.upstream.signs_requests() {
+        let signed = Box::pin(sign(gate, grant, &mut outgoing, record)).await;
+        signed.ok_or(NotSent::NoSigningKey)?;
+    }
     let may_ask = if route.is_kept() {
         // As of now. Without a policy that compiles: nothing.
         let policy = gate.policies.in_force(grant).await.ok().flatten();
@@ -75,9 +115,14 @@ pub(crate) async fn get_credentials(gate: &Gate, grant: &Grant) -> Result<Durati
         waited = gate.clock.moment().left(began);
     }
     if let Err(error) = gate.servers.check_kept(&route, &grant.id) {
-        let server = uuid::Uuid::from_bytes(grant.server.0);
+        let server = Uuid::from_bytes(grant.server.0);
         tracing::warn!(%error, %server, "cannot call a server");
         return Err(Refusal::NoCredential);
+    }
+    if grant.upstream.signs_requests() {
+        Box::pin(gate.signer().active())
+            .await
+            .ok_or(Refusal::NoSigningKey)?;
     }
     Ok(waited)
 }

@@ -113,6 +113,7 @@ mod tests {
             hosts: vec!["localhost".to_owned()],
             origins: Vec::new(),
             certificate: None,
+            proxies: Vec::new(),
         };
         why(refusal, &head, &names, "http://localhost:7300")
     }

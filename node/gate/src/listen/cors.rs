@@ -18,7 +18,7 @@ const SENT: &str = "accept, authorization, content-type, last-event-id, mcp-meth
     mcp-protocol-version, mcp-session-id";
 /// What clients must be able to read.
 const READ: HeaderValue = HeaderValue::from_static(
-    "Mcp-Session-Id, MCP-Protocol-Version, WWW-Authenticate, Retry-After, Allow",
+    "Mcp-Session-Id, MCP-Protocol-Version, WWW-Authenticate, Retry-After, Allow, Tollbook-Receipt",
 );
 /// Seconds for which a browser need not ask again.
 const KEPT_S: HeaderValue = HeaderValue::from_static("600");

@@ -11,15 +11,18 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
 use http::request::Parts;
-use http::{Request, Response, StatusCode, Uri};
+use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use hyper::body::Incoming;
 use uuid::Uuid;
+
+use tollbook_state::Micros;
 
 use super::cors;
 use crate::answer::refusal::{self, Asker};
 use crate::answer::reply::{AnswerBody, Reply};
 use crate::gate::Gate;
 use crate::inbound::{OfPeople, RequestPath, check_head, check_host, last_segment};
+use crate::sender::{SenderFault, VerifiedProof};
 
 /// Stands for all servers in the scope `mcp:NAME`.
 pub const ALL_SERVERS: &str = "*";
@@ -27,12 +30,21 @@ pub const ALL_SERVERS: &str = "*";
 /// Answers all that is not MCP. It runs to its end, also where the client hangs up.
 pub type Routes = Box<dyn Fn(Parts, Incoming) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>;
 
+/// Verifies the proof of possession in a request with this method and URL, and perhaps this access
+/// token.
+pub type ProofCheck =
+    fn(&HeaderMap, (&Method, &str), Option<&str>, Micros) -> Result<VerifiedProof, SenderFault>;
+
 /// What the people's listener has that the data listener has not.
 pub struct PeopleDoor {
     /// Its public address, perhaps with a path, and without a last slash.
     pub url: String,
     /// The authorization server.
     pub routes: Routes,
+    /// Verifies proofs of possession.
+    pub check_proof: ProofCheck,
+    /// Whether an access token without such a proof is rejected.
+    pub requires_proof: bool,
 }
 
 impl fmt::Debug for PeopleDoor {
@@ -54,7 +66,7 @@ impl PeopleDoor {
         let uri = request.uri().clone();
         let name = match RequestPath::parse(uri.path()) {
             RequestPath::Ready => return super::ready(gate, request.method()).into(),
-            RequestPath::OAuth | RequestPath::Unknown => {
+            RequestPath::OAuth | RequestPath::Keys | RequestPath::Unknown => {
                 return self.sign_in(gate, request).await.into();
             }
             RequestPath::Aggregate(_) => ALL_SERVERS,
@@ -71,15 +83,43 @@ impl PeopleDoor {
                 name
             }
         };
-        request.extensions_mut().insert(OfPeople);
+        let proof = self.proof(&request, uri.path(), gate.replica.now());
+        request.extensions_mut().insert(OfPeople(proof));
         let has_token = request.headers().contains_key(AUTHORIZATION);
         let mut response = super::answer(gate, request, source).await;
         if response.status() == StatusCode::UNAUTHORIZED
             && let Some(challenge) = self.challenge(uri.path(), name, has_token)
         {
-            response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+            // Clients look for the metadata in the first challenge.
+            let headers = response.headers_mut();
+            let own = headers.insert(WWW_AUTHENTICATE, challenge);
+            let own = own.filter(|own| own.as_bytes().starts_with(b"DPoP"));
+            let offer = self
+                .requires_proof
+                .then(|| HeaderValue::from_static("DPoP"));
+            if let Some(of_proof) = own.or(offer) {
+                headers.append(WWW_AUTHENTICATE, of_proof);
+            }
         }
         response
+    }
+
+    /// The verified proof of a request whose token has the scheme `DPoP`.
+    fn proof(
+        &self,
+        request: &Request<Incoming>,
+        path: &str,
+        now: Micros,
+    ) -> Result<Option<VerifiedProof>, SenderFault> {
+        let value = request.headers().get(AUTHORIZATION);
+        match value.and_then(|value| value.to_str().ok()?.split_once(' ')) {
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case("dpop") => {
+                let target = (request.method(), &*format!("{}{path}", self.url));
+                (self.check_proof)(request.headers(), target, Some(token.trim()), now).map(Some)
+            }
+            Some(_) if self.requires_proof => Err(SenderFault::ProofMissing),
+            Some(_) | None => Ok(None),
+        }
     }
 
     /// The request's address without the path of the public address. A reverse proxy may remove

@@ -15,14 +15,16 @@ use tokio_util::task::TaskTracker;
 
 use tollbook_raft::Replica;
 use tollbook_state::command::{
-    CallId, Cause, Command, EVIDENCE, GrantId, HANDLES, Handle, List, PolicyDigest, Status,
+    CallId, Cause, Command, EVIDENCE, GrantId, HANDLES, Handle, List, PolicyDigest, SenderCommand,
+    Status, UsedProof,
 };
-use tollbook_state::{AdmittedCall, CommandResult, DeniedBy, ElementResult, State, Unauthorised};
+use tollbook_state::{AdmittedCall, CommandResult, DeniedBy, ElementResult, Unauthorised};
 use tollbook_upstream::clock::{Clock, Moment};
 use tollbook_upstream::secret::SentCredentials;
 
 use crate::answer::denial;
 use crate::answer::position::Position;
+use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::call::Call;
 use crate::commitments::{Committer, Committers, ReplyEvidence};
@@ -31,6 +33,8 @@ use crate::grants::Grant;
 use crate::inspect::Inspector;
 use crate::limits::{Limits, SharedDeadlines};
 use crate::record::refusals::Refusals;
+use crate::sender::SenderFault;
+use crate::signing::Signer;
 
 /// Proof that one call may be forwarded once, until a moment. Only [`Ledger::reserve_and_record`]
 /// makes it, from a committed intent.
@@ -44,6 +48,7 @@ pub(crate) struct Admitted {
     position: Option<Position>,
     /// Judges what the server sends.
     pub(crate) inspector: Option<Arc<Inspector>>,
+    receipt: Option<Arc<ReceiptDraft>>,
 }
 
 /// What became of an intent that was not refused.
@@ -140,6 +145,8 @@ pub(crate) struct Ledger {
     /// The book's origin, where clients are told at which place of it their calls stand.
     told: Option<Arc<str>>,
     committers: Committers,
+    /// Signs assertions and receipts, which refer to records.
+    pub(crate) signer: Signer,
 }
 
 impl Admitted {
@@ -171,9 +178,10 @@ impl Ledger {
         clock: Clock,
         limits: &Limits,
         (deadlines, told, tasks): (SharedDeadlines, Option<Arc<str>>, TaskTracker),
-        committers: Committers,
+        (committers, signer): (Committers, Signer),
     ) -> Self {
         Self {
+            signer,
             committers,
             replica,
             clock,
@@ -186,14 +194,17 @@ impl Ledger {
 
     fn admitted(
         &self,
-        AdmittedCall {
-            call, index, frame, ..
-        }: AdmittedCall,
+        (admitted, of): (AdmittedCall, &Call),
         committer: Option<Committer>,
         inspector: Option<Arc<Inspector>>,
         send_by: Moment,
     ) -> Admitted {
+        let AdmittedCall {
+            call, index, frame, ..
+        } = admitted;
+        of.note_record(index, frame);
         Admitted {
+            receipt: of.receipt.clone(),
             inspector,
             call,
             send_by,
@@ -227,8 +238,10 @@ impl Ledger {
             let committer = self.committers.of_call(grant.id, call.id(), wanted, left);
             committers.push(committer.await?);
         }
-        let version = self.replica.read(State::version);
-        let command = intents::command(version, grant, (calls, &committers, kept), decided);
+        let known = self
+            .replica
+            .read(|state| (state.version(), grant.evidence(state)));
+        let command = intents::command(known, grant, (calls, &committers, kept), decided);
         let mut commit = self.replica.commit(&command);
         // It is encoded. Freed now, its memory is still in the cache, and serves the next call.
         drop(command);
@@ -248,7 +261,10 @@ impl Ledger {
         };
         let refusal = match result {
             Ok(CommandResult::Admitted(admitted)) => {
-                let admitted = admitted.into_iter().zip(committers);
+                let admitted = admitted
+                    .into_iter()
+                    .zip(calls.iter().copied())
+                    .zip(committers);
                 let admitted = admitted.map(|(call, committer)| {
                     self.admitted(call, committer, inspectors.next().flatten(), admit_by)
                 });
@@ -288,6 +304,7 @@ impl Ledger {
             ElementResult::Denied(denial) => denial,
             ElementResult::NotRun(_) => return Refusal::NotRun,
         };
+        call.note_record(denial.index, denial.frame);
         match (denial.by, call.tool()) {
             (DeniedBy::Policy(Cause::Hidden), Some(tool)) => Refusal::Hidden {
                 tool: tool.name.to_string(),
@@ -387,6 +404,19 @@ impl Ledger {
         match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { .. } | CommandResult::Put { .. })) => Ok(()),
             Ok(Ok(CommandResult::NotFound)) => Err(Refusal::Stale),
+            Ok(Ok(_) | Err(_)) | Err(_) => Err(Refusal::NoQuorum),
+        }
+    }
+
+    /// Uses up a proof of possession in the whole cluster.
+    pub(crate) async fn use_proof(&self, grant: &Grant, proof: UsedProof) -> Result<(), Refusal> {
+        let commit = self.replica.commit(&SenderCommand::UseProof(proof).into());
+        match tokio::time::timeout(self.deadlines.get().admit, commit).await {
+            Ok(Ok(CommandResult::Put { .. })) => Ok(()),
+            Ok(Ok(CommandResult::Conflict { .. })) => {
+                let replayed = Unauthenticated::Sender(SenderFault::ProofReplayed, Some(grant.id));
+                Err(Refusal::Unauthenticated(replayed))
+            }
             Ok(Ok(_) | Err(_)) | Err(_) => Err(Refusal::NoQuorum),
         }
     }

@@ -34,7 +34,7 @@ pub(crate) struct Refusals {
 struct RefusalCounts {
     budgets: BTreeMap<GrantId, Budget>,
     grants: BTreeMap<(GrantId, &'static str), u64>,
-    strangers: BTreeMap<(String, &'static str), u64>,
+    strangers: BTreeMap<(String, &'static str, Option<GrantId>), u64>,
 }
 
 /// A token bucket in thousandths of a refusal.
@@ -100,13 +100,13 @@ impl Refusals {
     /// Counts a failed authentication of `source`.
     pub(crate) fn note_stranger(&self, source: IpAddr, reason: Unauthenticated) {
         let mut counted = self.counted.lock();
-        let key = (network(source), reason.reason());
+        let key = (network(source), reason.reason(), reason.grant());
         let known = counted.strangers.contains_key(&key);
         // The rest go into one bucket.
         let key = if known || counted.strangers.len() < self.sources_max {
             key
         } else {
-            ("other".to_owned(), reason.reason())
+            ("other".to_owned(), reason.reason(), None)
         };
         let sum = counted.strangers.entry(key).or_insert(0);
         *sum = sum.saturating_add(1);
@@ -123,8 +123,9 @@ impl Refusals {
         }
         let grant =
             |((grant, reason), sum): ((GrantId, &str), u64)| (grant, reason.to_owned(), sum);
-        let stranger =
-            |((source, reason), sum): ((String, &str), u64)| (source, reason.to_owned(), None, sum);
+        let stranger = |((source, reason, grant), sum): ((String, &str, _), u64)| {
+            (source, reason.to_owned(), grant, sum)
+        };
         Some(Refused {
             grants: grants.into_iter().map(grant).collect(),
             strangers: strangers.into_iter().map(stranger).collect(),

@@ -6,12 +6,13 @@ use futures_util::future::BoxFuture;
 
 use super::{admit, carry_out};
 use crate::aggregate::{self, AggregateClient, Rewritten};
+use crate::answer::receipt::{RECEIPT, ReceiptDraft};
 use crate::answer::refusal::{Asker, Refusal};
 use crate::answer::reply::{Answer, Reply};
 use crate::call::{Call, CallKind};
 use crate::forward::opens_notices;
 use crate::gate::{Gate, GateParts};
-use crate::grants::Grant;
+use crate::grants::{self, Grant};
 use crate::inbound::Inbound;
 use crate::read::Received;
 use crate::record::ledger::{Admitted, Unadmitted};
@@ -29,6 +30,31 @@ fn admit_boxed<'a>(
     calls: Vec<&'a Call>,
 ) -> BoxFuture<'a, Result<(Grant, Vec<Admitted>), Unadmitted>> {
     Box::pin(async move { admit(gate, grant, &calls).await })
+}
+
+/// Finds the request's grant, uses up its proof of possession, and begins its receipt.
+pub(super) async fn authenticate(
+    gate: &Gate,
+    inbound: &mut Inbound,
+    answer: &mut Answer,
+) -> Result<Grant, Refusal> {
+    let grant = grants::authenticate(&gate.replica, inbound)?;
+    if let Ok(Some(proof)) = inbound.proof {
+        Box::pin(gate.ledger.use_proof(&grant, proof)).await?;
+    }
+    if inbound
+        .header(&RECEIPT)
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    {
+        let signer = gate.signer();
+        let key = Box::pin(signer.active())
+            .await
+            .ok_or(Refusal::NoSigningKey)?;
+        let draft = ReceiptDraft::new(key, Arc::clone(&signer.issuer), signer.seconds());
+        inbound.receipt = Some(Arc::new(draft));
+        answer.receipt.clone_from(&inbound.receipt);
+    }
+    Ok(grant)
 }
 
 /// Turns a request at `/mcp/` into the one that its server's own endpoint would have received.
@@ -58,7 +84,7 @@ fn respond_boxed<'a>(
 
 /// Answers somebody who has no grant.
 pub(super) async fn turn_away(gate: &Gate, inbound: &Inbound, refusal: &Refusal, answer: Answer) {
-    gate.note_stranger(inbound.source, refusal);
+    gate.note_stranger(inbound.from().or(inbound.source), refusal);
     answer.finish(refusal.reply(&Asker::UNREAD)).await;
 }
 
@@ -73,6 +99,11 @@ pub(super) async fn respond(
     if call.kind() == CallKind::Listen && Box::pin(opens_notices(gate, grant, &call)).await {
         call.pass_unrecorded();
     }
+    let is_judged = call.kind() == CallKind::Judged;
+    call.receipt = answer
+        .receipt
+        .clone()
+        .filter(|draft| is_judged && draft.take());
     let trace = OpenTrace::begin(gate, grant, &call);
     // On the heap: with all that a call may come to, it is large.
     let reply = Box::pin(carry_out(gate, grant, call, answer)).await;

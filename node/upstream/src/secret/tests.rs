@@ -148,6 +148,7 @@ fn unfit_files_are_refused_by_name() {
             Ok(_) => "ok",
             Err(SecretError::Empty { .. }) => "Empty",
             Err(SecretError::Missing { .. } | SecretError::Sealed { .. }) => "kept",
+            Err(SecretError::Certificate(..)) => "Certificate",
             Err(SecretError::NotSet { .. }) => "NotSet",
             Err(SecretError::Open { .. }) => "Open",
             Err(SecretError::Private { .. }) => "Private",

@@ -70,7 +70,11 @@ impl<'a> Backend<'a> {
             Self::Events(events) => {
                 let fixed = events.fixed.iter();
                 let fixed = fixed.flat_map(|one| one.value().references());
-                Box::new(fixed.chain(events.target.references()))
+                Box::new(
+                    fixed
+                        .chain(events.target.references())
+                        .chain(events.target.certificate()),
+                )
             }
             Self::Program(program) => {
                 let values = program.environment.iter();

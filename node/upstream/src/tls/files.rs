@@ -84,6 +84,12 @@ pub enum TlsFileFault {
     /// The two files are swapped, or the certificate is named twice.
     #[error("it holds a certificate and no private key; give the file with the key")]
     OnlyCertificate,
+    /// The key is of another certificate, or of an unsupported kind.
+    #[error(
+        "the key does not belong to the first certificate, or is not RSA, P-256, P-384 or Ed25519; \
+         put the client's certificate first, and give the key that it was requested with"
+    )]
+    KeyMismatch,
     /// Cut, or edited.
     #[error("its PEM text is damaged or cut off; copy the whole file again")]
     Damaged,
@@ -99,20 +105,22 @@ pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Tl
 
 /// Reads the first private key of a PEM file.
 pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsFileError> {
-    read(path, |bytes| {
-        let text = text_of(bytes, TlsFileFault::DerKey)?;
-        if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
-            return Err(TlsFileFault::Encrypted);
+    read(path, private_key)
+}
+
+pub(super) fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, TlsFileFault> {
+    let text = text_of(bytes, TlsFileFault::DerKey)?;
+    if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
+        return Err(TlsFileFault::Encrypted);
+    }
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
+        if text.contains("PRIVATE KEY-----") && !text.contains("BEGIN OPENSSH") {
+            TlsFileFault::Damaged
+        } else if text.contains(BEGIN) {
+            TlsFileFault::OnlyCertificate
+        } else {
+            TlsFileFault::NotPem("-----BEGIN PRIVATE KEY-----")
         }
-        PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
-            if text.contains("PRIVATE KEY-----") && !text.contains("BEGIN OPENSSH") {
-                TlsFileFault::Damaged
-            } else if text.contains(BEGIN) {
-                TlsFileFault::OnlyCertificate
-            } else {
-                TlsFileFault::NotPem("-----BEGIN PRIVATE KEY-----")
-            }
-        })
     })
 }
 

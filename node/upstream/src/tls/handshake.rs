@@ -15,8 +15,8 @@ pub fn explain_handshake(error: &io::Error, name_ca: &str) -> String {
             "the port does not speak TLS; check the port, or use `http://`".to_owned()
         }
         Some(Error::PeerIncompatible(_) | Error::AlertReceived(_)) => format!(
-            "{error}; the server must offer TLS 1.2 or 1.3 with a modern cipher suite, and must \
-             not require a client certificate"
+            "{error}; the server must offer TLS 1.2 or 1.3 with a modern cipher suite; if it \
+             requires a client certificate, give one with `--client-certificate`"
         ),
         Some(_) | None => format!("{error}; check that the port speaks TLS"),
     }

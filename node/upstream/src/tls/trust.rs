@@ -95,6 +95,11 @@ impl PrivateCa {
         &self.pem
     }
 
+    /// The CAs, for verifying clients.
+    pub fn roots(&self) -> Arc<RootCertStore> {
+        Arc::clone(&self.trust.roots)
+    }
+
     /// A client configuration that trusts only these CAs.
     pub fn config(&self) -> &Arc<ClientConfig> {
         &self.trust.config

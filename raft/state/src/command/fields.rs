@@ -1,6 +1,7 @@
 //! The optional fields of intents and outcomes, and their mapping to and from the command variants
 //! of earlier cluster versions.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -8,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     CallId, Captured, Command, Controls, EVIDENCE, Handle, Inspected, IntentFrom, LASTING, OAUTH,
-    Outcome, PAYLOADS, SHADOWS, ShadowRuling, SignedIn, TOOL_CONTROL, VAULT,
+    Outcome, PAYLOADS, SENDERS, SHADOWS, SenderEvidence, ShadowRuling, SignedIn, TOOL_CONTROL,
+    VAULT,
 };
 
 /// An optional field of [`Command::IntentWith`]. Append variants, never reorder.
@@ -22,6 +24,8 @@ pub enum IntentField {
     Payload(CallId, Captured),
     /// The decision of the shadow policy on one call. At most one for each.
     Shadow(ShadowRuling),
+    /// How the sender was proven, and who signs its receipt.
+    Sender(Box<SenderEvidence>),
 }
 
 /// An optional field of [`Command::OutcomeWith`]. Append variants, never reorder.
@@ -48,6 +52,7 @@ impl IntentField {
             Self::Controls(_) => TOOL_CONTROL,
             Self::Payload(..) => PAYLOADS,
             Self::Shadow(_) => SHADOWS,
+            Self::Sender(_) => SENDERS,
         }
     }
 }
@@ -73,6 +78,7 @@ pub(crate) struct IntentParts {
     pub(crate) controls: Vec<Controls>,
     pub(crate) payloads: Vec<(CallId, Captured)>,
     pub(crate) shadows: Vec<ShadowRuling>,
+    pub(crate) sender: Option<Box<SenderEvidence>>,
 }
 
 impl IntentParts {
@@ -83,6 +89,7 @@ impl IntentParts {
             controls: Vec::new(),
             payloads: Vec::new(),
             shadows: Vec::new(),
+            sender: None,
         };
         for field in fields {
             match field {
@@ -90,6 +97,7 @@ impl IntentParts {
                 IntentField::Controls(controls) => parts.controls = controls,
                 IntentField::Payload(call, captured) => parts.payloads.push((call, captured)),
                 IntentField::Shadow(ruling) => parts.shadows.push(ruling),
+                IntentField::Sender(sender) => parts.sender = Some(sender),
             }
         }
         parts

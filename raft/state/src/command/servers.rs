@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::{ENDPOINTS, LASTING, PROGRAMS, SERVER_OPTIONS, ServerId};
+use super::{ENDPOINTS, LASTING, PROGRAMS, SENDERS, SERVER_OPTIONS, ServerId};
 
 /// Makes or changes a server. `expected` guards against lost updates: the revision that the
 /// change was made on, 0 for a new one.
@@ -90,17 +90,26 @@ pub enum ServerOption {
     /// PEM certificates of the only CAs that are trusted for this server. Each call clones the
     /// server's definition, which this type does without copying the text.
     Ca(SmolStr),
+    /// Each request carries a signed assertion.
+    SignRequests,
+    /// A reference to the stored credential with the client certificate and its key.
+    ClientCertificate(SmolStr),
 }
 
 impl Upstream {
     /// The cluster version from which all members can read it.
     #[must_use]
-    pub const fn version(&self) -> u16 {
+    pub fn version(&self) -> u16 {
         match self {
             Self::Http { .. } => 1,
             Self::Program { .. } => PROGRAMS,
             Self::Endpoint { .. } => ENDPOINTS,
             Self::Passing { .. } => LASTING,
+            Self::Extended { .. }
+                if self.signs_requests() || self.client_certificate().is_some() =>
+            {
+                SENDERS
+            }
             Self::Extended { .. } => SERVER_OPTIONS,
         }
     }
@@ -152,8 +161,25 @@ impl Upstream {
     /// The PEM certificates of its private CA.
     #[must_use]
     pub fn ca(&self) -> Option<&str> {
-        let mut all = self.options().iter();
-        all.next().map(|ServerOption::Ca(pem)| pem.as_str())
+        self.options().iter().find_map(|option| match option {
+            ServerOption::Ca(pem) => Some(pem.as_str()),
+            ServerOption::SignRequests | ServerOption::ClientCertificate(_) => None,
+        })
+    }
+
+    /// Whether each request to it carries a signed assertion.
+    #[must_use]
+    pub fn signs_requests(&self) -> bool {
+        self.options().contains(&ServerOption::SignRequests)
+    }
+
+    /// The reference to the certificate that the gateway presents to it.
+    #[must_use]
+    pub fn client_certificate(&self) -> Option<&str> {
+        self.options().iter().find_map(|option| match option {
+            ServerOption::ClientCertificate(reference) => Some(reference.as_str()),
+            ServerOption::Ca(_) | ServerOption::SignRequests => None,
+        })
     }
 
     /// Its address; none: it is a program.

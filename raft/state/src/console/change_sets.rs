@@ -78,7 +78,15 @@ impl State {
             .filter(|one| one.has_token() && self.has_parts(&one.id));
         let parts = several.flat_map(|grant| self.parts_of(grant));
         let parts = parts.map(|(prefix, part)| encode(&("part", part.id, &*prefix)));
-        let all = all.chain(destinations).chain(retention).chain(parts);
+        let bound = self
+            .grants_after("")
+            .filter_map(|one| Some((one.id, self.binding(&one.id)?)));
+        let bindings = bound.map(|binding| encode(&("binding", binding)));
+        let all = all
+            .chain(destinations)
+            .chain(retention)
+            .chain(parts)
+            .chain(bindings);
         let hash = all
             .chain([settings])
             .fold(Sha256::new(), Sha256::chain_update);

@@ -9,8 +9,8 @@ use alloc::string::String;
 use crate::State;
 use crate::command::{
     AdminCommand, ChangeKind, Command, ConsoleCommand, CredentialPut, ExportCommand, GrantId,
-    OAuthCommand, PartCommand, ProposedChange, SecondPerson, TicketHolder, ToolCommand,
-    VaultCommand, generation_of,
+    OAuthCommand, PartCommand, ProposedChange, SecondPerson, SenderCommand, TicketHolder,
+    ToolCommand, VaultCommand, generation_of, signing_start,
 };
 use crate::rows::Grant;
 use crate::text;
@@ -197,6 +197,10 @@ impl Command {
                 AdminCommand::SsoRole { .. } | AdminCommand::Approve { .. }
             ),
             Self::Parts(inner) => matches!(**inner, PartCommand::SsoServers { .. }),
+            Self::Sender(inner) => matches!(
+                **inner,
+                SenderCommand::Redeem { .. } | SenderCommand::UseProof(_)
+            ),
             Self::Export(inner) => matches!(
                 **inner,
                 ExportCommand::Delivered { .. } | ExportCommand::PruneExpired { .. }
@@ -210,7 +214,8 @@ impl Command {
 fn is_routine_in_vault(command: &VaultCommand) -> bool {
     use VaultCommand::{CredentialPut, Forget, KeyPut, Reseal};
     if let CredentialPut(put) = command {
-        return put.owner.is_none() && generation_of(&put.name).is_some();
+        let is_own = generation_of(&put.name).is_some() || signing_start(&put.name).is_some();
+        return put.owner.is_none() && is_own;
     }
     matches!(command, KeyPut(_) | Reseal { .. } | Forget)
 }

@@ -3,10 +3,10 @@
 use alloc::collections::BTreeSet;
 
 use crate::State;
-use crate::rows::Row;
 use crate::rows::console::ConsoleRow;
 use crate::rows::oauth::OAuthRow;
 use crate::rows::tools::ToolRow;
+use crate::rows::{Row, SenderRow};
 
 /// What a row holds. A kind comes after the kinds that its rows refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,7 +91,8 @@ const fn kind(row: &Row) -> RowKind {
         Row::Policy(_) => RowKind::Policy,
         Row::Console(ConsoleRow::Former(..) | ConsoleRow::Authors(_)) => RowKind::FormerPolicy,
         Row::Shadow(_) => RowKind::Shadow,
-        Row::Grant(_) => RowKind::Grant,
+        Row::Grant(_) | Row::Sender(SenderRow::Binding(_)) => RowKind::Grant,
+        Row::Sender(SenderRow::Key(_) | SenderRow::Proof(_)) => RowKind::Session,
         Row::DayKey(..) => RowKind::DayKey,
         Row::Counter(_) => RowKind::Counter,
         Row::OAuth(OAuthRow::Connector(_)) => RowKind::Connector,

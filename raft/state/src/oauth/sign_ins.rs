@@ -12,7 +12,7 @@ use crate::command::{
 };
 use crate::effects::{Bound, CommandResult};
 use crate::rows::oauth::{OAuthRow, SignIn};
-use crate::rows::{Grant, Row};
+use crate::rows::{Grant, Row, SenderRow};
 use crate::{State, limits, text};
 
 /// What a grant has in place of a token where people sign in for it. No token hashes to it.
@@ -119,7 +119,7 @@ impl State {
         }
     }
 
-    pub(super) fn redeem(
+    pub(crate) fn redeem(
         &mut self,
         entry: &mut Entry,
         id: SignInId,
@@ -247,6 +247,7 @@ impl State {
             return CommandResult::NotFound;
         };
         entry.touch(Row::OAuth(OAuthRow::SignIn(id)));
+        self.senders.remove(entry, SenderRow::Key(id));
         let action = match why {
             SignInEnd::Asked => "sign_in_end",
             SignInEnd::Closed => "sign_in_closed",

@@ -429,6 +429,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::destinations::commands())
         .chain(crate::parts::commands())
         .chain(crate::shadows::commands())
+        .chain(crate::senders::commands())
 }
 
 #[test]
@@ -487,6 +488,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::Export(_)
             | Command::Parts(_)
             | Command::Shadow(_)
+            | Command::Sender(_)
             | Command::KeyChange { .. } => {}
         }
         let place = BatchId {
@@ -632,6 +634,7 @@ fn every_row_is_read_as_it_was_written() {
     for (name, (key, value)) in all
         .chain(crate::parts::rows())
         .chain(crate::shadows::rows())
+        .chain(crate::senders::rows())
     {
         let length = u8::try_from(key.len()).unwrap();
         let bytes = bytes_of(&golden(

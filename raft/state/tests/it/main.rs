@@ -51,7 +51,10 @@ mod rotation;
 #[cfg(test)]
 mod sealing;
 #[cfg(test)]
+mod senders;
+#[cfg(test)]
 mod shadows;
+#[cfg(test)]
 mod tools;
 #[cfg(test)]
 mod two_person;

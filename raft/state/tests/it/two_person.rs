@@ -6,7 +6,8 @@ use serde::de::DeserializeOwned;
 
 use tollbook_state::command::{
     AdminCommand, Command, ConsoleCommand, ExportCommand, OAuthCommand, PartCommand,
-    ProposedChange, SHADOWS, SecondPerson, ShadowCommand, StaffRole, ToolCommand, VaultCommand,
+    ProposedChange, SHADOWS, SecondPerson, SenderCommand, ShadowCommand, StaffRole, ToolCommand,
+    VaultCommand,
 };
 use tollbook_state::{ApprovalStatus, CommandResult, NotDecided};
 
@@ -25,7 +26,8 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     OAuth.PersonPut OAuth.CodePut OAuth.Redeem OAuth.Refresh OAuth.End OAuth.Connect OAuth.Lease
     OAuth.Renewed OAuth.RenewalFailed OAuth.SignedOut Tools.Listed Tools.ListedTo Tools.TaskPut
     Tools.Seen Tools.Decide Tools.Reject Console.Decide Console.TicketUse Console.Propose
-    Admin.SsoRole Admin.Approve Export.Delivered Export.PruneExpired Parts.SsoServers";
+    Admin.SsoRole Admin.Approve Export.Delivered Export.PruneExpired Parts.SsoServers
+    Sender.Redeem Sender.UseProof";
 const BREAK_GLASS: &str = "Console.Force";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
     PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.PersonRestore
@@ -33,9 +35,9 @@ const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut Counte
     Tools.RolePut Tools.Review Tools.InventoryRestore Tools.SumsRestore Tools.VariantsRestore
     Vault.RecoveryShown Console.TicketPut Admin.RoleAssign Admin.UserRename Admin.ToolsPin
     Export.DestinationPut Export.DestinationRemove Export.RetentionPut Export.HoldPut
-    Export.HoldRemove Export.PruneUnexported Parts.Add Shadow.Put Shadow.Remove";
-const GROUPS: [&str; 8] = [
-    "Admin", "Console", "Export", "OAuth", "Parts", "Shadow", "Tools", "Vault",
+    Export.HoldRemove Export.PruneUnexported Parts.Add Shadow.Put Shadow.Remove Sender.Bind";
+const GROUPS: [&str; 9] = [
+    "Admin", "Console", "Export", "OAuth", "Parts", "Sender", "Shadow", "Tools", "Vault",
 ];
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
@@ -80,6 +82,7 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
             variants::<ExportCommand>("Export."),
             variants::<OAuthCommand>("OAuth."),
             variants::<PartCommand>("Parts."),
+            variants::<SenderCommand>("Sender."),
             variants::<ShadowCommand>("Shadow."),
             variants::<ToolCommand>("Tools."),
             variants::<VaultCommand>("Vault."),

@@ -48,6 +48,7 @@ pub(crate) fn full_intent() -> IntentRecord<'static> {
         request: None,
         payload: None,
         shadow: None,
+        sender: None,
         gs: 7,
         grant: "Gr4nt0000001",
         label: "ci-bot",
@@ -325,10 +326,12 @@ fn records_of_version_2_say_so_and_where_a_call_came_from() {
     );
     let end = format!(r#","from":"192.0.2.7","resumes":"{CALL}","sign_in":"S1gn1n000001"}}"#);
     assert!(text.ends_with(&end), "{text}");
-    // The longest record has room for all three, and for a shadow policy's decision.
+    // The longest record has room for all three, a shadow policy's decision, and the sender.
     let [longest, ..] = longest_lists(&"\n".repeat(5_000));
     let all = 3 * ID_BYTES_MAX + r#","from":"","resumes":"","sign_in":"""#.len();
     let all = all + FIELD_BYTES_MAX + r#","shadow":"unknown","shadow_rule":"""#.len();
+    let sender = r#","sender":"","certificate":"","dpop_key":"","receipt_key":"""#;
+    let all = all + sender.len() + FIELD_BYTES_MAX + 3 * ID_BYTES_MAX;
     assert!(longest.len() + all <= RECORD_BYTES_MAX, "{}", longest.len());
 }
 
@@ -654,6 +657,7 @@ fn longest_lists(long: &str) -> [String; 4] {
         request: None,
         payload: None,
         shadow: None,
+        sender: None,
         gs: u64::MAX,
         grant: long,
         label: long,

@@ -293,6 +293,8 @@ impl ImportTarget {
             }
         });
         let new = ServerNew {
+            sign_requests: None,
+            client_certificate: None,
             on_change: None,
             ca: None,
             name: server.name().to_owned(),
@@ -334,6 +336,7 @@ impl ImportTarget {
             ));
         }
         let new = GrantNew {
+            binding: None,
             collect: false,
             name: label,
             server: server.to_owned(),

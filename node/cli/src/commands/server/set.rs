@@ -43,6 +43,12 @@ struct ServerChanges {
     /// PEM file of the private CA that issued the server's certificate; no other CA is then trusted
     #[arg(long, value_name = "FILE", conflicts_with = "stdio")]
     server_ca_file: Option<PathBuf>,
+    /// Add a signed assertion to every request, so that the server can reject direct calls
+    #[arg(long, conflicts_with = "stdio")]
+    sign_requests: bool,
+    /// Stored credential with a client certificate and its key in PEM, for mutual TLS
+    #[arg(long, value_name = "stored:NAME", conflicts_with = "stdio")]
+    client_certificate: Option<String>,
     /// How to treat a changed tool; see `server add`
     #[arg(long, value_name = "MODE", value_parser = one_of(OnChange::ALL, OnChange::name))]
     on_change: Option<OnChange>,
@@ -67,10 +73,12 @@ struct ServerChanges {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum ServerListSetting {
     Ca,
+    ClientCertificate,
     Env,
     Header,
     Network,
     PassHeader,
+    SignRequests,
     Write,
 }
 
@@ -128,6 +136,11 @@ fn changed(set: ServerChanges, ca: Option<String>, mut server: api::Server) -> S
         name: set.rename.unwrap_or(server.name),
         url: set.url.or(server.url),
         ca: ca.or_else(|| without(ServerListSetting::Ca).then(String::new)),
+        sign_requests: (set.sign_requests || without(ServerListSetting::SignRequests))
+            .then_some(set.sign_requests),
+        client_certificate: set
+            .client_certificate
+            .or_else(|| without(ServerListSetting::ClientCertificate).then(String::new)),
         on_change: set.on_change,
         program,
         headers: instead(

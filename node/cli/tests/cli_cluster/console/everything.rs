@@ -29,7 +29,8 @@ DELETE seal/recovery-key; POST audit/erasures {"grant":"s","day":"DAY"}
 PUT destinations/d {"type":"http","url":"URL/other"}; DELETE destinations/d
 PUT audit/retention {"retention":"1d"}; POST audit/holds {"name":"n","reason":"r"}
 DELETE audit/holds/h; POST grants/s/servers {"server":"other"}
-PUT policies/s/shadow {"version":"1"}; DELETE policies/s/shadow"#;
+PUT policies/s/shadow {"version":"1"}; DELETE policies/s/shadow
+PUT grants/s/binding {"networks":["127.0.0.1"]}; POST signing-keys/rotate {}"#;
 /// These wait too, but need an identity provider or an old audit log. Their commands are covered by
 /// the state machine's test of every command.
 const WAIT_UNTRIED: &str = "POST servers/s/oauth; PUT servers/s/oauth; PUT sign-in

@@ -24,8 +24,10 @@ POST policies/s/rehearsal {"version":"1"}; POST policies/s/proposals {"version":
 PUT policies/p {"version":"1"}; GET policies; GET policies/p; GET policies/p/revisions/1
 PUT policies/p/shadow {"version":"1","default":"allow"}; GET policies/p/shadow
 GET policies/p/shadow/report; DELETE policies/p/shadow; GET servers/s/recommendation
+POST signing-keys/rotate {}; GET signing-keys
 DELETE policies/p; GET second-person; PUT second-person {"setting":"never"}
 POST grants {"name":"g","server":"s"}; POST grants/g/extend {}; POST grants/g/rotate {}; GET grants
+PUT grants/g/binding {"certificate":"CN=a","networks":["10.0.0.0/8"]}
 PATCH grants/g {"policy":"s"}; GET configuration; POST configuration/plan {"configuration":{}}
 POST configuration/apply {"configuration":{"grants":{"h":{"server":"s"}}}}; GET owners
 GET grants/g; GET usage; DELETE grants/g; PUT credentials/c {"value":"v"}; GET credentials

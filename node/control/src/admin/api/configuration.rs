@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::words::{OnChangeWord, RoleWord, SecondPersonWord};
-use super::{DestinationConfig, OnChange, SecondPerson, StaffRole, Transport};
+use super::{DestinationConfig, GrantBinding, OnChange, SecondPerson, StaffRole, Transport};
 
 /// A cluster's configuration. Objects are identified by name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -63,6 +63,12 @@ pub struct ServerConfig {
     /// PEM certificates of the only CAs that are trusted for this server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
+    /// Whether each request carries a signed assertion.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sign_requests: bool,
+    /// `stored:NAME` of the credential with a client certificate and its key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_certificate: Option<String>,
     /// The command and arguments of a stdio server.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
@@ -117,6 +123,9 @@ pub struct GrantConfig {
     /// A date or time. A duration, `90d` by default, counts only when the grant is created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
+    /// What the sender of its token must prove. Without this, the token works from anywhere.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binding: Option<GrantBinding>,
 }
 
 /// One of a grant's servers.

@@ -43,6 +43,12 @@ pub struct Server {
     /// PEM certificates of the only CAs that are trusted for it; absent: the node's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
+    /// Whether each request carries a signed assertion.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sign_requests: bool,
+    /// `stored:NAME` of the credential with a client certificate and its key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_certificate: Option<String>,
     /// What happens when its tools change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<super::words::OnChangeWord>")]

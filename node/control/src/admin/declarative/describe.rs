@@ -8,14 +8,14 @@ use serde_json::Value;
 use tollbook_audit::hex;
 use tollbook_state::command::{
     AdminCommand, CaptureSetting, Command, ConsoleCommand, ExportCommand, GrantId, GrantPut,
-    Micros, OAuthCommand, OnChange, PartCommand, PolicyPut, ProposedChange, ServerId, ServerPut,
-    ShadowCommand, Staff, ToolCommand, ToolHashes, Upstream, VaultCommand,
+    Micros, OAuthCommand, OnChange, PartCommand, PolicyPut, ProposedChange, SenderCommand,
+    ServerId, ServerPut, ShadowCommand, Staff, ToolCommand, ToolHashes, Upstream, VaultCommand,
 };
 use tollbook_state::{Account, State};
 
 use super::{export, secrets};
 use crate::admin::api::PlanAction::{self, Add, Change, Remove};
-use crate::admin::api::{GrantConfig, PlanItem};
+use crate::admin::api::{GrantBinding, GrantConfig, PlanItem};
 use crate::admin::operations::{destinations, policies, retention, roles, servers};
 use crate::times::time;
 
@@ -159,6 +159,7 @@ impl Describer<'_> {
             Command::PolicyPut(put) => self.policy(put),
             Command::PolicyRemove { name, .. } => plain(Remove, "policy", name),
             Command::Shadow(inner) => self.shadow(inner),
+            Command::Sender(inner) => self.sender(inner),
             Command::GrantPut(put) => self.grant(put),
             Command::GrantRevoke { grant, .. } => plain(Remove, "grant", &self.grant_name(grant)),
             Command::GrantRotate(rotate) => {
@@ -402,6 +403,22 @@ impl Describer<'_> {
         item
     }
 
+    fn sender(&self, command: &SenderCommand) -> PlanItem {
+        let SenderCommand::Bind { grant, binding, .. } = command else {
+            return unknown();
+        };
+        let old = self.state.binding(grant).map(GrantBinding::from);
+        PlanItem {
+            widens: old.is_some(),
+            ..compared(
+                "binding of grant",
+                &self.grant_name(grant),
+                old.as_ref(),
+                &binding.into(),
+            )
+        }
+    }
+
     fn shadow(&self, command: &ShadowCommand) -> PlanItem {
         let (action, name, details) = match command {
             ShadowCommand::Put { name, text, .. } => {
@@ -444,6 +461,7 @@ impl Describer<'_> {
             policy: put.policy.clone(),
             owner: put.owner.clone(),
             expires: put.expires.map(time),
+            binding: self.state.binding(&put.grant).map(Into::into),
         };
         let is_wider = old.is_none_or(|old| old.policy != put.policy || put.expires > old.expires);
         let old = old.map(|old| export::own_terms(self.state, old));

@@ -120,6 +120,8 @@ pub(super) fn server(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
         pass_headers: upstream.passed().to_vec(),
         networks: upstream.networks().to_vec(),
         ca: upstream.ca().map(str::to_owned),
+        sign_requests: upstream.signs_requests(),
+        client_certificate: upstream.client_certificate().map(str::to_owned),
         on_change: Some(on_change),
         ..ServerConfig::default()
     };
@@ -171,6 +173,7 @@ pub(super) fn own_terms(state: &State, grant: &Grant) -> GrantConfig {
         policy: grant.policy.clone(),
         owner: grant.owner.clone(),
         expires: grant.expires.map(times::time),
+        binding: state.binding(&grant.id).map(Into::into),
     }
 }
 

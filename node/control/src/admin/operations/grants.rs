@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use tollbook_gate::sender::{canonical_identity, parse_network};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{
-    Command, ConsoleCommand, GrantId, GrantPut, Micros, ServerId, TicketHolder,
+    Command, ConsoleCommand, GrantId, GrantPut, Micros, SENDERS, SenderBinding, SenderCommand,
+    ServerId, TicketHolder,
 };
-use tollbook_state::{Grant, State};
+use tollbook_state::{Grant, State, limits};
 
 use super::checks;
+use crate::admin::api::GrantBinding;
 use crate::admin::problem::AdminRefusal;
 use crate::tickets::TicketPurpose;
 
@@ -67,6 +70,41 @@ pub(in crate::admin) fn update(
     };
     change(&mut put);
     Command::GrantPut(put)
+}
+
+/// Gives a grant this binding. None if it has it already.
+pub(in crate::admin) fn bind(
+    state: &State,
+    actor: &str,
+    grant: GrantId,
+    wanted: Option<&GrantBinding>,
+) -> Result<Option<Command>, AdminRefusal> {
+    let wanted = wanted.cloned().unwrap_or_default();
+    let certificate = wanted.certificate.map(|text| {
+        let identity = canonical_identity(&text).filter(|it| it.len() <= limits::SUBJECT_BYTES);
+        identity.ok_or_else(|| AdminRefusal::BindingCertificate(checks::shortened(&text)))
+    });
+    let networks = wanted.networks.iter().map(|text| {
+        let network = parse_network(text).map(|network| network.to_string());
+        network.ok_or_else(|| AdminRefusal::BindingNetwork(checks::shortened(text)))
+    });
+    let binding = SenderBinding {
+        certificate: certificate.transpose()?,
+        networks: networks.collect::<Result<_, _>>()?,
+    };
+    if state.binding(&grant).cloned().unwrap_or_default() == binding {
+        return Ok(None);
+    }
+    checks::version(state, SENDERS)?;
+    let actor = actor.to_owned();
+    Ok(Some(
+        SenderCommand::Bind {
+            actor,
+            grant,
+            binding,
+        }
+        .into(),
+    ))
 }
 
 /// A one-time link for collecting a grant's token: its command, and its path on the SSO listener.

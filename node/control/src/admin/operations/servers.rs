@@ -37,13 +37,21 @@ pub(in crate::admin) fn put(
     if state.server_by_name(&name).is_some_and(|one| one.id != id) {
         return Err(AdminRefusal::ServerNameTaken { name });
     }
-    // A client from before private CAs sends none, and must not remove one by that.
-    let stored_ca = || Some(old?.upstream.ca()?.to_owned()).filter(|_| new.url.is_some());
-    new.ca = new.ca.or_else(stored_ca).filter(|pem| !pem.is_empty());
+    // An older client does not send these settings, and must not remove them by that.
+    let stored = old.map(|old| &old.upstream).filter(|_| new.url.is_some());
+    let or_stored = |new: Option<String>, read: fn(&Upstream) -> Option<&str>| {
+        let value = new.or_else(|| stored.and_then(read).map(str::to_owned));
+        value.filter(|value| !value.is_empty())
+    };
+    new.ca = or_stored(new.ca, Upstream::ca);
+    new.client_certificate = or_stored(new.client_certificate, Upstream::client_certificate);
+    new.sign_requests = new
+        .sign_requests
+        .or_else(|| stored.map(Upstream::signs_requests));
     let upstream = upstream(new, stdio)?;
     // What the gateway could not use is never committed.
     let route = Route::new(&upstream).map_err(AdminRefusal::ServerInvalid)?;
-    if upstream.ca().is_some() {
+    if !upstream.options().is_empty() {
         checks::version(state, upstream.version())?;
     }
     if !route.is_old() {
@@ -116,10 +124,6 @@ pub(in crate::admin) fn unknown(name: String) -> AdminRefusal {
 fn upstream(new: api::ServerNew, stdio: ProgramMode) -> Result<Upstream, AdminRefusal> {
     let pairs =
         |list: Vec<api::HeaderReference>| list.into_iter().map(|of| (of.name, of.from)).collect();
-    let is_plain = new.transport == api::Transport::Http
-        && new.networks.is_empty()
-        && new.pass_headers.is_empty()
-        && new.ca.is_none();
     let transport = match new.transport {
         api::Transport::Http => Transport::Streamable,
         api::Transport::Sse => Transport::Events,
@@ -130,10 +134,17 @@ fn upstream(new: api::ServerNew, stdio: ProgramMode) -> Result<Upstream, AdminRe
         .map(|pem| PrivateCa::parse(pem.as_bytes()))
         .transpose();
     let ca = ca.map_err(|fault| AdminRefusal::ServerInvalid(RouteError::Ca(fault)))?;
-    let options: Vec<_> = ca
-        .iter()
-        .map(|ca| ServerOption::Ca(ca.pem().into()))
-        .collect();
+    let options = [
+        ca.map(|ca| ServerOption::Ca(ca.pem().into())),
+        (new.sign_requests == Some(true)).then_some(ServerOption::SignRequests),
+        new.client_certificate
+            .map(|it| ServerOption::ClientCertificate(it.into())),
+    ];
+    let options: Vec<_> = options.into_iter().flatten().collect();
+    let is_plain = new.transport == api::Transport::Http
+        && new.networks.is_empty()
+        && new.pass_headers.is_empty()
+        && options.is_empty();
     Ok(match (new.url, new.program) {
         (Some(url), None) if !options.is_empty() => Upstream::Extended {
             url,

@@ -60,6 +60,9 @@ impl AdminRefusal {
             Self::NothingToPrune => ("TB-ADMIN-NOTHING-TO-PRUNE", S::NOT_FOUND),
             Self::NotHandedOver { .. } => ("TB-CLUSTER-NOT-HANDED-OVER", S::SERVICE_UNAVAILABLE),
             Self::Overlap { .. } => ("TB-ADMIN-OVERLAP", S::BAD_REQUEST),
+            Self::BindingCertificate(_) | Self::BindingNetwork(_) => {
+                ("TB-ADMIN-BINDING", S::BAD_REQUEST)
+            }
             Self::Owner => ("TB-ADMIN-OWNER", S::BAD_REQUEST),
             Self::GrantIsPart(_) | Self::GrantServers(_) => {
                 ("TB-ADMIN-GRANT-SERVERS", S::BAD_REQUEST)

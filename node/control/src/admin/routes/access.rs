@@ -7,7 +7,7 @@ use tollbook_state::command::Permission::{Administer, Approve, Decide, Read};
 use crate::admin::route::{AdminRoute, AnyObject, delete, get, patch, post, put};
 use crate::admin::{
     api, approvals, changes, credentials, declarative, drafts, grants, oauth, policies,
-    role_assignments, servers, shadows, sign_in, tools, usage, users,
+    role_assignments, servers, shadows, sign_in, signing_keys, tools, usage, users,
 };
 
 pub(super) fn server_routes() -> Vec<AdminRoute> {
@@ -174,6 +174,36 @@ pub(super) fn authoring_routes() -> Vec<AdminRoute> {
             "Compare a shadow's recorded decisions with the enforced ones",
         )
         .returns::<api::ShadowReport>(),
+    ]
+}
+
+pub(super) fn sender_routes() -> Vec<AdminRoute> {
+    vec![
+        put(
+            "grants/{name}/binding",
+            Administer,
+            grants::bind,
+            "Bind a grant's token to a client certificate and to networks",
+        )
+        .takes::<api::GrantBinding>()
+        .returns::<api::Grant>()
+        .may_wait(),
+        get(
+            "signing-keys",
+            Read,
+            signing_keys::list,
+            "List the keys that sign assertions and receipts",
+        )
+        .returns::<api::SigningKeys>(),
+        post(
+            "signing-keys/rotate",
+            Administer,
+            signing_keys::rotate,
+            "Rotate the signing key",
+        )
+        .takes::<api::SigningKeyRotation>()
+        .returns::<api::SigningKeys>()
+        .may_wait(),
     ]
 }
 

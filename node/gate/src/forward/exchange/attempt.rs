@@ -36,7 +36,7 @@ impl Exchange<'_> {
             self.gate,
             self.grant,
             route,
-            outgoing,
+            (outgoing, self.sent.record),
             send_by,
             &mut carried,
         );

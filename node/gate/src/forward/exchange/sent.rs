@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::Method;
 use parking_lot::Mutex;
 
-use tollbook_state::command::Handle;
+use tollbook_state::command::{CallId, Handle};
 use tollbook_upstream::secret::SentCredentials;
 
 use crate::call::{Call, CallKind, again};
@@ -16,11 +16,12 @@ use crate::readers::Readers;
 const KEPT_BYTES_MAX: usize = 256 << 10;
 
 /// An exchange sends one request.
-#[derive(Default)]
 pub(in crate::forward) struct SentParts {
     /// The stored credentials that were sent with it.
     pub(in crate::forward) credentials: Mutex<SentCredentials>,
     identity: OnceLock<CallIdentity>,
+    /// The call and the index of its intent record, if it has one.
+    pub(super) record: Option<(CallId, u64)>,
 }
 
 /// Identifies the call if its server asks for input. That is rare, and hashing is not cheap.
@@ -30,6 +31,14 @@ enum CallIdentity {
 }
 
 impl SentParts {
+    pub(super) fn of(call: &Call) -> Self {
+        Self {
+            credentials: Mutex::default(),
+            identity: OnceLock::new(),
+            record: call.record(),
+        }
+    }
+
     /// The HTTP method and body to send.
     pub(super) fn take_body(&self, call: Call, readers: &Readers) -> (Method, Bytes) {
         let message = call.message().filter(|_| call.kind() == CallKind::Judged);

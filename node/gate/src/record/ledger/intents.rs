@@ -1,6 +1,6 @@
 //! Builds the command that records the intent of one call, or of a batch.
 
-use tollbook_state::command::{Command, Intent, IntentField, IntentFrom};
+use tollbook_state::command::{Command, Intent, IntentField, IntentFrom, SENDERS, SenderEvidence};
 use tollbook_state::limits::PAYLOAD_BYTES;
 
 use crate::call::Call;
@@ -10,7 +10,7 @@ use crate::grants::Grant;
 
 /// The intent for a cluster of this version. The three lists have an item for each call.
 pub(super) fn command(
-    version: u16,
+    (version, mut sender): (u16, SenderEvidence),
     grant: &Grant,
     (calls, committers, wanted): (&[&Call], &[Option<Committer>], Vec<WantedEvidence>),
     decided: Decided,
@@ -46,6 +46,11 @@ pub(super) fn command(
         fields.push(IntentField::Controls(controls));
     }
     let first = calls.first().copied();
+    let receipt = first.and_then(|call| call.receipt.as_ref());
+    sender.receipt_key = receipt.map(|receipt| receipt.key.id().to_owned());
+    if sender != SenderEvidence::default() && version >= SENDERS {
+        fields.push(IntentField::Sender(Box::new(sender)));
+    }
     let intent = Intent {
         grant: grant.id,
         server: grant.server,

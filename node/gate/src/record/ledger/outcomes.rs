@@ -25,14 +25,14 @@ impl Ledger {
         let handed = &ended.handed;
         let asks = handed.handles.last().copied().or(handed.again);
         let asks = asks.filter(|_| handed.asks);
-        self.record_ending(
-            grant,
-            admitted.call,
-            ended,
-            asks,
-            admitted.inspector.as_deref(),
-        )
-        .await
+        let inspector = admitted.inspector.as_deref();
+        let index = self
+            .record_ending(grant, admitted.call, ended, asks, inspector)
+            .await?;
+        if let Some(receipt) = &admitted.receipt {
+            receipt.outcome.get_or_init(|| index);
+        }
+        Ok(())
     }
 
     /// The same for a call that was recorded as `detached`, whose answer came on another stream.
@@ -45,8 +45,10 @@ impl Ledger {
     ) -> Result<(), Refusal> {
         self.record_ending(grant, call, ended, None, inspector)
             .await
+            .map(drop)
     }
 
+    /// Returns the index of the record.
     async fn record_ending(
         &self,
         grant: &Grant,
@@ -54,7 +56,7 @@ impl Ledger {
         ended: &mut Ended,
         asks: Option<Handle>,
         inspector: Option<&Inspector>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<u64, Refusal> {
         if let Some((inspector, handle)) = inspector.zip(ended.handed.handles.first()) {
             Box::pin(self.remember_task(grant, *handle, inspector)).await?;
         }
@@ -75,7 +77,7 @@ impl Ledger {
             .replica
             .commit(&Command::outcome(version, outcome, fields));
         match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
-            Ok(Ok(CommandResult::Recorded { .. })) => Ok(()),
+            Ok(Ok(CommandResult::Recorded { first, .. })) => Ok(first),
             Ok(Ok(other)) => {
                 tracing::warn!(result = %other, "an outcome was not recorded");
                 Err(Refusal::Unsettled)

@@ -142,6 +142,19 @@ impl Planner<'_> {
             }));
         }
         self.change_servers(old, servers);
+        self.bind(name, old.id, wanted);
+    }
+
+    fn bind(&mut self, name: &str, grant: GrantId, wanted: &GrantConfig) {
+        let bind = grants::bind(
+            self.state,
+            &self.context.actor,
+            grant,
+            wanted.binding.as_ref(),
+        );
+        if let Some(command) = self.at(&["grants", name, "binding"], bind).flatten() {
+            self.push(command);
+        }
     }
 
     fn create_grant(
@@ -179,6 +192,7 @@ impl Planner<'_> {
             return;
         };
         self.push(command);
+        self.bind(name, GrantId(token.id()), wanted);
         let plan = PartPlan::of_new(&context.actor, GrantId(token.id()), owner, own);
         self.add_servers(name, plan, servers.iter().skip(own.iter().len()));
         let base = context.data_url.trim_end_matches('/');

@@ -261,6 +261,8 @@ fn server_new(
         pass_headers: wanted.pass_headers.clone(),
         // Empty removes a stored one.
         ca: Some(wanted.ca.clone().unwrap_or_default()),
+        sign_requests: Some(wanted.sign_requests),
+        client_certificate: Some(wanted.client_certificate.clone().unwrap_or_default()),
         on_change: Some(mode),
     })
 }

@@ -1,0 +1,117 @@
+//! Tokens that are bound to a client's key (RFC 9449).
+
+use http::Method;
+use serde_json::{Value, json};
+
+use tollbook_control::oauth::dpop::prove;
+use tollbook_upstream::clock::Clock;
+use tollbook_upstream::jws::JwsKey;
+
+use super::browser::encoded;
+use super::company::{Company, VERIFIER};
+use super::issuer::word;
+use crate::tools::office::{assert_has, eventually};
+use crate::web::{self, RESULT};
+
+const CALL: &str = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"a"}}"#;
+
+fn new_key() -> JwsKey {
+    JwsKey::parse(&JwsKey::generate().unwrap()).unwrap()
+}
+
+/// The header line.
+fn proof(company: &Company, key: &JwsKey, path: &str, token: Option<&str>) -> String {
+    let url = format!("{}{path}", company.people[0]);
+    let proof = prove(key, (&Method::POST, &url), token, Clock::default().wall());
+    format!("DPoP: {}\r\n", proof.unwrap().to_str().unwrap())
+}
+
+fn ask_for_tokens(company: &Company, proof: &str, form: &Value) -> Value {
+    web::send("POST", &company.at("/token"), proof, &encoded(form))
+        .body
+        .parse()
+        .unwrap()
+}
+
+fn sign_in(company: &Company, proof: &str) -> Value {
+    let form = json!({
+        "grant_type": "authorization_code", "client_id": company.client,
+        "code": company.authorize("ann", "shop")["code"], "code_verifier": VERIFIER,
+    });
+    ask_for_tokens(company, proof, &form)
+}
+
+#[test]
+fn a_bound_token_needs_its_key_and_each_proof_works_once_in_the_whole_cluster() {
+    let (company, key, thief) = (Company::start(3, "dpop = true"), new_key(), new_key());
+    let first = proof(&company, &key, "/token", None);
+    let tokens = sign_in(&company, &first);
+    assert_eq!(tokens["token_type"], "DPoP", "{tokens}");
+    let token = word(&tokens["access_token"]);
+    let call = |proof: &str| {
+        let headers =
+            format!("Authorization: DPoP {token}\r\nContent-Type: application/json\r\n{proof}");
+        web::send("POST", &company.at("/mcp/shop"), &headers, CALL).body
+    };
+    let once = proof(&company, &key, "/mcp/shop", Some(token));
+    let bodies = std::thread::scope(|scope| {
+        [(); 12]
+            .map(|()| scope.spawn(|| call(&once)))
+            .map(|it| it.join().unwrap())
+    });
+    let count = |part| bodies.iter().filter(|body| body.contains(part)).count();
+    assert_eq!([count(RESULT), count("used before")], [1, 11], "{bodies:?}");
+    let intent = eventually(|| company.records("intent").pop());
+    assert_eq!([&intent["sender"], &intent["dpop_key"]], ["dpop", key.id()]);
+    for _ in &company.nodes {
+        assert_has(&company.call("shop", &tokens).body, "proof is required");
+    }
+    for (header, reason) in [
+        (String::new(), "dpop_missing"),
+        (once, "dpop_replayed"),
+        (
+            proof(&company, &thief, "/mcp/shop", Some(token)),
+            "dpop_key",
+        ),
+        (proof(&company, &key, "/mcp/", Some(token)), "dpop_target"),
+        ("DPoP: a.b.c\r\n".to_owned(), "dpop_invalid"),
+    ] {
+        assert_has(&call(&header), "DPoP proof");
+        eventually(|| {
+            company
+                .records("deny_auth")
+                .into_iter()
+                .find(|it| it["reason"] == reason)
+        });
+    }
+    let form = json!({"grant_type": "refresh_token", "refresh_token": tokens["refresh_token"]});
+    for header in [
+        String::new(),
+        first,
+        proof(&company, &thief, "/token", None),
+    ] {
+        assert_eq!(
+            ask_for_tokens(&company, &header, &form)["error"],
+            "invalid_dpop_proof"
+        );
+    }
+    let next = ask_for_tokens(&company, &proof(&company, &key, "/token", None), &form);
+    assert_eq!(next["token_type"], "DPoP", "{next}");
+    assert_eq!(
+        company.call("shop", &company.sign_in("bob", "shop")).body,
+        RESULT
+    );
+}
+
+#[test]
+fn proofs_are_ignored_by_default_and_can_be_required() {
+    let company = Company::start(1, "");
+    let tokens = sign_in(&company, &proof(&company, &new_key(), "/token", None));
+    assert_eq!(tokens["token_type"], "Bearer", "{tokens}");
+    let company = Company::start(1, "require_dpop = true");
+    assert_eq!(sign_in(&company, "")["error"], "invalid_dpop_proof");
+    let refused = web::call(&company.at("/mcp/shop"), "tbo_any");
+    let challenges = refused.headers("www-authenticate");
+    assert_has(challenges[0], "resource_metadata=");
+    assert_has(challenges[1], "DPoP error=");
+}

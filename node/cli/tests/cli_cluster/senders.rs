@@ -1,0 +1,253 @@
+//! Assertions, receipts and network bindings on running nodes.
+
+use base64ct::{Base64UrlUnpadded, Encoding as _};
+use serde_json::{Value, json};
+
+use tollbook_upstream::jws::{JwsKey, sha256_hex};
+
+use crate::tools::office::{Office, assert_has, content, events, eventually, result, tool, whole};
+use crate::web;
+
+const CALL: &str = r#"{"jsonrpc":"2.0", "id":1,"method":"tools/call","params":{"name":"a"}}"#;
+
+/// The header or the claims of a token.
+fn part(token: &str, at: usize) -> Value {
+    let bytes = Base64UrlUnpadded::decode_vec(token.split('.').nth(at).unwrap());
+    serde_json::from_slice(&bytes.unwrap()).unwrap()
+}
+
+fn await_rejection(office: &Office, reason: &str) -> Value {
+    eventually(|| {
+        office
+            .records("deny_auth")
+            .into_iter()
+            .find(|it| it["reason"] == reason)
+    })
+}
+
+#[test]
+fn every_node_signs_the_exact_request_with_a_key_that_all_nodes_publish() {
+    let office = Office::of(3, "");
+    let server = office.server("s --sign-requests", &[json!([tool("a", "")])]);
+    let agent = office.agent("s", &json!({}));
+    let published = |node: usize| {
+        let url = office.nodes[node].address("data") + "/.well-known/jwks.json";
+        let all: Value = web::send("GET", &url, "", "").body.parse().unwrap();
+        assert!(!all.to_string().contains(r#""d""#));
+        Vec::from_iter(
+            all["keys"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| it["kid"].clone()),
+        )
+    };
+    let assertion = |node: usize| {
+        assert_has(&agent.at(&office.nodes[node]).send("POST", CALL), "ran");
+        server
+            .lock()
+            .heard
+            .pop()
+            .unwrap()
+            .header("tollbook-assertion")
+            .to_owned()
+    };
+    let (first, url) = (published(0), office.json("server show s")["url"].clone());
+    for node in 0..3 {
+        let token = assertion(node);
+        let claims = part(&token, 1);
+        let intent = eventually(|| office.records("intent").into_iter().nth(node));
+        assert_eq!([part(&token, 0)["kid"].clone()], *published((node + 1) % 3));
+        assert_eq!(
+            ["aud", "sub", "grant", "user", "call", "htm", "body_sha256"].map(|it| &claims[it]),
+            [
+                &url,
+                &intent["grant"],
+                &json!("s"),
+                &json!("ann"),
+                &intent["call"],
+                &json!("POST"),
+                &json!(sha256_hex(CALL.as_bytes()))
+            ]
+        );
+        assert_eq!(claims["iss"], office.json("signing-key list")["issuer"]);
+        assert_has(
+            &office
+                .run(
+                    &format!("audit tail --from {} --output jsonl", claims["record"]),
+                    0,
+                )
+                .lines()
+                .next()
+                .unwrap(),
+            "\"intent\"",
+        );
+    }
+    office.run("signing-key rotate", 0);
+    office.run("signing-key rotate --overlap 1s", 0);
+    let both = published(2);
+    assert_eq!((both.len(), &both[0]), (2, &first[0]));
+    eventually(|| (part(&assertion(1), 0)["kid"] == both[1]).then_some(()));
+    assert_eq!(published(0), both);
+    for line in ["signing-key rotate --overlap 0s", "seal rotate --leaked"] {
+        let before = published(1);
+        office.run(line, 0);
+        assert_eq!([part(&assertion(2), 0)["kid"].clone()], *published(1));
+        assert!(!before.contains(&published(1)[0]));
+    }
+    assert_eq!(office.json("credential list"), json!([]));
+    assert_has(
+        &agent.with("Tollbook-Assertion: x").send("POST", CALL),
+        "only the gateway may send",
+    );
+    await_rejection(&office, "client_assertion");
+    office.run("server set s --pass-header Tollbook-Assertion", 2);
+    assert_has(
+        &office.run("server set s --transport sse", 2),
+        "Streamable HTTP",
+    );
+    assert_eq!(
+        office.json("server set s --rename s")["sign_requests"],
+        true
+    );
+    office.run("server set s --without sign-requests", 0);
+    assert_eq!(assertion(0), "");
+}
+
+#[test]
+fn a_bound_token_works_only_from_its_networks_at_every_node_and_endpoint() {
+    let office = Office::of(3, "\n[http]\ntrusted_proxies = [\"127.0.0.1\"]\n");
+    office.server("s", &[json!([tool("a", "")])]);
+    office.server("t", &[json!([tool("a", "")])]);
+    office.apply("p", &json!({}));
+    let agent = office.granted("g --server s --server t --policy p --network 192.0.2.9/24");
+    for node in &office.nodes {
+        for (path, name) in [("mcp/s/", "a"), ("mcp/t/", "a"), ("mcp/", "t_a")] {
+            let call = |header| agent.at(node).to(path).with(header).call(name, &json!({}));
+            assert_has(&call("X-Forwarded-For: 198.51.100.1, 192.0.2.1"), "ran");
+            for forged in [
+                "X-Forwarded-For: 192.0.2.1, 198.51.100.1",
+                "X-Forwarded-For: 192.0.2.1, unknown",
+                "X-Real-IP: 192.0.2.1",
+                "Tollbook-Passed-From: 192.0.2.1",
+            ] {
+                assert_has(&call(forged), "bound to other networks");
+            }
+        }
+    }
+    let intent = office.last("intent");
+    assert_eq!(
+        [&intent["sender"], &intent["from"]],
+        ["network", "192.0.2.1"]
+    );
+    assert_eq!(
+        await_rejection(&office, "network")["grant"],
+        office.json("grant show g")["id"]
+    );
+    let folder = office.home.path().join("exported.yaml");
+    let exported = office.nodes[0].run_with(&["export"], "").stdout;
+    std::fs::write(&folder, &exported).unwrap();
+    assert_has(str::from_utf8(&exported).unwrap(), "192.0.2.0/24");
+    office.run("grant unbind g", 0);
+    assert_has(&agent.call("a", &json!({})), "ran");
+    assert_has(
+        &office.run(&format!("apply {} --yes", folder.display()), 0),
+        "binding of grant",
+    );
+    assert_has(&agent.call("a", &json!({})), "bound to other networks");
+    assert_has(&office.run("grant bind g --network 10/8", 2), "CIDR");
+    office.run("grant bind g", 2);
+    office.run("audit verify", 0);
+}
+
+#[test]
+fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
+    let office = Office::of(1, "");
+    let server = office.server("s", &[json!([tool("a", ""), tool("no", "")])]);
+    let plain = office.agent("s", &json!({"no": {"deny": "no"}}));
+    assert!(!plain.send("POST", CALL).contains("tollbook-receipt"));
+    let (agent, ran) = (
+        plain.with("Tollbook-Receipt: true"),
+        result(&content("ran")),
+    );
+    let mut exchanges = Vec::new();
+    for (path, name, answer) in [
+        ("mcp/s/", "a", whole(&ran)),
+        ("mcp/s/", "no", whole(&ran)),
+        ("mcp/", "s_a", whole(&ran)),
+        ("mcp/s/", "a", events(&[&ran])),
+        ("mcp/", "s_a", events(&[&ran])),
+    ] {
+        server.lock().answer = answer;
+        let request = CALL.replace(r#""a""#, &json!(name).to_string());
+        exchanges.push((agent.to(path).send("POST", &request), request));
+    }
+    let (dir, home) = (office.nodes[0].dir.display(), office.home.path().display());
+    let check = |response: &str, request: &str, export: &str, code| {
+        let last = response
+            .lines()
+            .rfind(|line| line.contains("jsonrpc"))
+            .unwrap();
+        let files = [
+            ("receipt", response),
+            ("request", request),
+            ("response", last.trim_start_matches("data: ")),
+        ];
+        let [receipt, request, response] = files.map(|(name, text)| office.file(name, &text));
+        office.run(
+            &format!(
+                "audit check-receipt {receipt} {home}/{export} --request {request} \
+            --response {response}"
+            ),
+            code,
+        )
+    };
+    // The key need not exist any more.
+    office.run("signing-key rotate --overlap 0s", 0);
+    office.run(&format!("backup create {home}/backup"), 0);
+    office.run(&format!("audit export {dir} {home}/partial --grant s"), 0);
+    for (response, request) in &exchanges {
+        for export in ["backup", "partial"] {
+            assert_has(&check(response, request, export, 0), "matches");
+        }
+        assert_has(
+            &check(response, &request.replace(' ', ""), "backup", 3),
+            "not the request",
+        );
+        assert_has(
+            &check(&response.replace("2.0", "2.1"), request, "backup", 3),
+            "not the response",
+        );
+    }
+    let (response, request) = &exchanges[0];
+    let token = response
+        .lines()
+        .find_map(|line| line.strip_prefix("tollbook-receipt: "))
+        .unwrap();
+    let other = JwsKey::parse(&JwsKey::generate().unwrap()).unwrap();
+    let forged = other
+        .sign_with_key("tollbook-receipt+jwt", &part(token, 1))
+        .unwrap();
+    assert_has(
+        &check(&response.replace(token, &forged), request, "partial", 3),
+        "is forged",
+    );
+    assert_has(
+        &check(
+            &response.replace(token, &token[..token.len() - 2]),
+            request,
+            "backup",
+            3,
+        ),
+        "signature",
+    );
+    server.lock().answer = whole(&ran);
+    assert_has(
+        &check(&agent.send("POST", CALL), CALL, "partial", 4),
+        "use an export that has this call",
+    );
+    assert_has(
+        &check(&plain.send("POST", CALL), CALL, "backup", 4),
+        "has no receipt",
+    );
+}

@@ -1,0 +1,200 @@
+//! Client certificates in both directions, and grants that are bound to them.
+
+use std::io::{Read as _, Write as _};
+use std::process::Stdio;
+use std::sync::Arc;
+
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use serde_json::{Value, json};
+
+use tollbook_upstream::tls::PrivateCa;
+
+use crate::certificates::Ca;
+use crate::machine::{Machine, assert_has, eventually, tollbook};
+
+const CALL: &str = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"t"}}"#;
+
+/// The response to a call with this certificate and these headers, or the TLS error.
+fn call(machine: &Machine, ca: &Ca, identity: Option<&str>, headers: &str) -> String {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(PrivateCa::parse(ca.pem().as_bytes()).unwrap().roots());
+    let config = match identity.map(str::as_bytes) {
+        Some(pem) => {
+            let chain = vec![CertificateDer::from_pem_slice(pem).unwrap()];
+            config
+                .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(pem).unwrap())
+                .unwrap()
+        }
+        None => config.with_no_client_auth(),
+    };
+    let connection = ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap());
+    let (mut stream, mut response) = (
+        StreamOwned::new(connection.unwrap(), machine.connect("data")),
+        String::new(),
+    );
+    let head = "POST /mcp/s/ HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\nContent-Type: \
+        application/json";
+    let request = format!(
+        "{head}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{CALL}",
+        CALL.len()
+    );
+    let ended = stream
+        .write_all(request.as_bytes())
+        .and_then(|()| stream.read_to_string(&mut response));
+    format!("{response} {ended:?}")
+}
+
+fn await_record(machine: &Machine, part: &str) {
+    eventually(|| {
+        let all = machine.run("audit tail -n 200 --output jsonl").stdout;
+        all.contains(part).then_some(()).ok_or(all)
+    });
+}
+
+/// A node with TLS, and a server `s` that requires a certificate of the same CA.
+fn start(ca: &Ca, more: &str) -> Machine {
+    let mut machine = Machine::new();
+    let (own, ca_file) = (
+        ca.issue(&["127.0.0.1"], 90),
+        machine.write("ca.pem", ca.pem()),
+    );
+    machine.configure(&format!(
+        "{}client_ca_file = {ca_file:?}\n{more}",
+        own.install(&machine, "tls")
+    ));
+    machine.start();
+    let url = own.serve_clients_of(Some(ca));
+    assert_eq!(
+        machine.json(&format!(
+            "server add s --url {url} --server-ca-file {ca_file}"
+        ))["name"],
+        "s"
+    );
+    assert_eq!(machine.json("server show s")["tools"], 0);
+    let file = machine.write(
+        "gateway.pem",
+        ca.issue_client("gateway", 90).replace('\n', "\r\n"),
+    );
+    machine.json(&format!("credential set mtls --from file:{file}"));
+    assert_eq!(
+        machine.json("server set s --client-certificate stored:mtls")["tools"],
+        1
+    );
+    let policy = machine.write("p.json", r#"{"version": "1", "default": "allow"}"#);
+    machine.json(&format!("policy apply p {policy}"));
+    machine
+}
+
+fn bearer(grant: &Value) -> String {
+    format!("Authorization: Bearer {}", grant["token"].as_str().unwrap())
+}
+
+#[test]
+fn a_bound_token_works_only_with_its_certificate() {
+    let (ca, foreign) = (Ca::new("ca"), Ca::new("foreign"));
+    let mut machine = start(&ca, "client_certificate_optional = true\n");
+    let free = bearer(&machine.json("grant create free --server s --policy p"));
+    let grant = machine.json("grant create g --server s --policy p --certificate CN=ci");
+    let (token, own) = (bearer(&grant), ca.issue_client("ci", 90));
+    assert_has(&call(&machine, &ca, None, &free), "200 OK");
+    for identity in ["CN=ci", "spiffe://acme.example/ci"] {
+        machine.json(&format!("grant bind g --certificate {identity}"));
+        assert_has(&call(&machine, &ca, Some(&own), &token), "inputSchema");
+        await_record(
+            &machine,
+            &format!(r#""sender":"certificate","certificate":"{identity}""#),
+        );
+    }
+    for (identity, reason) in [
+        (None, "certificate_missing"),
+        (Some(ca.issue_client("other", 90)), "certificate_mismatch"),
+        (Some(ca.issue_client("ci", -1)), "certificate_expired"),
+        (
+            Some(foreign.issue_client("ci", 90)),
+            "certificate_untrusted",
+        ),
+    ] {
+        let response = call(&machine, &ca, identity.as_deref(), &token);
+        assert!(!response.contains("200 OK"), "{response}");
+        await_record(&machine, reason);
+    }
+    // No proxy is trusted.
+    machine.json("grant bind free --network 192.0.2.0/24");
+    let forged = format!("{free}\r\nX-Forwarded-For: 192.0.2.1");
+    assert_has(
+        &call(&machine, &ca, None, &forged),
+        "bound to other networks",
+    );
+
+    let mut connect = tollbook();
+    connect.args([
+        "connect",
+        &format!("{}/mcp/s/", machine.url("data")),
+        "--ca-file",
+        &machine.path("ca.pem"),
+    ]);
+    connect.args([
+        "--token-file",
+        &machine.write("token", grant["token"].as_str().unwrap()),
+    ]);
+    connect.args(["--client-certificate", &machine.write("own.pem", &own)]);
+    let mut child = connect
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    writeln!(child.stdin.take().unwrap(), "{CALL}").unwrap();
+    assert_has(
+        &String::from_utf8_lossy(&child.wait_with_output().unwrap().stdout),
+        "inputSchema",
+    );
+
+    let (backup, mut restored) = (machine.path("backup"), Machine::new());
+    machine.json(&format!("backup create {backup}"));
+    let key = machine.path("data/keys/seal.key");
+    restored.json(&format!(
+        "backup restore {backup} --grants keep --seal-key {key}"
+    ));
+    restored.start();
+    assert_eq!(
+        restored.json("grant show g")["binding"],
+        json!({"certificate": "spiffe://acme.example/ci"})
+    );
+    machine.stop();
+}
+
+#[test]
+fn the_listener_can_require_a_certificate_and_the_gateways_own_can_be_replaced() {
+    let ca = Ca::new("ca");
+    let (machine, own) = (start(&ca, ""), ca.issue_client("ci", 90));
+    let token = bearer(&machine.json("grant create g --server s --policy p"));
+    assert_has(
+        &call(&machine, &ca, None, &token),
+        "a client certificate is required",
+    );
+    assert_has(&call(&machine, &ca, Some(&own), &token), "inputSchema");
+    let set = |pem: String| {
+        machine.run(&format!(
+            "credential set mtls --from file:{}",
+            machine.write("next.pem", pem)
+        ))
+    };
+    assert_has(&set(ca.pem()).stderr, "no private key");
+    assert_has(
+        &set(ca.pem() + &own).stderr,
+        "does not belong to the first certificate",
+    );
+    assert_eq!(set(Ca::new("foreign").issue_client("gateway", 90)).code, 0);
+    assert!(!call(&machine, &ca, Some(&own), &token).contains("inputSchema"));
+    assert_has(
+        &machine
+            .run("server set s --client-certificate file:/etc/key")
+            .stderr,
+        "must be `stored:NAME`",
+    );
+}

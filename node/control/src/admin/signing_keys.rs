@@ -1,0 +1,82 @@
+//! `/api/v1/signing-keys`: lists and rotates the keys that sign assertions and receipts.
+
+use std::sync::Arc;
+
+use axum::extract::{Extension, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use tollbook_gate::signing::KeyPhase;
+use tollbook_state::Micros;
+use tollbook_state::command::{Command, SENDERS, VaultCommand, signing_key_name};
+
+use super::api::{SigningKey, SigningKeyRotation, SigningKeys};
+use super::guard::Actor;
+use super::problem::AdminRefusal;
+use super::respond::JsonBody;
+use super::{Plane, grants, respond, submit};
+use crate::times;
+
+/// Longer than common JWT libraries and proxies cache a JWKS.
+const OVERLAP_DEFAULT: &str = "15m";
+
+pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
+    let signer = plane.gate.signer();
+    let keys = signer.schedule().into_iter().map(|key| SigningKey {
+        id: signer.store.open(&key.name).map(|key| key.id().to_owned()),
+        status: match key.phase {
+            KeyPhase::Pending => "pending",
+            KeyPhase::Active => "active",
+            KeyPhase::Retiring => "retiring",
+            KeyPhase::Retired => "retired",
+        }
+        .to_owned(),
+        signs_from: times::time(key.from),
+    });
+    let base = plane.gate.door.base_url.trim_end_matches('/');
+    let all = SigningKeys {
+        issuer: signer.issuer.to_string(),
+        jwks_url: format!("{base}/.well-known/jwks.json"),
+        keys: keys.collect(),
+    };
+    respond::object(StatusCode::OK, &all, None)
+}
+
+pub(super) async fn rotate(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(rotation): JsonBody<SigningKeyRotation>,
+) -> Result<Response, AdminRefusal> {
+    let text = rotation.overlap.as_deref().unwrap_or(OVERLAP_DEFAULT);
+    let overlap_us = grants::overlap(Some(text))?;
+    submit::check_version(&plane, SENDERS)?;
+    let what = format!("rotate the signing key, with an overlap of {text}");
+    submit::action(&plane, &admin, what).await?;
+    replace(&plane, &admin, overlap_us).await?;
+    list(State(plane)).await
+}
+
+/// Adds a key that signs after the overlap, and removes the keys that are no longer needed. Without
+/// an overlap, that is all of them.
+pub(super) async fn replace(
+    plane: &Plane,
+    admin: &Actor,
+    overlap_us: u64,
+) -> Result<(), AdminRefusal> {
+    let old = plane.gate.signer().schedule();
+    let from = Micros(respond::now(plane).0.saturating_add(overlap_us));
+    let added = plane.vault.add_signing_key(&plane.members, &admin.0, from);
+    added.await.map_err(AdminRefusal::Vault)?;
+    for key in old
+        .into_iter()
+        .filter(|key| key.name != signing_key_name(from))
+    {
+        if overlap_us == 0 || matches!(key.phase, KeyPhase::Pending | KeyPhase::Retired) {
+            let (actor, name, owner) = (admin.0.clone(), key.name, None);
+            let remove = Command::Vault(VaultCommand::CredentialRemove { actor, name, owner });
+            plane.replica.commit(&remove).await?;
+        }
+    }
+    plane.probe.wait_until_applied().await;
+    Ok(())
+}

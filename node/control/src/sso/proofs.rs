@@ -1,0 +1,60 @@
+//! Proofs of possession at the token endpoint (RFC 9449, section 5).
+
+use http::{HeaderMap, Method};
+
+use tollbook_gate::sender::{DPOP, SenderFault, VerifiedProof};
+use tollbook_state::CommandResult;
+use tollbook_state::command::{SenderCommand, SignInId};
+
+use super::AuthorizationServer;
+use super::rejected::Rejected;
+use crate::oauth::dpop;
+use crate::oauth::store::is_applied;
+
+impl AuthorizationServer {
+    /// The thumbprint of the key that a token request has proven to have. `sign_in` is the one that
+    /// it refreshes, which keeps the key that it began with, or none.
+    pub(super) async fn proven_key(
+        &self,
+        headers: &HeaderMap,
+        sign_in: Option<SignInId>,
+    ) -> Result<Option<String>, Rejected> {
+        let (replica, is_required) = (&self.broker.store.replica, self.broker.people.require_dpop);
+        let bound = match sign_in {
+            Some(id) => {
+                self.catch_up().await?;
+                replica.read(|state| state.sign_in_key(&id).map(str::to_owned))
+            }
+            None => None,
+        };
+        let is_wanted = sign_in.is_none() && self.offers_dpop() && headers.contains_key(DPOP);
+        if bound.is_none() && !is_wanted {
+            // With `invalid_grant`, a client whose sign-in is older than the setting signs in
+            // again.
+            let error = sign_in.map_or("invalid_dpop_proof", |_| "invalid_grant");
+            let missing = Rejected::bad(error, SenderFault::ProofMissing.advice());
+            return if is_required { Err(missing) } else { Ok(None) };
+        }
+        let target = (&Method::POST, &*self.broker.url("/token"));
+        let checked = dpop::verify(headers, target, None, replica.now()).and_then(|proof| {
+            let is_its = bound.is_none_or(|key| key == proof.key);
+            is_its.then_some(proof).ok_or(SenderFault::ProofKey)
+        });
+        let VerifiedProof { key, used } = checked.map_err(|fault| self.reject(fault))?;
+        let result = self
+            .broker
+            .store
+            .commit(SenderCommand::UseProof(used))
+            .await?;
+        if let CommandResult::Conflict { .. } = result {
+            return Err(self.reject(SenderFault::ProofReplayed));
+        }
+        is_applied(&result)?;
+        Ok(Some(key))
+    }
+
+    fn reject(&self, fault: SenderFault) -> Rejected {
+        self.probe.gate.note_unproven(fault);
+        Rejected::bad("invalid_dpop_proof", fault.advice())
+    }
+}
