@@ -151,7 +151,7 @@ fn a_bound_token_works_only_from_its_networks_at_every_node_and_endpoint() {
     office.run("grant unbind g", 0);
     assert_has(&agent.call("a", &json!({})), "ran");
     assert_has(
-        &office.run(&format!("apply {} --yes", folder.display()), 0),
+        &office.run(&format!("apply {}", folder.display()), 0),
         "binding of grant",
     );
     assert_has(&agent.call("a", &json!({})), "bound to other networks");

@@ -124,8 +124,10 @@ fn check_certificate(
     reference: &Reference,
     value: &SecretValue,
 ) -> Result<(), AdminRefusal> {
-    let text = reference.to_string();
-    let uses = |server: &Server| server.upstream.client_certificate() == Some(&text);
+    let uses = |server: &Server| {
+        let text = server.upstream.client_certificate();
+        text.is_some_and(|text| Reference::parse(text).is_ok_and(|used| used == *reference))
+    };
     if plane.replica.read(|state| state.servers().any(uses))
         && let Err(fault) = ClientIdentity::parse(value.as_bytes())
     {
