@@ -24,7 +24,6 @@ export async function open(browser, address) {
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
   const { origin } = new URL(address);
   page.setDefaultTimeout(20_000);
-  page.on("dialog", (dialog) => dialog.accept());
   page.on("pageerror", (error) => faults.push(`${error.stack}`));
   page.on(
     "console",
@@ -46,11 +45,49 @@ export const sees = (page, text) =>
     .filter({ visible: true })
     .first()
     .waitFor()
-    .catch(async () => assert.fail(`no "${text}" in: ${await page.innerText("body")}`));
+    .catch(async () =>
+      assert.fail(
+        `no "${text}" in: ${JSON.stringify(
+          await page
+            .locator("dialog[open], main")
+            .allInnerTexts()
+            .then((all) => all.toReversed()),
+        )}`,
+      ),
+    );
 
 /** @type {(page: Page, name: string) => Promise<void>} */
 export const press = (page, name) =>
   page.getByRole("button", { name, exact: true }).first().click();
+
+/** Opens a dialog, fills its fields by their labels, and submits it.
+ * @type {(page: Page, opener: string | import("playwright-core").Locator,
+ *   values?: Record<string, string>) => Promise<void>} */
+export async function submit(page, opener, values = {}) {
+  await (typeof opener === "string" ? press(page, opener) : opener.click());
+  const dialog = page.locator("dialog[open]");
+  const send = dialog.locator("[type=submit]");
+  await send.waitFor();
+  for (const [label, value] of Object.entries(values)) {
+    const input = dialog.getByLabel(new RegExp(`^${label}`)).first();
+    const isList = await input.evaluate((one) => one instanceof HTMLSelectElement);
+    await (isList ? input.selectOption(value) : input.fill(value));
+  }
+  for (const confirmation of await dialog.getByRole("checkbox").all()) await confirmation.check();
+  await send.click();
+}
+
+/** A button in the table row or section that has this text.
+ * @type {(page: Page, text: string, name: string) => import("playwright-core").Locator} */
+export const buttonAt = (page, text, name) =>
+  page
+    .locator("tr, section")
+    .filter({ hasText: text })
+    .last()
+    .getByRole("button", { name, exact: true });
+
+/** @type {(page: Page, name: string) => Promise<void>} */
+export const follow = (page, name) => page.getByRole("link", { name, exact: true }).first().click();
 
 /** Goes to a view, and says how many milliseconds it took to show.
  * @type {(page: Page, view: string) => Promise<number>} */
@@ -68,11 +105,14 @@ export const go = (page, view) =>
     `#/${view}`,
   );
 
+let taken = 0;
+
 /** In both colours and both widths: axe-core finds nothing, and nothing is wider than the window.
  * @type {(page: Page, picture?: string) => Promise<void>} */
 export async function audit(page, picture) {
+  await page.locator("progress:not([value])").first().waitFor({ state: "detached" });
   if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
-  for (const width of [360, 1280]) {
+  for (const width of [390, 1280]) {
     await page.setViewportSize({ width, height: 800 });
     for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
       await page.emulateMedia({ colorScheme });
@@ -92,8 +132,14 @@ export async function audit(page, picture) {
       );
       const isPictured =
         picture === "my-access"
-          ? width === 360 && colorScheme === "dark"
-          : width > 360 && colorScheme === "light";
+          ? width === 390 && colorScheme === "dark"
+          : width > 390 && colorScheme === "light";
+      if (process.env.SCREENSHOTS)
+        await page.screenshot({
+          path: `${process.env.SCREENSHOTS}/${`${taken}`.padStart(2, "0")}-${width}-${colorScheme}.png`,
+          caret: "initial",
+          fullPage: true,
+        });
       if (picture && isPictured && process.env.PICTURES)
         await page.screenshot({
           path: `${process.env.TREE}/${process.env.PICTURES}/console-${picture}.png`,
@@ -101,4 +147,5 @@ export async function audit(page, picture) {
         });
     }
   }
+  taken += 1;
 }

@@ -11,7 +11,9 @@ import { promisify } from "node:util";
 
 /** @type {(program: string, ...words: string[]) => Promise<string>} */
 export const run = async (program, ...words) =>
-  (await promisify(execFile)(`${process.env.PROGRAMS}/${program}`, words)).stdout.trim();
+  (
+    await promisify(execFile)(`${process.env.PROGRAMS}/${program}`, words, { maxBuffer: 1 << 26 })
+  ).stdout.trim();
 
 /** @type {(server: http.Server) => Promise<string>} */
 async function listen(server) {
@@ -48,14 +50,17 @@ export class Company {
   }));
   /** While it is set, the server answers with no JSON, but with this type and text. */
   error = "";
+  /** @type {string | undefined} */
+  authorization;
   urls = { shop: "", admin: "", people: "" };
   /** @type {Record<string, {endpoint: string, token: string}>} */
   grants = {};
   /** @type {import("node:child_process").ChildProcessWithoutNullStreams | undefined} */
   process;
 
-  /** @returns {Promise<this>} */
-  async setUp() {
+  /** A running node with nothing in it.
+   * @type {(hasSso: boolean) => Promise<this>} */
+  async startEmpty(hasSso) {
     const shop = await listen(
       http.createServer((request, response) => this.answer(request, response)),
     );
@@ -70,11 +75,15 @@ export class Company {
     await this.command(
       `init --origin acme.example --listen ${data} --admin ${admin} --peer 127.0.0.1:0`,
     );
-    appendFileSync(
-      `${this.dir}/tollbook.toml`,
-      `\n[replay]\nretention = "7d"\n[sso]\nlisten = "${people}"\n`,
-    );
+    const settings = `\n[replay]\nretention = "7d"\n[sso]\nlisten = "${people}"\n`;
+    if (hasSso) appendFileSync(`${this.dir}/tollbook.toml`, settings);
     await this.start();
+    return this;
+  }
+
+  /** @returns {Promise<this>} */
+  async setUp() {
+    await this.startEmpty(true);
     await this.command(`server add shop --url ${this.urls.shop}`);
     await this.command(`policy apply refunds ${this.file("refunds.json", POLICY)}`);
     for (const name of ["support-desk", "billing-bot"]) {
@@ -89,6 +98,7 @@ export class Company {
 
   /** @type {(request: http.IncomingMessage, response: http.ServerResponse) => Promise<void>} */
   async answer(request, response) {
+    this.authorization = request.headers.authorization;
     const { id, method } = JSON.parse((await text(request)) || "{}");
     const result =
       method === "tools/call"

@@ -8,6 +8,7 @@ import { go, launch, open, press, sees } from "./browser.mjs";
 import { Company, run } from "./company.mjs";
 
 const RECORDS = Number(process.env.RECORDS ?? 100_000);
+const [GRANTS, SERVERS] = [10_000, 200];
 const [browser, company] = await Promise.all([launch(), new Company().setUp()]);
 after(() => Promise.all([browser.close(), company.remove()]));
 
@@ -33,7 +34,24 @@ test("verify.html checks a million records from a disk", async (t) => {
   await page.close();
 });
 
-test(`pages with an audit log of ${RECORDS} records`, async (t) => {
+/** @type {() => Promise<void>} */
+async function addServersAndGrants() {
+  /** @type {(count: number, one: (at: number) => [string, object]) => object} */
+  const many = (count, one) =>
+    Object.fromEntries(Array.from({ length: count }, (_, at) => one(at)));
+  const servers = many(SERVERS, (at) => [`server-${at}`, { url: company.urls.shop }]);
+  // One apply has a limit on its changes.
+  for (const half of [0, 1]) {
+    const grants = many(GRANTS / 2, (at) => [
+      `grant-${half}-${at}`,
+      { server: `server-${at % SERVERS}`, policy: "refunds", owner: `user-${at}` },
+    ]);
+    const file = company.file("many.json", JSON.stringify({ servers, grants }));
+    await company.command(`apply ${file}`);
+  }
+}
+
+test(`pages with ${RECORDS} records, ${GRANTS} grants and ${SERVERS} servers`, async (t) => {
   await company.stop();
   await run(
     "loadtest",
@@ -53,8 +71,9 @@ test(`pages with an audit log of ${RECORDS} records`, async (t) => {
   )
     await sleep(200);
   t.diagnostic(`counted from nothing in ${(Date.now() - begun) / 1000} s`);
+  await addServersAndGrants();
   const page = await open(browser, await company.command("console --print"));
-  await sees(page, "denied by one rule");
+  await sees(page, "were denied by");
   /** @type {PerformanceResourceTiming[]} */
   const entries = JSON.parse(await page.evaluate("JSON.stringify(performance.getEntries())"));
   const first = entries
@@ -76,7 +95,15 @@ test(`pages with an audit log of ${RECORDS} records`, async (t) => {
     "policies?name=refunds",
     "servers",
     "grants",
-    "nodes",
+    "grants?name=grant-1-4000",
+    "servers?name=shop",
+    "users",
+    "users?name=user-7",
+    "approvals",
+    "cluster",
+    "settings",
+    "search?q=7",
+    "audit-log?view=changes",
     "audit-log",
     "audit-log?tool=none",
     "overview",

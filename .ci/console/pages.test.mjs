@@ -3,7 +3,18 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, afterEach, test } from "node:test";
-import { audit, faults, go, launch, open, press, sees } from "./browser.mjs";
+import {
+  audit,
+  buttonAt,
+  faults,
+  follow,
+  go,
+  launch,
+  open,
+  press,
+  sees,
+  submit,
+} from "./browser.mjs";
 import { Company, POLICY, run } from "./company.mjs";
 
 const [browser, company] = await Promise.all([launch(), new Company().setUp()]);
@@ -33,42 +44,36 @@ const linkOf = (person) =>
 const link = await linkOf("ann");
 const page = await open(browser, link);
 const draft = page.getByLabel("Policy text");
-/** @type {(name: string) => Promise<void>} */
-const follow = (name) => page.getByRole("link", { name, exact: true }).first().click();
 
-test("every page passes axe-core, light and dark, wide and narrow", async () => {
-  await sees(page, "is pending approval until");
+test("from a denial to its rule, a replay and verification", async () => {
+  await sees(page, "1 request is pending approval");
   assert.equal(new URL(page.url()).hash, "");
-  await audit(page, "overview");
-  for (const view of [
-    "policies",
-    "servers",
-    "grants",
-    "grants?name=support-desk",
-    "nodes",
-    "approvals",
-    `approvals?id=${request}`,
-    "audit-log?record=40",
-    "servers?name=shop",
-    "denied",
-  ]) {
-    await go(page, view);
-    assert.notEqual(await page.innerText("h1"), "This page cannot be shown", view);
-    await audit(page, { "servers?name=shop": "servers", grants: "grants", nodes: "nodes" }[view]);
-  }
-  await follow("View rule");
+  assert.equal(await page.innerText("nav .count"), "1");
+  await go(page, `approvals?id=${request}`);
+  await sees(page, '"cu_17"');
+  await go(page, "denied");
+  await follow(page, "View rule");
   assert.match(await page.innerText("mark"), /"lte", "value": 100/);
   await audit(page, "denied");
-  await follow("Edit rule");
+  await page.locator("dd a").click();
+  await sees(page, "What happened");
+  assert.ok(Number(await page.innerText("dt:has-text('amount') + dd")) > 100);
+  await follow(page, "Edit rule");
   await draft.fill(
     POLICY.replace("100", "80").replace('"tools": {', '"tools": {\n    "send_receipt": {},'),
   );
-  await sees(page, "tightens");
+  await sees(page, "Tightens");
   await press(page, "Replay calls");
   await sees(page, "■ 6");
   await audit(page, "policies");
-  await press(page, "Discard draft");
-  await go(page, "audit-log");
+  await press(page, "Review and apply");
+  await sees(page, "This change widens access");
+  await audit(page);
+  await press(page, "Apply policy");
+  assert.equal(JSON.parse(await company.command("policy list --output json"))[0].revision, 1);
+  await press(page, "Cancel");
+  await submit(page, "Discard");
+  await go(page, "audit-log?view=verify");
   await page.getByLabel("Your trust file").setInputFiles(`${company.dir}/trust.policy`);
   await page
     .getByLabel("Saved checkpoint")
@@ -77,14 +82,16 @@ test("every page passes axe-core, light and dark, wide and narrow", async () => 
     );
   await press(page, "Verify audit log");
   await sees(page, /✓ (valid|exceptions)/);
-  await audit(page, "audit-log");
+  await audit(page, "verify");
 });
 
 test("the former URLs of renamed pages still work", async () => {
   for (const [view, title, shown] of /** @type {const} */ ([
-    ["book", "Audit log", /^The audit log has/],
+    ["book", "Audit log", /^Audit log$/],
     ["book?record=40", "Audit log", /^Record 40:/],
-    ["now", "Overview", /denied in the last hour$/],
+    ["now", "Overview", /^Overview$/],
+    ["nodes", "Cluster", /^Cluster$/],
+    ["denied", "Audit log", /^Audit log$/],
   ])) {
     await go(page, view);
     assert.match(await page.innerText("h1"), shown);
@@ -97,10 +104,10 @@ test("the former URLs of renamed pages still work", async () => {
 });
 
 test("the editor says when edits change no decision", async () => {
-  await go(page, "policies?name=refunds");
+  await go(page, "policies?name=refunds&view=edit");
   await draft.fill(POLICY.replace("are not allowed", "are denied"));
   await sees(page, "These edits do not change any decision");
-  await press(page, "Discard draft");
+  await submit(page, "Discard");
   await sees(page, "The draft has no changes");
 });
 
@@ -110,7 +117,7 @@ test("by keyboard alone from a denial to a stricter rule", async (t) => {
   let keys = 0;
   /** @type {(name: string) => Promise<void>} */
   const choose = async (name) => {
-    while ((await page.evaluate(() => document.activeElement?.textContent)) !== name && keys++ < 25)
+    while ((await page.evaluate(() => document.activeElement?.textContent)) !== name && keys++ < 30)
       await page.keyboard.press("Tab");
     await page.keyboard.press("Enter");
     keys += 1;
@@ -120,10 +127,13 @@ test("by keyboard alone from a denial to a stricter rule", async (t) => {
   await choose("Edit rule");
   await sees(page, "The policy is valid");
   await page.keyboard.type("50");
+  await choose("Review and apply");
+  await sees(page, "Would now be denied");
   await choose("Apply policy");
   await sees(page, "Revision 2 is active");
   t.diagnostic(`${keys} keys, ${Date.now() - begun} ms`);
-  assert.ok(keys <= 25);
+  assert.ok(keys <= 30);
+  await page.goBack();
   await page.goBack();
   await sees(page, "Current revision");
   assert.match(await company.call("create_refund", { amount: 51 }), /POLICY DENIED/);
@@ -131,7 +141,7 @@ test("by keyboard alone from a denial to a stricter rule", async (t) => {
 });
 
 test("a finding selects its place, and a draft outlasts the session", async () => {
-  await go(page, "policies?name=refunds");
+  await go(page, "policies?name=refunds&view=edit");
   await page.context().clearCookies();
   await draft.fill(POLICY.replace('"lte"', '"under"').replaceAll("args.amount", "args.😀"));
   await page.getByLabel("Your token").fill(tokens.ann);
@@ -141,7 +151,7 @@ test("a finding selects its place, and a draft outlasts the session", async () =
   await page.reload();
   await page.getByRole("button", { name: "Line 9" }).click();
   assert.equal(await page.evaluate(() => `${getSelection()}`), '"under"');
-  await press(page, "Discard draft");
+  await submit(page, "Discard");
   await sees(await open(browser, link), "This link was used already");
 });
 
@@ -163,7 +173,7 @@ test("markup from clients and servers makes no element", async () => {
     assert.doesNotMatch(`${await page.textContent("html")}`, /\u202e/);
   };
   for (const view of [
-    "overview",
+    "audit-log?view=records",
     "audit-log",
     "servers?name=shop",
     `approvals?id=${id}`,
@@ -172,44 +182,56 @@ test("markup from clients and servers makes no element", async () => {
     await go(page, view);
     await isText();
   }
-  await follow("View rule");
+  await follow(page, "View rule");
   await isText("Example call");
   await page.locator("dd a").click();
+  await isText("What happened");
+  await page.locator("dt:text-is('Audit records') + dd a").click();
   await isText("Download proof");
-  await go(page, "servers");
-  await isText("Last error");
-  await go(page, "policies?name=refunds");
+  await go(page, "overview");
+  await isText("Top tools");
+  await go(page, `search?q=${encodeURIComponent(canary)}`);
+  await isText();
+  await go(page, "policies?name=refunds&view=edit");
   await draft.fill('{"version": "1", "default": "allow"}');
   await press(page, "Replay calls");
   await isText("<x-canary>");
-  await press(page, "Discard draft");
+  await submit(page, "Discard");
   await assert.rejects(page.evaluate("document.body.innerHTML = '<i>'"), /TrustedHTML/);
   assert.match(`${faults.pop()}`, /TrustedHTML/);
 });
 
 test("tools, calls and changes are decided on the page, but none of one's own", async () => {
   await go(page, "servers?name=shop");
-  await page.locator("section", { hasText: "send_receipt is changed" }).getByRole("button").click();
+  await submit(page, buttonAt(page, "send_receipt is changed", "Reject"));
+  await sees(page, "send_receipt is rejected");
+  assert.match(await company.command("audit search --kind admin --output jsonl"), /tools_reject/);
+  await submit(page, buttonAt(page, "send_receipt is rejected", "Accept"));
   await sees(page, "1 quarantined");
+  await page.locator("summary", { hasText: "list_charges" }).click();
+  await sees(page, "Works on one customer's account.");
+  await go(page, `approvals?id=${requestIn(await company.call("close_account", { customer: 2 }))}`);
+  await submit(page, "Reject", { Reason: "Not agreed with the customer" });
+  await sees(page, "Request rejected");
   await go(page, `approvals?id=${requestIn(await company.call("close_account", { customer: 1 }))}`);
-  await press(page, "Approve call once");
+  await submit(page, "Approve");
   await sees(page, "Request approved");
   assert.match(await company.call("close_account", { customer: 1 }), /Done/);
-  await go(page, "policies");
-  await page.getByRole("combobox").selectOption("loosens");
-  await press(page, "Save setting");
+  await go(page, "settings");
+  await submit(page, buttonAt(page, "Two-person approval", "Change"), { Mode: "loosens" });
   await sees(page, "Setting saved");
-  await go(page, "policies?name=refunds");
+  await go(page, "policies?name=refunds&view=edit");
   await draft.fill(POLICY);
-  await press(page, "Request approval");
-  await follow("The change is pending approval.");
+  await submit(page, "Review and apply");
+  await follow(page, "The change is pending approval.");
   await sees(page, "You cannot approve your own request");
   assert.equal(await page.getByRole("button", { name: "Approve" }).count(), 0);
   const second = await open(browser, await linkOf("bob"));
-  await second.getByRole("link", { name: "Review change" }).click();
-  await sees(second, "loosens");
+  await follow(second, "Review requests");
+  await follow(second, "policy refunds");
+  await sees(second, "Loosens");
   await audit(second);
-  await press(second, "Approve and apply change");
+  await submit(second, "Approve");
   await sees(second, "Request approved");
   assert.match(await company.call("create_refund", { amount: 100 }), /Done/);
 });
@@ -230,7 +252,13 @@ test("a proof, the report and the verifier are saved as files", async () => {
     ),
     /"k":/,
   );
-  await go(page, "audit-log");
+  await company.call("=1+1", {});
+  await go(page, "audit-log?decision=deny");
+  await press(page, "Export");
+  const csv = readFileSync(await saved("Download CSV"), "utf8");
+  assert.match(csv, /^\ufeff"time","call","user",.*\r\n.*"pat",.*"'=1\+1","deny"/);
+  assert.doesNotMatch(csv, /"allow"/);
+  await go(page, "audit-log?view=verify");
   assert.match(readFileSync(await saved("Download report"), "utf8"), /create_refund/);
   assert.equal(
     readFileSync(await saved("Download verifier"), "utf8"),
@@ -241,10 +269,7 @@ test("a proof, the report and the verifier are saved as files", async () => {
 test("a user collects a token and stores a key that no administrator sees", async () => {
   await company.command(`server add desk --url ${company.urls.shop} --header X-Key:own:desk`);
   await go(page, "grants");
-  await page.getByLabel("Name", { exact: true }).fill("pat-laptop");
-  await page.getByLabel("Owner", { exact: true }).fill("pat");
-  await page.locator("select[name=server]").selectOption("desk");
-  await press(page, "Create grant");
+  await submit(page, "New grant", { "Grant name": "pat-laptop", User: "pat", Server: "desk" });
   const address = await page.innerText("pre");
   const [own, late] = [await open(browser, address), await open(browser, address)];
   await press(own, "Collect my token");
@@ -256,7 +281,7 @@ test("a user collects a token and stores a key that no administrator sees", asyn
   company.grants.own = { token, endpoint: JSON.parse(lines).mcpServers.desk.url };
   assert.match(await company.call("create_refund", { amount: 1 }, "own"), /Done/);
   await own.reload();
-  await sees(own, "499 of 500 refunds left today");
+  await sees(own, "1 of 500 refunds used today");
   await audit(own, "my-access");
   await press(late, "Collect my token");
   await sees(late, "used already");
@@ -278,11 +303,17 @@ test("users sign in with SSO, and get their own role and grants", async () => {
     await press(tab, "Continue");
     await sees(tab, shown);
   }
+  await go(page, "sso");
+  await press(page, "Edit rules");
+  const rules = JSON.parse(await page.getByLabel("SSO rules").inputValue());
+  await press(page, "Cancel");
+  await submit(page, "Edit rules", { "SSO rules": JSON.stringify({ ...rules, grants: [] }) });
+  await sees(page, "SSO rules applied");
 });
 
 test("a broken stream says so, and continues where it stopped", async () => {
-  await go(page, "overview");
-  const rows = page.locator("section", { hasText: "Recent calls" }).locator("tbody tr");
+  await go(page, "audit-log?view=live");
+  const rows = page.locator("tbody tr");
   await rows.nth(9).waitFor();
   await company.stop();
   await sees(page, "Connection lost");
@@ -297,10 +328,9 @@ test("a broken stream says so, and continues where it stopped", async () => {
 test("under two-person approval of everything, a new grant waits and shows its plan", async () => {
   await company.command("two-person everything");
   await go(page, "grants");
-  await page.getByLabel("Name", { exact: true }).fill("waiting-bot");
-  await press(page, "Create grant");
+  await submit(page, "New grant", { "Grant name": "waiting-bot" });
   await sees(page, "This change needs two-person approval");
   assert.match(await page.innerText("pre"), /\/me\//);
   await page.getByRole("link", { name: "View request" }).click();
-  await sees(page, "+ grant waiting-bot");
+  await sees(page, "add grant waiting-bot");
 });

@@ -31,13 +31,15 @@ class RequireGateway:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":
-            return await self.app(scope, receive, send)
+            await self.app(scope, receive, send)
+            return
         request = Request(scope, receive)
         try:
             request.state.caller = await self.verify(request)
         except jwt.PyJWTError as error:
             logging.warning("rejected: %s", error)
-            return await PlainTextResponse(f"rejected: {error}", 401)(scope, receive, send)
+            await PlainTextResponse(f"rejected: {error}", 401)(scope, receive, send)
+            return
         unread: list[Message] = [{"type": "http.request", "body": await request.body()}]
 
         async def receive_again() -> Message:

@@ -78,7 +78,9 @@ def start_nodes() -> list[str]:
     leaf = "-addext basicConstraints=CA:FALSE -CA ca.pem -CAkey ca.key"
     shell(f"""{new} -subj /CN=ca -keyout ca.key -out ca.pem
         {new} -subj /CN=host -keyout host.key -out host.pem {leaf} -addext subjectAltName=IP:127.0.0.1
-        for name in gateway ci other; do {new} -subj "/O=Acme, Inc./CN=$name" -keyout $name.key -out $name.pem {leaf}; done
+        for name in gateway ci other; do
+            {new} -subj "/O=Acme, Inc./CN=$name" -keyout $name.key -out $name.pem {leaf}
+        done
         cat gateway.pem gateway.key > both.pem; chmod 600 both.pem""")
     here, urls = Path.cwd(), []
     os.environ.update(SSL_CERT_FILE=f"{here}/ca.pem", NODE_EXTRA_CA_CERTS=f"{here}/ca.pem", TOLLBOOK_DIR="a")

@@ -11,6 +11,7 @@ use tollbook_gate::token::{Token, TokenClass};
 use tollbook_gate::tool_poll::survey;
 
 use crate::dev_gateway::{Granted, Trial, TrialError, TrialPorts};
+use crate::dev_scene::SampleScene;
 use crate::serve::StopSignal;
 
 /// The policy of the grant that is made, and its name.
@@ -47,6 +48,7 @@ pub enum DevError {
 pub async fn run(
     dir: Option<PathBuf>,
     port: u16,
+    has_sample_data: bool,
     show: &mut dyn FnMut(&str),
 ) -> Result<(), DevError> {
     let mut stop = StopSignal::in_terminal().map_err(DevError::Signal)?;
@@ -77,6 +79,11 @@ pub async fn run(
     let text = serde_json::to_vec(&now).unwrap_or_default();
     write_whole(&file, &text, 0o600).map_err(TrialError::from)?;
     let has_changed = (last.ports.data, &last.token) != (now.ports.data, &now.token);
+    let scene = if has_sample_data {
+        Some(Box::pin(SampleScene::create(&trial)).await?)
+    } else {
+        None
+    };
     // Whoever keeps the token elsewhere types it in.
     let console = trial.running.node.console_link().unwrap_or_default();
     let mut text = what_to_try(&trial, &grant, &home, &console);
@@ -86,7 +93,13 @@ pub async fn run(
         );
     }
     show(&text);
-    stop.wait().await;
+    match scene {
+        Some(mut scene) => tokio::select! {
+            () = stop.wait() => {}
+            () = scene.keep_calling() => {}
+        },
+        None => stop.wait().await,
+    }
     trial.stop().await;
     Ok(())
 }

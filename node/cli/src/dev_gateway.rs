@@ -134,6 +134,16 @@ impl Trial {
 
     /// Adds a server, or moves it to `url`: the sample server may have another port than before.
     pub async fn put_server(&self, name: &str, url: String) -> Result<ServerId, TrialError> {
+        self.put_server_with(name, url, Command::ServerPut).await
+    }
+
+    /// The same, with the command that `wrap` makes of the change.
+    pub(crate) async fn put_server_with(
+        &self,
+        name: &str,
+        url: String,
+        wrap: fn(ServerPut) -> Command,
+    ) -> Result<ServerId, TrialError> {
         let known = self.running.node.cluster.read(|state| {
             state
                 .server_by_name(name)
@@ -151,7 +161,7 @@ impl Trial {
             },
             expected,
         };
-        self.put("server", Command::ServerPut(put)).await?;
+        self.put("server", wrap(put)).await?;
         Ok(server)
     }
 
@@ -174,6 +184,17 @@ impl Trial {
         server: ServerId,
         policy: Option<&str>,
     ) -> Result<Granted, TrialError> {
+        self.grant_to(None, label, server, policy).await
+    }
+
+    /// The same with an owner, and a lifetime in days.
+    pub async fn grant_to(
+        &self,
+        terms: Option<(&str, u64)>,
+        label: &str,
+        server: ServerId,
+        policy: Option<&str>,
+    ) -> Result<Granted, TrialError> {
         let token = Token::generate(TokenClass::Grant).map_err(|error| TrialError::Change {
             what: "grant",
             answer: error.to_string(),
@@ -183,12 +204,12 @@ impl Trial {
             actor: ACTOR.to_owned(),
             grant: id,
             label: label.to_owned(),
-            owner: None,
+            owner: terms.map(|(owner, _)| owner.to_owned()),
             server,
             policy: policy.map(str::to_owned),
             token: token.hash(),
             not_before: None,
-            expires: Some(self.later()),
+            expires: Some(self.after_days(terms.map_or(1, |(_, days)| days))),
             expected: 0,
         };
         self.put("grant", Command::GrantPut(put)).await?;
@@ -221,7 +242,7 @@ impl Trial {
             policy: grant.policy,
             token: grant.token,
             not_before: grant.not_before,
-            expires: grant.expires.map(|expires| expires.max(self.later())),
+            expires: grant.expires.map(|expires| expires.max(self.after_days(1))),
             expected: grant.revision,
         };
         self.put("grant", Command::GrantPut(put)).await?;
@@ -266,9 +287,17 @@ impl Trial {
         self.tasks.wait().await;
     }
 
-    fn later(&self) -> Micros {
+    fn after_days(&self, days: u64) -> Micros {
         const DAY_US: u64 = 86_400_000_000;
-        Micros(self.running.node.gate.clock.wall().0.saturating_add(DAY_US))
+        Micros(
+            self.running
+                .node
+                .gate
+                .clock
+                .wall()
+                .0
+                .saturating_add(days * DAY_US),
+        )
     }
 
     async fn put(&self, what: &'static str, command: Command) -> Result<(), TrialError> {

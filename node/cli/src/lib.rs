@@ -10,6 +10,7 @@ mod connect;
 pub mod demo;
 pub mod dev;
 pub mod dev_gateway;
+mod dev_scene;
 pub mod load;
 pub mod sample;
 pub mod serve;

@@ -1,18 +1,38 @@
-// Form helpers. An action form also shows the equivalent CLI command.
+// Forms and dialogs that change something. Each can show the equivalent CLI command.
 
-import { Pending } from "./api.js";
-import { address, box, button, el, fill, line, link, problem } from "./dom.js";
+import { api, Pending } from "./api.js";
+import { address, box, button, details, el, fill, foreign, line, link, problem } from "./dom.js";
+import { notice, waiting } from "./layout.js";
 
 /** @typedef {Record<string, string>} Values */
+/**
+ * @typedef {object} Action
+ * @property {Child} label what will happen
+ * @property {Child} [fields]
+ * @property {boolean} [danger] it removes something, or widens access
+ * @property {(values: Values) => Parameters<typeof command>} [words]
+ * @property {(values: Values) => Promise<Child>} run its result is shown below the form
+ */
 
 /** Draws the view again, with a sentence that says what was done.
- * @type {(notice: Child) => undefined} */
-export function refresh(notice) {
-  dispatchEvent(new CustomEvent("hashchange", { detail: notice }));
+ * @type {(text: Child, tone?: Tone) => undefined} */
+export function refresh(text, tone = "allow") {
+  dispatchEvent(new CustomEvent("hashchange", { detail: text && notice(tone, text) }));
 }
 
+/** Opens another view, with such a sentence.
+ * @type {(text: Child, page: string, query?: Record<string, unknown>) => undefined} */
+export function leave(text, page, query) {
+  history.pushState(null, "", address(`#/${page}`, query));
+  return refresh(text);
+}
+
+/** @type {(request: string) => undefined} */
+export const pending = (request) =>
+  refresh(link("The change is pending approval.", "approvals", { id: request }), "unsure");
+
 /** Words are quoted for a shell, so a tool's name stays a name there too.
- * @type {(...words: (string | false | undefined)[]) => HTMLElement} */
+ * @type {(...words: (string | false | null | undefined)[]) => HTMLElement} */
 export function command(...words) {
   const quoted = words
     .flatMap((word) => word || [])
@@ -20,59 +40,154 @@ export function command(...words) {
   return el("code", { className: "command" }, `tollbook ${quoted.join(" ")}`);
 }
 
+/** The values that are set, as flags of a command.
+ * @type {(values: Record<string, string | undefined>) => (string | undefined)[]} */
+export const flags = (values) =>
+  Object.entries(values).map(([flag, value]) => value && `--${flag}=${value}`);
+
 /** @type {(form: HTMLFormElement) => Values} */
 const valuesOf = (form) =>
   Object.fromEntries(Array.from(new FormData(form), ([name, value]) => [name, String(value)]));
 
-/**
- * @param {object} action
- * @param {Child} action.label what will happen
- * @param {Child} [action.fields]
- * @param {(values: Values) => Parameters<typeof command>} [action.words]
- * @param {string} [action.warning] is asked first, if it cannot be undone
- * @param {(values: Values) => Promise<Child>} action.run its result is shown below
+/** A refusal is shown below the form, which keeps what was typed.
+ * @param {Action} action
+ * @param {{cancel: Child, finish: (result: Child) => void}} [dialog] takes over the result
  * @returns {HTMLFormElement}
  */
-export function action({ label, fields, words, warning, run }) {
-  const [submit, same] = [el("button", { type: "submit" }, label), box("")];
-  const said = el("div", { role: "status", className: "stack" });
-  const form = el("form", {}, box("bar", fields, submit), same, said);
+export function action({ label, fields, danger, words, run }, dialog) {
+  const submit = el("button", { type: "submit", className: danger ? "danger" : "primary" }, label);
+  const [same, said] = [box(""), el("div", { role: "status", className: "stack" })];
+  const form = el(
+    "form",
+    {},
+    box("fields", fields, box("bar buttons", dialog?.cancel, submit)),
+    said,
+    words && details("CLI command", same),
+  );
   const showCommand = () => fill(same, words && command(...words(valuesOf(form))));
-  form.oninput = showCommand;
+  /** @type {(result: Child) => unknown} */
+  const finish = (result) => (dialog ? dialog.finish(result) : fill(said, result));
+  form.addEventListener("input", showCommand);
   form.onsubmit = async (event) => {
     event.preventDefault();
-    if (submit.ariaDisabled || (warning && !confirm(warning))) return;
+    if (submit.ariaDisabled) return;
     // A button that is `disabled` would lose the focus.
     submit.ariaDisabled = "true";
-    fill(said, el("progress", { ariaLabel: "Waiting for the node" }));
-    fill(said, await run(valuesOf(form)).catch(unfinished));
+    fill(said, waiting("Waiting for the node"));
+    await run(valuesOf(form)).then(finish, (error) =>
+      error instanceof Pending ? finish(waitsForApproval(error)) : fill(said, problem(error)),
+    );
     submit.ariaDisabled = null;
   };
   showCommand();
   return form;
 }
 
-/** @type {(error: Error) => Child} */
-function unfinished(error) {
-  if (!(error instanceof Pending)) return problem(error);
-  const { request, token, link: collect } = error.change;
+/** @type {(error: Pending) => Child} */
+function waitsForApproval({ message, change: { request, token, link: collect } }) {
   const secret = token ?? collect;
   return [
-    line(error.message),
-    box("", link("View request", "approvals", { id: request })),
+    notice("unsure", message, " ", link("View request", "approvals", { id: request })),
     secret && line("This is shown only once, and works when the change is approved:"),
     secret && copyable(secret, token ? "token" : "link"),
   ];
 }
 
-/** A form whose fields go into the URL.
- * @type {(page: string, label: string, ...fields: Child[]) => HTMLElement} */
+/** @typedef {Action & {title?: Child, about?: Child, isWide?: boolean}} Dialog */
+/** A button that opens a dialog. A result, such as a token, stays until the dialog is closed.
+ * @param {string} text
+ * @param {string} look `primary`, `danger` or empty
+ * @param {() => Dialog | Promise<Dialog>} build is called each time that it opens
+ * @returns {HTMLElement}
+ */
+export const dialogButton = (text, look, build) =>
+  button(text, () => openDialog(text, look === "danger", build), look);
+
+/** @type {(text: string, danger: boolean, build: () => Dialog | Promise<Dialog>) => Promise<void>} */
+async function openDialog(text, danger, build) {
+  const [head, body] = [el("h2", { tabIndex: -1 }, text), box("stack", waiting("Loading"))];
+  const dialog = el("dialog", { ariaLabel: text }, head, body);
+  const isOpen = new AbortController();
+  let hasResult = false;
+  const remove = () => {
+    isOpen.abort();
+    dialog.close();
+    dialog.remove();
+  };
+  const close = () => {
+    if (isOpen.signal.aborted) return;
+    remove();
+    if (hasResult) refresh(null);
+  };
+  /** @type {(result: Child) => void} */
+  const finish = (result) => {
+    if (!result) return remove();
+    hasResult = true;
+    // A token is shown only once, so it comes back even if the dialog was closed meanwhile.
+    if (isOpen.signal.aborted) return showAgain(text, result);
+    fill(body, result, box("bar buttons", button("Done", close, "primary")));
+    head.focus();
+  };
+  dialog.onclose = close;
+  addEventListener("hashchange", remove, { signal: isOpen.signal });
+  document.body.append(dialog);
+  dialog.showModal();
+  const cancel = button("Cancel", close);
+  try {
+    const built = await build();
+    dialog.classList.toggle("wide", !!built.isWide);
+    fill(head, built.title ?? text);
+    fill(body, built.about, action({ danger, ...built }, { cancel, finish }));
+    const first = body.querySelector("input, select, textarea");
+    (first instanceof HTMLElement ? first : cancel).focus();
+  } catch (error) {
+    fill(body, problem(error), box("bar buttons", cancel));
+  }
+}
+
+/** @type {(text: string, result: Child) => void} */
+function showAgain(text, result) {
+  const dialog = el("dialog", { ariaLabel: text }, el("h2", {}, text), result);
+  dialog.append(
+    box(
+      "bar buttons",
+      button("Done", () => dialog.close(), "primary"),
+    ),
+  );
+  dialog.onclose = () => dialog.remove();
+  document.body.append(dialog);
+  dialog.showModal();
+}
+
+/** Looks up which objects of a kind `tollbook apply` manages. The result gives an object's warning.
+ * @type {(kind: string, name?: string) => Promise<(name: string) => Child>} */
+export async function managed(kind, only = "") {
+  /** @type {Record<string, string>} */
+  const sources = await api(address("configuration/managed", { prefix: `${kind}/${only}` }));
+  return (name) => {
+    const source = sources[`${kind}/${name}`];
+    return (
+      source !== undefined &&
+      notice(
+        "unsure",
+        "Managed by configuration files",
+        source && [" (", foreign(source), ")"],
+        ". The next ",
+        el("code", {}, "tollbook apply"),
+        " can undo a change made here.",
+      )
+    );
+  };
+}
+
+/** A form whose fields go into the URL. Choosing from a list submits it if it has no button.
+ * @type {(page: string, label: string | null, ...fields: Child[]) => HTMLElement} */
 export function filters(page, label, ...fields) {
-  const form = el("form", { className: "bar", role: "search" }, fields, el("button", {}, label));
+  const form = el("form", { className: "bar" }, fields, label && el("button", {}, label));
+  if (!label) form.onchange = () => form.requestSubmit();
   form.onsubmit = (event) => {
     event.preventDefault();
-    history.pushState(null, "", address(`#/${page}`, valuesOf(form)));
-    refresh(null);
+    leave(null, page, valuesOf(form));
   };
   return form;
 }
@@ -87,3 +202,9 @@ export function copyable(text, what) {
   );
   return [el("pre", {}, text), box("", copy)];
 }
+
+/** @type {(token: string) => Child} */
+export const shownOnce = (token) => [
+  line("Copy the token now. It is shown only once."),
+  copyable(token, "token"),
+];

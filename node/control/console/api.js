@@ -76,8 +76,33 @@ export const api = async (path, options) => (await request(path, options)).json(
 export const path = (...names) => names.map(encodeURIComponent).join("/");
 
 /** The node decides about rights; a page only leaves out what would be refused.
- * @type {(me: Api["Me"], role: "approver" | "administrator") => boolean} */
-export const may = (me, role) => me.role === role || me.role === "administrator";
+ * @type {(me: Viewer, role: "approver" | "administrator") => boolean} */
+export const may = (me, role) => (me.role === role && !me.isLimited) || me.role === "administrator";
+
+/** For `catch`: an object that does not exist is no error.
+ * @type {(error: unknown) => undefined} */
+export function ifMissing(error) {
+  if (!(error instanceof Refusal && error.problem.status === 404)) throw error;
+}
+
+/** The lines of a response, as they arrive. With `silenceMs`, a longer pause ends them.
+ * @type {(response: Response, silenceMs?: number) => AsyncGenerator<string>} */
+export async function* linesOf(response, silenceMs) {
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  const end = () => reader?.cancel().catch(() => {});
+  try {
+    for (let rest = ""; reader; ) {
+      const silence = silenceMs && setTimeout(end, silenceMs);
+      const { done, value } = await reader.read().finally(() => clearTimeout(silence));
+      if (done) return;
+      const lines = (rest + value).split("\n");
+      rest = lines.pop() ?? "";
+      yield* lines.filter(Boolean);
+    }
+  } finally {
+    end();
+  }
+}
 
 /** A code from a link or from SSO. It is removed from the URL here.
  * @type {() => {code?: string, verifier?: string, error?: string}} */

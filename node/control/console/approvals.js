@@ -1,128 +1,173 @@
 // The Approvals page: pending calls and changes. A request is always shown in full.
 
-import { action, command, refresh } from "./actions.js";
+import { dialogButton, flags, leave } from "./actions.js";
 import { api, path } from "./api.js";
+import { callTable, findCalls } from "./calls.js";
+import { differenceList } from "./differences.js";
 import {
   box,
   counted,
+  details,
   el,
   facts,
   field,
   foreign,
-  heading,
   line,
   link,
   number,
   section,
-  table,
   time,
 } from "./dom.js";
+import { labelled, parseExactly } from "./json.js";
+import { badge, later, notice, panel, title } from "./layout.js";
+import { dataTable } from "./table.js";
+
+const [RECENT_CALLS, RECENT_MS] = [8, 864e5];
+/** @type {Record<string, string>} */
+const STATES = {
+  waiting: "is pending approval",
+  approved: "was approved",
+  refused: "was rejected",
+  void: "is no longer valid",
+};
 
 /** @type {Page} */
-export async function page({ query: { id }, me }) {
-  if (!id) return list(await api("approvals"));
+export async function page({ query: { id }, me, signal }) {
+  if (!id) return list(await api("approvals"), me);
   /** @type {Api["AskedCallInFull"]} */
   const asked = await api(path("approvals", id));
-  const { change, status, owner, approvers } = asked;
+  const { change, status, owner, approvers, grant } = asked;
   const about = facts({
-    Change: change,
-    Digest: asked.digest,
-    [change ? "Proposed by" : "Owner"]: foreign(owner),
-    Grant: asked.grant,
+    [change ? "Proposed by" : "User"]: foreign(owner),
+    Grant: grant,
     Server: asked.server,
-    Tool: foreign(asked.tool),
-    Rules: asked.rules.map((rule) => box("", rule)),
+    "Rule that asked": asked.rules.map((rule) => box("", rule)),
     "Labelled data received": Object.entries(asked.seen).map(([label, bytes]) =>
       box("", `${number(bytes)} bytes of ${label}`),
     ),
     Approvals: [`${approvers.length} of ${asked.people} `, foreign(approvers.join(", "))],
+    Requested: time(asked.asked),
     Expires: time(asked.until),
+    Digest: asked.digest,
   });
-  const differences = (asked.differences ?? []).map(({ direction, tool, text }) => [
-    el("strong", {}, direction),
-    foreign(tool),
-    text,
-  ]);
-  const sent = [asked.arguments, asked.other_params].map(
-    (json) => json && el("pre", {}, withoutPadding(json)),
-  );
+  const filter = {
+    ...(owner ? { user: owner } : { grants: [grant] }),
+    since: 1000 * (Date.now() - RECENT_MS),
+  };
   return [
-    heading(
-      `This ${change ? "change" : "call"} ${status === "waiting" ? "is pending approval" : `is ${status.replace("refused", "rejected")}`}`,
+    title(
+      change ?? [el("bdi", {}, asked.tool), ` on ${asked.server}`],
+      `This ${change ? "change" : "call"} ${STATES[status] ?? status}.`,
     ),
-    section(
-      "Request",
-      about,
-      sent,
-      table(["Effect", "Tool", "Difference"], differences),
-      asked.text && el("pre", {}, asked.text.replaceAll("\r", "")),
-    ),
+    box("columns", change ? plan(asked) : sent(asked), section("Request", about)),
     status === "waiting" && section("Your decision", decision(asked, me)),
+    !change &&
+      section(
+        "Recent calls by this user",
+        later(
+          findCalls({ filter, limit: RECENT_CALLS }, signal).then((calls) =>
+            callTable(calls, "No calls in the last 24 hours."),
+          ),
+        ),
+      ),
   ];
 }
 
-/** @type {(asked: Api["AskedCallInFull"], me: Api["Me"]) => Child} */
+/** @type {(asked: Api["AskedCallInFull"]) => Child} */
+const sent = ({ arguments: given, other_params }) =>
+  section(
+    "Arguments",
+    given ? labelled(parseExactly(given)) : box("faint", "The request holds no arguments."),
+    other_params && [el("h3", {}, "Other parameters"), labelled(parseExactly(other_params))],
+  );
+
+/** @type {(asked: Api["AskedCallInFull"]) => Child} */
+function plan({ plan: items = [], differences = [], text }) {
+  const steps = items.map(({ action, kind, name, details: lines, widens }) =>
+    el(
+      "li",
+      {},
+      badge(widens ? "unsure" : "neutral", widens ? "Widens access" : "Does not widen"),
+      box(
+        "text",
+        el("strong", {}, `${action} ${kind} ${name}`),
+        lines.map((one) => box("", one)),
+      ),
+    ),
+  );
+  const whole = text && !items.length && el("pre", {}, text.replaceAll("\r", ""));
+  return section(
+    "What would change",
+    steps.length > 0 && el("ul", {}, steps),
+    differenceList(differences),
+    whole && (differences.length ? details("Proposed policy", whole) : whole),
+  );
+}
+
+/** @type {(asked: Api["AskedCallInFull"], me: Viewer) => Child} */
 function decision({ id, change, owner, is_action }, me) {
   if (!me.is_person)
-    return line(
+    return notice(
+      "neutral",
       "A node's admin.token cannot approve or reject requests. Sign in with your own token.",
     );
   const isOwn = owner?.toLowerCase() === me.name.toLowerCase();
   const approves = is_action ? "Approve action once" : "Approve and apply change";
-  const give = action({
+  // An approved call may have passed already, and then its request is gone.
+  const approve = dialogButton("Approve", "primary", () => ({
     label: change ? approves : "Approve call once",
     fields: field("Comment (optional)", { name: "reason" }),
-    words: ({ reason }) => ["approval", "approve", id, reason && `--reason=${reason}`],
+    words: (values) => ["approval", "approve", id, ...flags(values)],
     run: (body) =>
-      api(path("approvals", id, "give"), { body }).then(() => done("Request approved.")),
-  });
-  const refuse = action({
+      api(path("approvals", id, "give"), { body }).then(() =>
+        leave("Request approved.", "approvals"),
+      ),
+  }));
+  const reject = dialogButton(isOwn ? "Withdraw" : "Reject", "danger", () => ({
     label: isOwn ? "Withdraw request" : "Reject request",
     fields: [
       field("Reason", { name: "reason", required: true }),
-      !change && field("Message to the agent", { name: "message" }),
+      !change && field("Message to the agent (optional)", { name: "message" }),
     ],
-    words: ({ reason, message }) =>
-      ["approval", "reject", id, `--reason=${reason}`].concat(
-        message ? [`--message=${message}`] : [],
-      ),
+    words: (values) => ["approval", "reject", id, ...flags(values)],
     run: (body) =>
       api(path("approvals", id, "refuse"), { body }).then(() =>
-        done(isOwn ? "Request withdrawn." : "Request rejected."),
+        leave(isOwn ? "Request withdrawn." : "Request rejected.", "approvals"),
       ),
-  });
-  return isOwn ? [line("You cannot approve your own request."), change && refuse] : [give, refuse];
+  }));
+  return isOwn
+    ? [line("You cannot approve your own request."), change && box("bar decision", reject)]
+    : box("bar decision", approve, reject);
 }
 
-/** An approved call may have passed already, and then its request is gone.
- * @type {(notice: string) => undefined} */
-function done(notice) {
-  history.pushState(null, "", "#/approvals");
-  return refresh(notice);
-}
-
-/** @type {(all: Api["AskedCall"][]) => Child[]} */
-function list(all) {
+/** @type {(all: Api["AskedCall"][], me: Viewer) => Child[]} */
+function list(all, me) {
   const waiting = all.filter(({ status }) => status === "waiting");
-  const rows = waiting
-    .slice(0, 500)
-    .map(({ id, change, tool, owner, until }) => [
-      link(id, "approvals", { id }),
-      foreign(change ?? tool),
-      foreign(owner),
-      time(until),
-    ]);
+  const decides = ["approver", "administrator"].includes(me.role);
+  /** @type {(asked: Api["AskedCall"]) => string} */
+  const what = ({ change, tool }) => change ?? tool;
   return [
-    heading(`${counted(waiting.length, "request is", "requests are")} pending approval`),
-    table(["Request", "Tool or change", "User", "Expires"], rows),
-    command("approval", "list"),
+    title(
+      "Approvals",
+      `${counted(waiting.length, "request is", "requests are")} pending approval.`,
+    ),
+    panel(
+      dataTable(
+        waiting,
+        [
+          [
+            "Request",
+            what,
+            (one) =>
+              decides ? link(foreign(what(one)), "approvals", { id: one.id }) : foreign(what(one)),
+          ],
+          ["Type", ({ change }) => (change ? "Change" : "Call")],
+          ["User", ({ owner, grant }) => owner ?? grant],
+          ["Server", ({ server }) => server],
+          ["Expires", ({ until }) => until, ({ until }) => time(until)],
+        ],
+        "Calls and changes that need approval appear here.",
+      ),
+    ),
   ];
-}
-
-/** Counts long runs of white space in JSON, which could push the rest of a value out of sight.
- * @type {(json: string) => string} */
-function withoutPadding(json) {
-  return json.replace(/((?:\s|\\[nrt]){33,})|\\./g, (all, run) =>
-    run ? `<${run.replaceAll("\\", "").length} blank characters>` : all,
-  );
 }

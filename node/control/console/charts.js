@@ -1,100 +1,171 @@
 // SVG charts and meters. Each chart adapts to its width and has a title and a data table.
 
-import { box, el, fill, kindOf, number, table, time } from "./dom.js";
+import { box, details, duration, el, fill, number, shape, span, table, time, zone } from "./dom.js";
+import { empty, notice } from "./layout.js";
+import { callsIn } from "./outcomes.js";
 
-/** @type {(name: string, attributes: Record<string, unknown>, ...children: Child[]) => Element} */
-export function shape(name, attributes, ...children) {
-  const made = document.createElementNS("http://www.w3.org/2000/svg", name);
-  for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, String(value));
-  return fill(made, children);
-}
+const [HEIGHT, AXIS_PIXELS] = [150, 52];
+/** @type {[Tone, string][]} */
+const SERIES = [
+  ["allow", "Succeeded"],
+  ["deny", "Denied"],
+  ["error", "Errors"],
+  ["unsure", "Outcome unknown"],
+];
 
 /** @typedef {(x: (time: number) => number) => Child} Drawing */
 /** A picture over a range of time.
- * @type {(title: string, height: number, range: number[], draw: Drawing, data: Child) => Child} */
-export function chart(title, height, [from, to], draw, data) {
+ * @type {(title: string, height: number, range: number[], draw: Drawing, data: Child, left?: number) => Child} */
+export function chart(title, height, [from, to], draw, data, left = 8) {
   const svg = shape("svg", { role: "img", height: height + 20 });
   const frame = box("", svg);
-  new ResizeObserver(
-    ([
-      {
-        contentRect: { width },
-      },
-    ]) => {
-      /** @type {(at: number) => number} */
-      const x = (at) => 8 + ((at - from) / (to - from || 1)) * (width - 16);
-      const labels = ["start", "middle", "end"].map((anchor, step) => {
-        const at = from + (step * (to - from)) / 2;
-        const text = new Date(at / 1000)
-          .toLocaleString("sv")
-          .slice(...(to - from > 864e8 ? [5, 16] : [11, 19]));
-        return shape("text", { x: x(at), y: height + 16, "text-anchor": anchor }, text);
-      });
-      if (width > 16) fill(svg, shape("title", {}, title), draw(x), labels);
-    },
-  ).observe(frame);
-  return [frame, el("details", {}, el("summary", {}, "Show table"), data)];
+  new ResizeObserver(([{ contentRect }]) => {
+    const width = contentRect.width - left - 8;
+    /** @type {(at: number) => number} */
+    const x = (at) => left + ((at - from) / (to - from || 1)) * width;
+    const labels = ["start", "middle", "end"].map((anchor, step) => {
+      const at = from + (step * (to - from)) / 2;
+      const date = new Date(at / 1000);
+      const text = date.toLocaleString("sv").slice(...(to - from > 2 * 864e8 ? [5, 10] : [11, 16]));
+      return shape(
+        "text",
+        { x: x(at), y: height + 16, "text-anchor": anchor },
+        text,
+        anchor === "end" && ` ${zone(date)}`,
+      );
+    });
+    if (width > 0) fill(svg, shape("title", {}, title), draw(x), labels);
+  }).observe(frame);
+  return [frame, details("Show table", data)];
 }
 
-/** Passed calls go up, denied ones down, on one scale.
- * @type {(counts: Api["CallCounts"], title: string) => Child} */
-export function callsByMinute({ rows, since, now }, title) {
-  const [MINUTE, AXIS] = [6e7, 100];
-  const minutes = Array.from(
-    Map.groupBy(rows, (row) => row.t ?? 0),
-    ([t, all]) => {
-      const minute = { t, allow: 0, deny: 0, unsure: 0 };
-      for (const row of all) minute[kindOf(row.outcome)] += row.count;
-      return minute;
-    },
+/** @type {(all: [string, string][]) => Child} */
+const legend = (all) =>
+  box(
+    "bar legend",
+    all.map(([look, label]) => span("", span(`swatch ${look}`), label)),
+  );
+
+/** A vertical axis from 0 to a round number.
+ * @type {(most: number, label: (value: number) => Child) => {y: (value: number) => number, axis: () => Child}} */
+function scale(most, label) {
+  const unit = 10 ** Math.floor(Math.log10(Math.max(2, most)));
+  const top = [2, 4, 6, 8, 10].map((step) => step * unit).find((one) => one >= most) ?? most;
+  /** @type {(value: number) => number} */
+  const y = (value) => HEIGHT - (value / top) * (HEIGHT - 10);
+  const axis = () =>
+    [0, top / 2, top].map((value) => [
+      shape("line", { x1: AXIS_PIXELS, x2: "100%", y1: y(value), y2: y(value) }),
+      shape("text", { x: AXIS_PIXELS - 6, y: y(value) + 4, "text-anchor": "end" }, label(value)),
+    ]);
+  return { y, axis };
+}
+
+/** @type {(counts: Api["CallCounts"], step: number) => number[]} */
+const rangeOf = ({ since, now }, step) => [since - (since % step), now - (now % step) + step];
+
+/** Stacked bars from counts by outcome, in steps of `step` microseconds.
+ * @type {(counts: Api["CallCounts"], step: number) => Child} */
+export function callsChart(counts, step) {
+  if (!counts.total) return empty("No calls in this period.");
+  const bars = Array.from(
+    Map.groupBy(counts.rows, (row) => row.t ?? 0),
+    ([t, rows]) => ({
+      t,
+      parts: SERIES.map(([tone]) => callsIn(rows, tone)),
+      total: callsIn(rows),
+    }),
   ).sort((one, two) => one.t - two.t);
-  const most = Math.max(2, ...minutes.flatMap(({ allow, deny }) => [allow, 2 * deny]));
-  /** @type {(count: number) => number} */
-  const high = (count) => count && Math.max(2, (80 * count) / most);
-  const range = [since - (since % MINUTE), now - (now % MINUTE) + MINUTE];
+  const { y, axis } = scale(Math.max(...bars.map(({ total }) => total)), (value) =>
+    value.toLocaleString("en", { notation: "compact" }),
+  );
   /** @type {Drawing} */
   const draw = (x) => [
-    [AXIS - 80, AXIS].map((y) => shape("line", { x1: 0, x2: "100%", y1: y, y2: y })),
-    shape("text", { x: 8, y: 14 }, `${number(most)} a minute. Up: allowed. Down: denied.`),
-    minutes.map(({ t, allow, deny, unsure }) => {
-      const bar = { x: x(t), width: 0.8 * (x(t + MINUTE) - x(t)) };
-      return [
-        shape("rect", { ...bar, class: "allow", y: AXIS - high(allow), height: high(allow) }),
-        shape("rect", { ...bar, class: "deny", y: AXIS + 1, height: high(deny) }),
-        unsure > 0 &&
-          shape("path", { class: "unsure", d: `M${x(t + 0.4 * MINUTE)} 143l4 4-4 4-4-4z` }),
-      ];
+    axis(),
+    bars.map(({ t, parts }) => {
+      let sum = 0;
+      return parts.map((count, at) => {
+        sum += count;
+        const place = {
+          x: x(t),
+          width: 0.8 * (x(t + step) - x(t)),
+          y: y(sum),
+          height: HEIGHT - y(count),
+        };
+        return (
+          count > 0 &&
+          shape(
+            "rect",
+            { ...place, class: SERIES[at][0] },
+            shape("title", {}, `${SERIES[at][1]}: ${number(count)}`),
+          )
+        );
+      });
     }),
   ];
-  const data = minutes.map(({ t, allow, deny, unsure }) => [
-    time(t),
-    ...[allow, deny, unsure].map(number),
-  ]);
-  return chart(
-    title,
-    152,
-    range,
-    draw,
-    table(["Minute", "Allowed", "Denied", "Outcome unknown"], data),
+  const data = table(
+    ["From", ...SERIES.map(([, label]) => label)],
+    bars.map(({ t, parts }) => [time(t), ...parts.map(number)]),
   );
+  return [
+    legend(SERIES),
+    chart("Calls by outcome", HEIGHT, rangeOf(counts, step), draw, data, AXIS_PIXELS),
+  ];
 }
 
-/** @type {(value: number, max: number, label: string) => Child} */
-export const meter = (value, max, label) => [
-  el("meter", { max, value, high: 0.8 * max, optimum: 0, ariaLabel: label }),
-  " ",
-  label,
-];
+/** The time that servers took for the calls that succeeded, from the same counts.
+ * @type {(counts: Api["CallCounts"], step: number) => Child} */
+export function latencyChart(counts, step) {
+  const points = counts.rows
+    .filter(({ outcome, p50_us }) => outcome === "ok" && p50_us !== null)
+    .map(({ t, p50_us, p99_us }) => ({ t: t ?? 0, p50: p50_us ?? 0, p99: p99_us ?? 0 }))
+    .sort((one, two) => one.t - two.t);
+  if (!points.length) return empty("No call has succeeded in this period.");
+  const { y, axis } = scale(Math.max(...points.map(({ p99 }) => p99)), duration);
+  /** @type {Drawing} */
+  const draw = (x) => [
+    axis(),
+    /** @type {const} */ (["p99", "p50"]).map((name) => {
+      // A gap without calls stays a gap.
+      const d = points.map(
+        (point, at) =>
+          `${points[at - 1]?.t === point.t - step ? "L" : "M"}${x(point.t + step / 2)} ${y(point[name])}h0`,
+      );
+      return shape("path", { class: `line ${name}`, d: d.join("") });
+    }),
+  ];
+  const data = table(
+    ["From", "Median", "p99"],
+    points.map(({ t, p50, p99 }) => [time(t), duration(p50), duration(p99)]),
+  );
+  return [
+    legend([
+      ["p50", "Median"],
+      ["p99", "p99"],
+    ]),
+    chart("Server latency", HEIGHT, rangeOf(counts, step), draw, data, AXIS_PIXELS),
+  ];
+}
+
+/** A bar that is `value` of `max` full.
+ * @type {(value: number, max: number, label: string, tone?: Tone) => Child} */
+export const meter = (value, max, label, tone = "neutral") =>
+  span(
+    "meter",
+    el("progress", { max: max || 1, value, className: tone, ariaLabel: label }),
+    span("", label),
+  );
 
 /** @type {(limits: Api["LimitUsage"][]) => Child} */
-export const limitsLeft = (limits) =>
+export const limitsUsed = (limits) =>
   limits.map(({ counter, window, used, max }) =>
     box(
       "",
       meter(
         used,
         max,
-        `${number(Math.max(0, max - used))} of ${number(max)} ${counter} left ${window === "day" ? "today" : `this ${window}`}`,
+        `${number(used)} of ${number(max)} ${counter} used ${window === "day" ? "today" : `this ${window}`}`,
+        used > 0.8 * max ? "unsure" : "neutral",
       ),
     ),
   );
@@ -103,7 +174,7 @@ export const limitsLeft = (limits) =>
  * @type {(counts: Api["CallCounts"]) => Child} */
 export const stillCounting = ({ behind }) =>
   behind > 10_000 &&
-  box(
+  notice(
     "unsure",
-    `◆ These counts are incomplete: ${number(behind)} records are still being counted.`,
+    `These counts are incomplete: ${number(behind)} records are still being counted.`,
   );

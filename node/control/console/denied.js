@@ -1,35 +1,35 @@
-// The Denied page: denied calls, grouped by the rule that denied them.
+// The audit log's Denials tab: denied calls, grouped by the rule that denied them.
 
-import { command, filters } from "./actions.js";
+import { filters } from "./actions.js";
 import { api, may, path } from "./api.js";
+import { auditTitle } from "./audit-tabs.js";
 import { meter, stillCounting } from "./charts.js";
 import {
   address,
   box,
-  choice,
   counted,
   el,
   field,
   foreign,
-  heading,
   line,
   link,
   number,
   section,
-  table,
   time,
 } from "./dom.js";
+import { panel, periodChoice, title } from "./layout.js";
 import { locate } from "./places.js";
 import { callFacts, fetchRecord } from "./record.js";
+import { dataTable } from "./table.js";
 
-const [GROUPS_MAX, AROUND_CHARS] = [200, 800];
+const AROUND_CHARS = 800;
 
 /** @type {Page} */
 export async function page({ query, me }) {
   const { since = "24h", grant = "", tool = "", rule, record } = query;
   /** @type {Api["CallCounts"]} */
   const counts = await api(
-    address("counts", { by: "rule,grant,tool", outcome: "denied", since, grant, tool, rule }),
+    address("counts", { by: "rule,server,tool", outcome: "denied", since, grant, tool, rule }),
   );
   const { rows, total } = counts;
   const denied = [
@@ -37,73 +37,74 @@ export async function page({ query, me }) {
     grant && [" from ", foreign(grant)],
     total === 1 ? " was denied" : " were denied",
   ];
-  const same = command(
-    "audit",
-    "search",
-    "--decision=deny",
-    `--since=${since}`,
-    grant && `--grant=${grant}`,
-    tool && `--tool=${tool}`,
-    rule && `--rule=${rule}`,
-  );
   if (record || (rule && total)) {
     const intent = await fetchRecord(record ?? rows[0].index);
     return [
-      heading(total ? [denied, " by one rule"] : "This call was denied"),
+      title(
+        total ? [denied, " by one rule"] : "This call was denied",
+        link("View these calls", "audit-log", { grant, tool, rule, since }),
+      ),
       box(
         "columns",
-        section("Denying rule", line(foreign(intent.rule)), await ruleOf(intent, me)),
         section(
-          "Example call",
-          callFacts(intent),
-          link("View this call and earlier ones", "audit-log", {
-            grant,
-            tool,
-            rule,
-            before: intent.index + 1,
-          }),
+          "Denying rule",
+          line(el("code", {}, foreign(intent.rule))),
+          await ruleOf(intent, me),
         ),
+        section("Example call", callFacts(intent)),
       ),
-      same,
     ];
   }
-  const groups = rows.slice(0, GROUPS_MAX).map((row) => [
-    link("View rule", "denied", {
-      since,
-      grant: row.grant,
-      tool: row.tool,
-      rule: row.rule,
-      record: row.index,
-    }),
-    ...[row.rule, row.grant, row.tool].map((name) => foreign(name) ?? "others"),
-    box("verdict", meter(row.count, 1.25 * rows[0].count, number(row.count))),
-    time(row.first),
-    time(row.last),
-  ]);
   return [
-    heading(denied, ` in the last ${since}`),
+    ...auditTitle("Denials", [denied, " in this period."]),
     stillCounting(counts),
-    filters(
-      "denied",
-      "Filter calls",
-      field("Grant", { name: "grant", value: grant }),
-      field("Tool", { name: "tool", value: tool }),
-      choice("Period", ["1h", "24h", "7d", "30d"], { name: "since", value: since }),
-    ),
-    total > 0 &&
-      section(
-        "By rule",
-        table(["Details", "Rule", "Grant", "Tool", "Calls", "First", "Last"], groups),
-        rows.length > GROUPS_MAX &&
-          line("Smaller groups are not shown. Use the filters to find them."),
+    panel(
+      filters(
+        "denied",
+        "Search",
+        field("Grant", { name: "grant", value: grant }),
+        field("Tool", { name: "tool", value: tool }),
+        periodChoice(since),
       ),
-    same,
+      dataTable(
+        rows,
+        [
+          [
+            "Rule",
+            (row) => row.rule,
+            (row) => (row.rule ? el("code", {}, foreign(row.rule)) : "Others"),
+          ],
+          ["Server", (row) => row.server],
+          ["Tool", (row) => row.tool],
+          [
+            "Calls",
+            (row) => row.count,
+            (row) => meter(row.count, rows[0].count, number(row.count), "deny"),
+          ],
+          ["Last", (row) => row.last, (row) => time(row.last)],
+          [
+            "",
+            () => null,
+            (row) =>
+              link("View rule", "denied", {
+                since,
+                grant,
+                tool: row.tool,
+                rule: row.rule,
+                record: row.index,
+              }),
+          ],
+        ],
+        "No calls were denied.",
+        { hasFilter: false },
+      ),
+    ),
   ];
 }
 
 /** The rule as it was at the time, and as it is if that differs.
- * @type {(intent: Fields, me: Api["Me"]) => Promise<Child>} */
-async function ruleOf({ policy, pointer = "", rule = "", server_name }, me) {
+ * @type {(intent: Fields, me: Viewer) => Promise<Child>} */
+export async function ruleOf({ policy, pointer = "", rule = "", server_name }, me) {
   if (rule.startsWith("/pin/"))
     return line(
       "The tool was quarantined because it was new or had changed. ",
@@ -129,10 +130,12 @@ async function ruleOf({ policy, pointer = "", rule = "", server_name }, me) {
     before,
     after && after.textContent !== before?.textContent && [line("Current revision:"), after],
     now &&
-      link(may(me, "approver") ? "Edit rule" : "View policy", "policies", {
-        name,
-        at: pointer || rule,
-      }),
+      line(
+        link(may(me, "approver") ? "Edit rule" : "View policy", "policies", {
+          name,
+          at: pointer || rule,
+        }),
+      ),
   ];
 }
 

@@ -2,6 +2,7 @@
 
 const UNSEEN = /(?![\n\t])[\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu;
 const SHOWN_CHARS = 200;
+const ZONES = new Intl.DateTimeFormat("en", { timeZoneName: "short" });
 
 /** @type {(text: string) => string} */
 const visible = (text) =>
@@ -31,6 +32,13 @@ export function fill(parent, ...children) {
 export const el = (name, properties, ...children) =>
   Object.assign(fill(document.createElement(name), children), properties);
 
+/** @type {(name: string, attributes: Record<string, unknown>, ...children: Child[]) => Element} */
+export function shape(name, attributes, ...children) {
+  const made = document.createElementNS("http://www.w3.org/2000/svg", name);
+  for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, String(value));
+  return fill(made, children);
+}
+
 /** @type {(className: string, ...children: Child[]) => HTMLElement} */
 export const box = (className, ...children) => el("div", { className }, children);
 /** @type {(...children: Child[]) => HTMLElement} */
@@ -41,10 +49,20 @@ export const span = (className, ...children) => el("span", { className }, childr
 export const heading = (...children) => el("h1", { tabIndex: -1 }, children);
 /** @type {(title: Child, ...children: Child[]) => HTMLElement} */
 export const section = (title, ...children) => el("section", {}, el("h2", {}, title), children);
-/** @type {(label: Child, onclick: () => unknown) => HTMLButtonElement} */
-export const button = (label, onclick) => el("button", { type: "button", onclick }, label);
+/** @type {(label: Child, onclick: () => unknown, className?: string) => HTMLButtonElement} */
+export const button = (label, onclick, className = "") =>
+  el("button", { type: "button", onclick, className }, label);
 /** @type {(label: string, properties: Partial<HTMLInputElement>) => HTMLElement} */
 export const field = (label, properties) => el("label", {}, label, el("input", properties));
+/** @type {(label: string, properties: Partial<HTMLTextAreaElement>) => HTMLElement} */
+export const textField = (label, properties) =>
+  el("label", {}, label, el("textarea", { spellcheck: false, ...properties }));
+/** @type {(label: string, properties: Partial<HTMLInputElement>) => HTMLElement} */
+export const checkbox = (label, properties) =>
+  el("label", { className: "check" }, el("input", { type: "checkbox", ...properties }), label);
+/** @type {(summary: Child, ...children: Child[]) => HTMLDetailsElement} */
+export const details = (summary, ...children) =>
+  el("details", {}, el("summary", {}, summary), box("stack", children));
 /** @type {(value: number) => string} */
 export const number = (value) => value.toLocaleString("en");
 /** @type {(count: number, one: string, many?: string) => string} */
@@ -52,7 +70,7 @@ export const counted = (count, one, many = `${one}s`) =>
   `${number(count)} ${count === 1 ? one : many}`;
 
 /** @type {(label: string, options: string[], properties: Partial<HTMLSelectElement>,
- *   texts?: Record<string, string>) => Node} */
+ *   texts?: Record<string, string>) => HTMLElement} */
 export const choice = (label, options, properties, texts) =>
   el(
     "label",
@@ -61,7 +79,7 @@ export const choice = (label, options, properties, texts) =>
     el(
       "select",
       properties,
-      options.map((value) => el("option", { value }, texts?.[value] ?? (value || "any"))),
+      options.map((value) => el("option", { value }, texts?.[value] ?? (value || "Any"))),
     ),
   );
 
@@ -84,7 +102,11 @@ export function foreign(text) {
 export const prose = (text) =>
   text.split(/`([^`]*)`/).map((part, at) => (at % 2 ? el("code", {}, part) : part));
 
-/** Microseconds since the Unix epoch, or RFC 3339. It is shown in local time, with UTC on focus.
+/** @type {(date?: Date) => string} */
+export const zone = (date) =>
+  ZONES.formatToParts(date).find(({ type }) => type === "timeZoneName")?.value ?? "";
+
+/** Microseconds since the Unix epoch, or RFC 3339. It is shown in local time, with its zone.
  * @type {(when?: number | string | null) => Child} */
 export function time(when) {
   if (!when) return null;
@@ -94,8 +116,8 @@ export function time(when) {
   const isToday = date.toDateString() === new Date().toDateString();
   return el(
     "time",
-    { dateTime: date.toISOString(), title: date.toISOString(), tabIndex: -1 },
-    isToday ? local.slice(11) : local.slice(0, 16),
+    { dateTime: date.toISOString(), title: date.toISOString() },
+    `${isToday ? local.slice(11) : local.slice(0, 16)} ${zone(date)}`,
   );
 }
 
@@ -156,25 +178,6 @@ export function address(page, query = {}) {
 
 /** @type {(label: Child, page: string, query?: Record<string, unknown>) => HTMLElement} */
 export const link = (label, page, query) => el("a", { href: address(`#/${page}`, query) }, label);
-
-/** A call that may have run is never called failed.
- * @type {(outcome?: string | null) => "allow" | "deny" | "unsure"} */
-export function kindOf(outcome) {
-  if (outcome === "denied" || outcome === "deny") return "deny";
-  return ["unknown", "timeout", "detached"].includes(outcome ?? "") ? "unsure" : "allow";
-}
-
-/** Sign, word and colour.
- * @type {(outcome: string) => HTMLElement} */
-export function verdict(outcome) {
-  const kind = kindOf(outcome);
-  const words = { allow: "✓ allowed", deny: "✕ denied", unsure: "◆ outcome unknown" }[kind];
-  return span(
-    `verdict ${kind}`,
-    words,
-    !/^(ok|allow|den|unknown)/.test(outcome) && `, ${outcome.replace("_", " ")}`,
-  );
-}
 
 /** @type {(error: unknown) => HTMLElement} */
 export const problem = (error) =>

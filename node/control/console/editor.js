@@ -1,189 +1,139 @@
-// The policy editor. A draft is stored in the browser tab until it is applied.
+// A policy's Edit tab. A draft is stored in the browser tab until it is applied.
 
-import { action, refresh } from "./actions.js";
+import { dialogButton, leave, refresh } from "./actions.js";
 import { api, may, path, Refusal } from "./api.js";
-import {
-  box,
-  button,
-  el,
-  fill,
-  foreign,
-  heading,
-  line,
-  link,
-  problem,
-  prose,
-  section,
-  span,
-} from "./dom.js";
-import { lineOf, locate, offsetOf } from "./places.js";
-import { rehearsal } from "./rehearsal.js";
+import { applyDialog } from "./apply-policy.js";
+import { differenceList } from "./differences.js";
+import { box, button, el, fill, line, problem, prose, span } from "./dom.js";
+import { jsonEditor } from "./json-editor.js";
+import { card, notice } from "./layout.js";
+import { locate, offsetOf } from "./places.js";
+import { replay } from "./replay.js";
+import { addRuleButton } from "./rule-form.js";
+import { tryCall } from "./trace.js";
 
-const [CHECK_AFTER_MS, LINE_PIXELS, SHOWN_MAX] = [300, 20, 20];
+const [CHECK_AFTER_MS, FINDINGS_MAX] = [300, 20];
 const EMPTY = '{\n  "version": "1",\n  "default": "deny",\n  "tools": {}\n}\n';
 
-/** @type {(area: HTMLTextAreaElement, from: number, to: number) => void} */
-function select(area, from, to) {
-  // The focus scrolls to where the cursor is by then.
-  area.setSelectionRange(to, to);
-  area.blur();
-  area.focus();
-  area.setSelectionRange(from, to);
-  area.scrollTop = (lineOf(area.value, from) - 8) * LINE_PIXELS;
+/** Checks the draft, and underlines its findings.
+ * @type {(name: string, editor: ReturnType<typeof jsonEditor>, signal: AbortSignal) => Promise<Child>} */
+async function check(name, { area, mark, select }, signal) {
+  const body = area.value;
+  /** @type {Api["DraftChecked"] | Error} */
+  const found = await api(path("policies", name, "check"), { body, signal }).catch(
+    (error) => error,
+  );
+  if (body !== area.value) return null;
+  /** @type {(all: Api["Finding"][]) => Child} */
+  const findings = (all) => {
+    const shown = all.slice(0, FINDINGS_MAX);
+    const ranges = shown.map((one) => [
+      offsetOf(body, one.line, one.column),
+      offsetOf(body, one.end_line, one.end_column),
+    ]);
+    mark(ranges);
+    return shown.map((one, at) =>
+      line(
+        button(`Line ${one.line}, column ${one.column}`, () =>
+          select(ranges[at][0], ranges[at][1]),
+        ),
+        span(one.severity === "error" ? "deny" : "unsure", ` ${one.severity}: `),
+        prose(one.message),
+        one.help && prose(`; ${one.help}`),
+      ),
+    );
+  };
+  if (found instanceof Refusal && found.problem.findings)
+    return [problem("The policy is invalid."), findings(found.problem.findings)];
+  if (found instanceof Error) return problem(found);
+  const changes = found.differences.filter(({ direction }) => direction !== "neutral");
+  const summary = found.differences.length
+    ? " These edits do not change any decision."
+    : " The draft has no changes.";
+  return [
+    span("", "The policy is valid.", !changes.length && summary),
+    findings(found.warnings),
+    differenceList(changes),
+  ];
 }
 
-/** @type {(area: HTMLTextAreaElement, all: Api["Finding"][]) => Child} */
-const findings = (area, all) =>
-  all.slice(0, SHOWN_MAX).map((one) => {
-    const go = () =>
-      select(
-        area,
-        offsetOf(area.value, one.line, one.column),
-        offsetOf(area.value, one.end_line, one.end_column),
-      );
-    return line(
-      button(`Line ${one.line}, column ${one.column}`, go),
-      span(one.severity === "error" ? "deny" : "unsure", ` ${one.severity}: `),
-      prose(one.message),
-      one.help && prose(`; ${one.help}`),
-    );
-  });
-
-/** @type {(text: string, all: Api["PolicyDifference"][]) => Child} */
-const differences = (text, all) => [
-  all
-    .slice(0, SHOWN_MAX)
-    .map((one) =>
-      line(
-        one.pointer && `Line ${lineOf(text, locate(text, one.pointer)[0])}, `,
-        el("strong", {}, one.direction),
-        ": ",
-        one.tool && [foreign(one.tool), ", "],
-        prose(one.text),
-      ),
-    ),
-  all.length > SHOWN_MAX && line(`There are ${all.length - SHOWN_MAX} more differences.`),
-];
-
-/** @type {Page} */
-export async function page({ query: { name, at, since }, me, signal }) {
-  const [route, key] = [path("policies", name), `draft ${name}`];
+/** `active` is missing for a new policy.
+ * @type {(view: View, active: Api["Policy"] | undefined, warning: () => Child) => Promise<Child>} */
+export async function editor({ query: { name, at, since }, me, signal }, active, warning) {
+  const [key, revision] = [`draft ${name}`, active?.revision ?? 0];
   /** @type {{text: string, revision: number}} */
-  const policy = await api(route).catch((error) => {
-    if (error.problem?.status === 404) return { text: EMPTY, revision: 0 };
-    throw error;
-  });
-  /** @type {typeof policy} */
-  const draft = JSON.parse(sessionStorage[key] ?? "null") ?? policy;
-  const area = el("textarea", {
-    value: draft.text,
-    ariaLabel: "Policy text",
-    spellcheck: false,
-    wrap: "off",
-    readOnly: !may(me, "approver"),
-  });
-  const [numbers, said] = [
-    el("pre", { ariaHidden: "true" }),
-    el("div", { className: "stack", role: "status" }),
-  ];
-  const isAdministrator = may(me, "administrator");
-  const label = span("", "Apply policy");
-  const check = async () => {
-    const body = area.value;
-    /** @type {Api["DraftChecked"] | Error} */
-    const found = await api(`${route}/check`, { body, signal }).catch((error) => error);
-    if (body !== area.value) return;
-    if (found instanceof Refusal && found.problem.findings)
-      return fill(said, problem("The policy is invalid."), findings(area, found.problem.findings));
-    if (found instanceof Error) return fill(said, problem(found));
-    const isNeutral = found.differences.every(({ direction }) => direction === "neutral");
-    fill(label, isAdministrator && !found.waits ? "Apply policy" : "Request approval");
-    fill(
-      said,
-      span(
-        "allow",
-        "✓ The policy is valid.",
-        !found.differences.length
-          ? " The draft has no changes."
-          : isNeutral && " These edits do not change any decision.",
-      ),
-      differences(body, found.differences),
-      findings(area, found.warnings),
-    );
+  const draft = JSON.parse(sessionStorage[key] ?? "null") ?? {
+    text: active?.text ?? EMPTY,
+    revision,
   };
-  const renumber = () =>
-    fill(
-      numbers,
-      area.value
-        .split("\n")
-        .map((_, index) => index + 1)
-        .join("\n"),
-    );
+  const input = jsonEditor(draft.text, "Policy text");
+  const { area } = input;
+  const said = el("div", { className: "stack", role: "status" });
+  const showCheck = () => check(name, input, signal).then((result) => result && fill(said, result));
   let timer = 0;
-  area.onscroll = () => numbers.scrollTo(0, area.scrollTop);
   area.oninput = () => {
-    renumber();
     clearTimeout(timer);
-    timer = setTimeout(check, CHECK_AFTER_MS);
+    timer = setTimeout(showCheck, CHECK_AFTER_MS);
     sessionStorage[key] = JSON.stringify({ text: area.value, revision: draft.revision });
   };
-  renumber();
   const toPlace = () =>
     at &&
-    select(area, ...locate(area.value, `${at}/${/\/limits\/\d+$/.test(at) ? "max" : "value"}`));
+    input.select(...locate(area.value, `${at}/${/\/limits\/\d+$/.test(at) ? "max" : "value"}`));
   addEventListener("shown", toPlace, { once: true, signal });
-  const editor = box("editor", numbers, area);
-  if (area.readOnly) return [heading(`${name}: revision ${policy.revision} is active`), editor];
-
-  /** @type {(notice: Child) => undefined} */
-  const discard = (notice) => {
-    sessionStorage.removeItem(key);
-    return refresh(notice);
-  };
-  const isOutdated = draft.revision !== policy.revision;
-  const apply = action({
-    label,
-    words: () => ["policy", isAdministrator ? "apply" : "propose", name, `${name}.json`],
-    warning: isOutdated
-      ? "The policy has changed since you started this draft. Overwrite those changes?"
-      : undefined,
+  const forget = () => sessionStorage.removeItem(key);
+  const outdated = () =>
+    draft.revision !== revision &&
+    notice(
+      "unsure",
+      `This draft is based on revision ${draft.revision}. Applying it overwrites the changes up to revision ${revision}.`,
+    );
+  const apply = dialogButton("Review and apply", "primary", () =>
+    applyDialog({
+      name,
+      text: area.value,
+      revision,
+      me,
+      warning: () => [warning(), outdated()],
+      onApplied: forget,
+    }),
+  );
+  const shadow = dialogButton("Run as shadow", "", () => ({
+    about: line(
+      "The draft is evaluated on every call, and the differences are recorded. The active policy still decides.",
+      active?.shadow && " It replaces the current shadow.",
+    ),
+    label: "Start shadow",
+    words: () => ["policy", "apply", name, `${name}.json`, "--shadow"],
     run: async () => {
-      const sent = { body: area.value, revision: policy.revision };
-      /** @type {Api["PolicyApplied"]} */
-      const { request, revision } = await (isAdministrator
-        ? api(route, { ...sent, method: "PUT" })
-        : api(`${route}/proposals`, sent));
-      return discard(
-        request
-          ? link("The change is pending approval.", "approvals", { id: request })
-          : `Revision ${revision} is active.`,
-      );
+      await api(path("policies", name, "shadow"), { method: "PUT", body: area.value });
+      forget();
+      return leave("The shadow is running.", "policies", { name, view: "shadow" });
     },
-  });
-  await check();
+  }));
+  const discard = dialogButton("Discard", "danger", () => ({
+    title: "Discard your edits?",
+    label: "Discard draft",
+    run: async () => {
+      forget();
+      return refresh("Draft discarded.", "neutral");
+    },
+  }));
+  await showCheck();
   return [
-    heading(`Edit policy ${name}`),
-    isOutdated &&
-      box(
-        "unsure",
-        `◆ This draft is based on revision ${draft.revision}, but revision ${policy.revision} is now active.`,
-      ),
+    outdated(),
     box(
       "columns",
-      section("Draft", editor, said),
+      card(
+        "Draft",
+        addRuleButton(area),
+        input.frame,
+        box("bar", apply, active && may(me, "administrator") && shadow, discard),
+        said,
+      ),
       box(
-        "stack",
-        policy.revision > 0 && rehearsal(name, area, since),
-        section(
-          "Apply changes",
-          apply,
-          line(
-            button(
-              "Discard draft",
-              () => confirm("Discard your edits?") && discard("Draft discarded."),
-            ),
-          ),
-        ),
+        "stack wide-gap",
+        tryCall(name, () => area.value),
+        active && replay(name, area, since),
       ),
     ),
   ];

@@ -1,6 +1,6 @@
-// The live table of recent calls. It does not update while it is paused or has the focus.
+// The live tail of calls. It does not update while it is paused or has the focus.
 
-import { request } from "./api.js";
+import { linesOf, request } from "./api.js";
 import {
   address,
   box,
@@ -10,50 +10,34 @@ import {
   fill,
   foreign,
   link,
-  section,
   span,
   table,
   tableRow,
   time,
-  verdict,
 } from "./dom.js";
+import { panel } from "./layout.js";
+import { verdict } from "./outcomes.js";
 
-const HEADS = ["Time", "Grant", "Server", "Tool", "Result", "Rule"];
+const HEADS = ["Time", "Grant", "Server", "Tool", "Outcome", "Rule"];
 const [ROWS_MAX, AGAIN_MS, SPOKEN_MS, SILENT_MS] = [500, 1000, 10_000, 10_000];
 
 /** @type {(call: Api["LiveCall"]) => HTMLElement} */
-function row({ index, t, grant, server, tool, rule, outcome }) {
-  const opens = rule
-    ? link(time(t), "denied", { grant, tool, rule, record: index })
-    : link(time(t), "audit-log", { record: index });
-  return tableRow(HEADS, [
-    opens,
+const row = ({ index, t, grant, server, tool, rule, outcome }) =>
+  tableRow(HEADS, [
+    link(time(t), "call", { record: index }),
     foreign(grant),
     server,
     foreign(tool),
     verdict(outcome),
     foreign(rule),
   ]);
-}
 
-/** The lines of a stream. It has one each second, so a silent one is broken.
+/** The stream has a line each second, so a silent one is broken.
  * @type {(after: number | undefined, signal: AbortSignal) => AsyncGenerator<Api["LiveCalls"]>} */
 async function* stream(after, signal) {
   const response = await request(address("audit/live", { after }), { signal, inBackground: true });
-  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
-  const end = () => reader?.cancel().catch(() => {});
-  try {
-    for (let rest = ""; reader; ) {
-      const silence = setTimeout(end, SILENT_MS);
-      const { done, value } = await reader.read().finally(() => clearTimeout(silence));
-      if (done) throw new Error("the stream has ended");
-      const lines = (rest + value).split("\n");
-      rest = lines.pop() ?? "";
-      yield* lines.map((text) => JSON.parse(text));
-    }
-  } finally {
-    end();
-  }
+  for await (const text of linesOf(response, SILENT_MS)) yield JSON.parse(text);
+  throw new Error("the stream has ended");
 }
 
 /** @type {(signal: AbortSignal) => Child} */
@@ -101,5 +85,5 @@ export function live(signal) {
     }
   };
   follow();
-  return section("Recent calls", box("bar", pause, more, broken, spoken), rows);
+  return panel(box("bar", pause, more, broken, spoken), rows);
 }

@@ -1,25 +1,41 @@
-// The console's shell: the signed-in user, navigation, routing and keyboard shortcuts.
+// The console's shell: the signed-in user, the header and routing.
 
+import { filters } from "./actions.js";
 import { api, signIn, takeCode } from "./api.js";
-import { box, button, choice, el, facts, fill, heading, line, link, problem, span } from "./dom.js";
+import { box, button, el, fill, heading, line, problem, span } from "./dom.js";
+import { preferences } from "./preferences.js";
+import { drawSidebar, markCurrent, PAGES, showPending } from "./sidebar.js";
 
-const TITLES = ["Overview", "Denied", "Policies", "Servers", "Grants", "Nodes", "Audit log"];
-const PAGES = [...TITLES.map((title) => title.toLowerCase().replace(" ", "-")), "approvals"];
-/** The former names of pages. They still work in URLs, and they name the pages' modules. */
+/** The former names of pages still work in URLs. */
 const FORMER = new Map([
-  ["overview", "now"],
-  ["audit-log", "book"],
+  ["now", "overview"],
+  ["book", "audit-log"],
+  ["nodes", "cluster"],
 ]);
-const [header, main] = document.body.children;
-const [links, who] = [TITLES.map((title, at) => link(title, PAGES[at])), span("faint")];
+const [header, sidebar, main] = document.body.children;
+const [cluster, who] = [span("cluster"), span("faint who")];
+const search = el("input", {
+  name: "q",
+  type: "search",
+  ariaLabel: "Search",
+  placeholder: "Search servers, users, grants, calls",
+});
 let shown = new AbortController();
-/** @type {Api["Me"]} */
+/** @type {Viewer} */
 let me;
 
-/** @type {(signedIn: Api["Me"]) => void} */
-function greet(signedIn) {
+/** @type {(signedIn: Api["Me"]) => Promise<void>} */
+async function greet(signedIn) {
   me = signedIn;
   fill(who, `${me.is_person ? me.name : "admin.token"}, ${me.role}`);
+  api("status").then(
+    ({ origin }) => fill(cluster, origin?.split("/")[0]),
+    () => {},
+  );
+  if (me.role !== "approver") return;
+  /** @type {Api["RoleHolder"][]} */
+  const roles = await api("admins");
+  me.isLimited = roles.some(({ person, servers }) => person === me.name && servers?.length);
 }
 
 /** @type {(event?: Event) => Promise<void>} */
@@ -28,6 +44,7 @@ async function show(event) {
   shown = new AbortController();
   const { signal } = shown;
   main.ariaBusy = "true";
+  menu.ariaExpanded = "false";
   /** @type {Child[]} */
   let parts;
   try {
@@ -35,13 +52,14 @@ async function show(event) {
     if (error) await signIn(error);
     if (code)
       await api("session", { body: { code, verifier } }).then(greet, (why) => signIn(why.message));
-    if (!me) greet(await api("me"));
+    if (!me) await greet(await api("me"));
     const [, asked = "overview", rest] = location.hash.match(/^#\/([\w-]+)\??(.*)/) ?? [];
-    const name = PAGES.find((one) => one === asked || FORMER.get(one) === asked);
-    if (!name) throw new Error("This page does not exist.");
-    for (const [at, one] of links.entries()) one.ariaCurrent = PAGES[at] === name ? "page" : null;
+    const name = FORMER.get(asked) ?? asked;
+    if (!PAGES.has(name)) throw new Error("This page does not exist.");
+    markCurrent(name);
+    showPending(signal);
     /** @type {{page: Page}} */
-    const { page } = await import(`./${FORMER.get(name) ?? name}.js`);
+    const { page } = await import(`./${name}.js`);
     parts = await page({ query: Object.fromEntries(new URLSearchParams(rest)), me, signal });
   } catch (error) {
     parts = [
@@ -52,75 +70,43 @@ async function show(event) {
   }
   if (signal.aborted) return;
   const notice =
-    event instanceof CustomEvent &&
-    event.detail &&
-    el("p", { role: "alert", className: "allow" }, "✓ ", event.detail);
+    event instanceof CustomEvent && event.detail && el("div", { role: "alert" }, event.detail);
   fill(main, parts.toSpliced(1, 0, notice)).ariaBusy = null;
   document.title = `${main.querySelector("h1")?.textContent} – Tollbook`;
   if (event) main.querySelector("h1")?.focus();
   main.dispatchEvent(new Event("shown", { bubbles: true }));
 }
 
-/** @type {() => void} */
-function applyColours() {
-  document.documentElement.style.colorScheme = ["light", "dark"].includes(localStorage.colours)
-    ? localStorage.colours
-    : "";
-}
-
-/** @type {HTMLDialogElement} */
-const settings = el(
-  "dialog",
-  { ariaLabel: "Preferences" },
-  el("h2", {}, "Preferences"),
-  facts({ "/": "Go to search", "?": "Open preferences" }),
-  choice("Keyboard shortcuts", ["on", "off"], { name: "keys", value: localStorage.keys ?? "on" }),
-  choice("Theme", ["system", "light", "dark"], {
-    name: "colours",
-    value: localStorage.colours ?? "system",
-  }),
-  line(button("Close", () => settings.close())),
-);
-settings.onchange = ({ target }) => {
-  if (target instanceof HTMLSelectElement) localStorage[target.name] = target.value;
-  applyColours();
-};
-
-addEventListener("keydown", (event) => {
-  const isTyping = document.activeElement?.closest("input, textarea, select, dialog");
-  if (isTyping || localStorage.keys === "off" || event.ctrlKey || event.metaKey) return;
-  if (event.key === "?") settings.showModal();
-  if (event.key !== "/") return;
-  event.preventDefault();
-  const search = () => main.querySelector("[role=search]")?.querySelector("input");
-  if (search()) return search()?.focus();
-  addEventListener("shown", () => search()?.focus(), { once: true });
-  location.hash = "#/audit-log";
-});
-addEventListener("signed-in", (event) => event instanceof CustomEvent && greet(event.detail));
-addEventListener("hashchange", show);
-
-const signOut = async () => {
+/** @type {() => Promise<void>} */
+async function signOut() {
   await api("session", { method: "DELETE" });
   sessionStorage.clear();
   location.reload();
-};
-header.prepend(
-  el(
-    "button",
-    { className: "skip", onclick: () => main.querySelector("h1")?.focus() },
-    "Skip to content",
-  ),
+}
+
+/** On a narrow screen, it shows the sidebar.
+ * @type {HTMLElement} */
+const menu = button(
+  "Menu",
+  () => {
+    menu.ariaExpanded = `${menu.ariaExpanded !== "true"}`;
+  },
+  "menu",
 );
+
+addEventListener("signed-in", (event) => event instanceof CustomEvent && greet(event.detail));
+addEventListener("hashchange", show);
+header.prepend(button("Skip to content", () => main.querySelector("h1")?.focus(), "skip"));
 header.append(
-  el("nav", {}, links),
+  cluster,
+  menu,
+  Object.assign(filters("search", null, search), { role: "search", onchange: null }),
   box(
-    "bar",
+    "bar account",
     who,
-    button("Preferences", () => settings.showModal()),
-    button("Sign out", () => signOut().catch(alert)),
+    preferences(search),
+    button("Sign out", () => signOut().catch(alert), "quiet"),
   ),
-  settings,
 );
-applyColours();
+drawSidebar(sidebar);
 show();

@@ -1,12 +1,12 @@
 // The My access page, where users see and manage their own grants.
 
-import { action, copyable } from "./actions.js";
+import { action, copyable, dialogButton, shownOnce } from "./actions.js";
 import { api, path, signIn, takeCode } from "./api.js";
-import { limitsLeft } from "./charts.js";
+import { limitsUsed } from "./charts.js";
+import { clientConfiguration } from "./clients.js";
 import {
   box,
   button,
-  choice,
   counted,
   facts,
   field,
@@ -15,60 +15,16 @@ import {
   heading,
   line,
   problem,
-  prose,
   section,
   table,
   time,
 } from "./dom.js";
+import { conditionsOf } from "./rules.js";
 
 const [, main] = document.body.children;
-/** @type {Record<string, string>} */
-const OPERATORS = {
-  eq: "is",
-  neq: "is not",
-  lt: "is under",
-  lte: "is at most",
-  gt: "is over",
-  gte: "is at least",
-  in: "is one of",
-  not_in: "is none of",
-  regex: "matches",
-  not_regex: "does not match",
-  not_contains: "does not contain",
-  url_in: "is a URL under",
-  path_in: "is a path under",
-};
 
-/** @typedef {{conditions: {path: string, op: string, value?: unknown}[], ask?: string}} Rule */
-/** @type {(rule: Rule) => string} */
-const inWords = ({ conditions }) =>
-  conditions
-    .map(({ path, op, value }) => {
-      const subject = path
-        .replace(/^args\./, "")
-        .replace(/^seen\.(.*)/, "the $1 data that you received, in bytes,");
-      if (op === "integer") return `${subject} is ${value ? "an integer" : "a fraction"}`;
-      return op === "exists"
-        ? `${subject} is ${value === false ? "missing" : "given"}`
-        : `${subject} ${OPERATORS[op] ?? op} ${JSON.stringify(value)}`;
-    })
-    .join(" and ");
-
-/** @type {(tool: {deny?: string, only?: string[], require?: Rule[], deny_if?: Rule[]}) => string} */
-function allowance({ deny, only, require = [], deny_if = [] }) {
-  const parts = [
-    ...require.map((rule) => `only if ${inWords(rule)}`),
-    ...deny_if.map((rule) => `${rule.ask ? "with approval" : "not"} if ${inWords(rule)}`),
-  ];
-  if (only) parts.push(`with no arguments but ${only.join(", ") || "none"}`);
-  return deny === undefined ? parts.join("; ") : "never";
-}
-
-/** @type {(token: string) => Child} */
-const shownToken = (token) => [
-  line("This is your token. It is shown only once."),
-  copyable(token, "token"),
-];
+/** @type {(tool: import("./rules.js").ToolRules) => string} */
+const allowance = (tool) => (tool.deny === undefined ? conditionsOf(tool).join("; ") : "never");
 
 /** @type {(own: Api["OwnGrant"], token?: string) => Child} */
 function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
@@ -77,40 +33,17 @@ function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
       line("Add this URL to your MCP client. The client will ask you to sign in."),
       copyable(`${location.origin}/mcp/${grant.server}`, "URL"),
     ];
-  const [lines, secret] = [box("stack"), box("stack", token && shownToken(token))];
-  /** @type {(chosen: Api["ClientLines"]) => unknown} */
-  const show = (chosen) =>
-    fill(
-      lines,
-      line(prose(chosen.place)),
-      copyable(chosen.text, "configuration"),
-      line(prose(chosen.token)),
-    );
-  show(clients[0]);
-  const renew = action({
-    label: "Rotate token",
-    warning: "Rotate the token? Your current token will stop working immediately.",
+  const secret = box("stack", token && shownOnce(token));
+  const rotate = dialogButton("Rotate token", "", () => ({
+    about: line("Your current token will stop working immediately."),
+    label: "Create new token",
+    danger: true,
     run: async (body) => {
-      fill(secret, shownToken((await api(path("grants", grant.id, "token"), { body })).token));
-      return "Your new token is shown above.";
+      fill(secret, shownOnce((await api(path("grants", grant.id, "token"), { body })).token));
+      return null;
     },
-  });
-  return [
-    secret,
-    renew,
-    box(
-      "bar",
-      choice(
-        "Your client",
-        clients.map(({ client }) => client),
-        {
-          onchange: ({ target }) =>
-            target instanceof HTMLSelectElement && show(clients[target.selectedIndex]),
-        },
-      ),
-    ),
-    lines,
-  ];
+  }));
+  return [secret, box("", rotate), clientConfiguration(clients)];
 }
 
 /** @type {(own: Api["OwnGrant"], token?: string) => Child} */
@@ -137,21 +70,22 @@ function card(own, token) {
         ),
     }),
   );
-  const giveBack = action({
+  const revoke = dialogButton("Revoke", "danger", () => ({
+    title: "Revoke this grant?",
+    about: line("Only an administrator can give you this access again."),
     label: "Revoke grant",
-    warning: "Revoke this grant? Only an administrator can give you this access again.",
     run: () => api(path("grants", grant.id), { method: "DELETE" }).then(() => show(false)),
-  });
+  }));
   return section(
     `${grant.server || "All servers"}: ${grant.name}`,
     facts({
       [grant.status === "expired" ? "Expired" : "Expires"]: time(grant.expires),
-      Limits: limitsLeft(limits),
+      Limits: limitsUsed(limits),
     }),
     table(["Tool", "Allowed"], tools),
     connection(own, token),
     keys,
-    giveBack,
+    box("", revoke),
   );
 }
 

@@ -1,71 +1,45 @@
-// The Policies page: the active policies, and the setting for two-person approval.
+// The Policies page: the active policies, and the dialog for a new one.
 
-import { action, filters, refresh } from "./actions.js";
+import { dialogButton, leave } from "./actions.js";
 import { api, may } from "./api.js";
-import { choice, counted, field, heading, line, link, section, table, time } from "./dom.js";
-
-const MEANS = {
-  never: "An administrator can change a policy without approval.",
-  loosens: "A stricter policy is applied immediately. Any other change requires approval.",
-  always: "Every policy change requires approval.",
-  everything: "Every change requires approval, unless it only takes access away.",
-};
-const OPTIONS = {
-  never: "No changes (never)",
-  loosens: "All but stricter policies (loosens)",
-  always: "All policy changes (always)",
-  everything: "Changes of any kind (everything)",
-};
+import { counted, field, link, time } from "./dom.js";
+import { badge, panel, title } from "./layout.js";
+import { dataTable } from "./table.js";
 
 /** @type {Page} */
 export async function page(view) {
-  if (view.query.name) return (await import("./editor.js")).page(view);
-  /** @type {[Api["Policy"][], Api["SecondPersonSetting"]]} */
-  const [all, { setting, approvers }] = await Promise.all([api("policies"), api("second-person")]);
-  const rows = all.map(({ name, revision, applied, digest }) => [
-    link(name, "policies", { name }),
-    `${revision}`,
-    time(applied),
-    digest.slice(0, 12),
-  ]);
-  const change = action({
-    label: "Save setting",
-    fields: choice(
-      "Changes that require approval",
-      Object.keys(MEANS),
-      { name: "setting", value: setting },
-      OPTIONS,
-    ),
-    words: (values) => ["two-person", values.setting],
-    run: async (body) => {
-      const { request } = await api("second-person", { method: "PUT", body });
-      return refresh(
-        request
-          ? link("The change is pending approval.", "approvals", { id: request })
-          : "Setting saved.",
-      );
-    },
-  });
+  if (view.query.name) return (await import("./policy.js")).page(view);
+  /** @type {Api["Policy"][]} */
+  const all = await api("policies");
+  const create = dialogButton("New policy", "primary", () => ({
+    label: "Create draft",
+    fields: field("Policy name", { name: "name", required: true }),
+    run: async ({ name }) => leave(null, "policies", { name, view: "edit" }),
+  }));
   return [
-    heading(`${counted(all.length, "policy is", "policies are")} active`),
-    section(
+    title(
       "Policies",
-      table(["Name", "Revision", "Applied", "Digest"], rows),
-      may(view.me, "approver") &&
-        filters(
-          "policies",
-          "Create draft",
-          field("New policy name", { name: "name", required: true }),
-        ),
+      `${counted(all.length, "policy", "policies")}. A policy decides which calls a grant may make.`,
+      may(view.me, "approver") && create,
     ),
-    section(
-      "Two-person approval",
-      line(MEANS[setting]),
-      approvers < 2 &&
-        line(
-          "Two-person approval needs at least two users with the approver or administrator role.",
-        ),
-      may(view.me, "administrator") && change,
+    panel(
+      dataTable(
+        all,
+        [
+          [
+            "Name",
+            ({ name }) => name,
+            ({ name, shadow }) => [
+              link(name, "policies", { name }),
+              shadow && [" ", badge("neutral", "Has a shadow")],
+            ],
+          ],
+          ["Revision", ({ revision }) => revision],
+          ["Author", ({ author }) => author],
+          ["Applied", ({ applied }) => applied, ({ applied }) => time(applied)],
+        ],
+        "No policies yet. Adding a server offers a recommended one.",
+      ),
     ),
   ];
 }

@@ -1,8 +1,8 @@
 // Fetches and displays one audit record.
 
-import { command } from "./actions.js";
 import { api } from "./api.js";
-import { address, box, facts, foreign, link, number, span, time, verdict } from "./dom.js";
+import { address, box, facts, foreign, link, span, time } from "./dom.js";
+import { verdict } from "./outcomes.js";
 
 /** @type {(index: string | number) => Promise<Fields>} */
 export async function fetchRecord(index) {
@@ -22,22 +22,17 @@ export function callFacts(intent) {
   const keys = intent.argument_keys ?? [];
   const hidden = keys.filter((key) => !clear.has(`args.${key}`));
   return facts({
-    Record: link(number(intent.index), "audit-log", { record: intent.index }),
-    Time: time(intent.t),
+    Time: link(time(intent.t), "call", { id: intent.call }),
     Decision: [verdict(intent.verdict), intent.reason && `, ${intent.reason}`],
     Grant: foreign(intent.label),
-    Owner: foreign(intent.owner),
+    User: foreign(intent.owner),
     Client: foreign(intent.client),
     Server: intent.server_name,
     Tool: foreign(intent.tool ?? intent.method),
     Arguments: [
       Array.from(clear, ([path, value]) => box("", foreign(`${path} = ${value}`))),
-      hidden.map((key) => box("", foreign(key), span("faint", ": value not recorded"))),
+      hidden.map((key) => box("", foreign(key), span("faint", ": not recorded in plain text"))),
     ],
     Message: foreign(intent.message),
-    "Verify a value":
-      hidden.length > 0 &&
-      intent.commitments &&
-      command("audit", "disclose", "DIR", "--call", intent.call, "--path", "args"),
   });
 }

@@ -3,8 +3,17 @@
 type Api = import("./openapi").components["schemas"];
 /** A string always becomes a text node. */
 type Child = Node | string | false | null | undefined | Child[];
+/** The signed-in user. `isLimited` marks an approver of only some servers' calls. */
+type Viewer = Api["Me"] & { isLimited?: boolean };
+/** The meaning of a colour. `allow` is green, and is only for what has succeeded. */
+type Tone = "allow" | "deny" | "error" | "unsure" | "neutral";
+/** A table column: its heading, the value to sort and filter by, and the cell if it differs. */
+type Column<T> = [string, (item: T) => string | number | null | undefined, ((item: T) => Child)?];
+interface JSON {
+  rawJSON(text: string): object;
+}
 /** What a page is drawn from. `signal` ends when another one is shown. */
-type View = { query: Record<string, string>; me: Api["Me"]; signal: AbortSignal };
+type View = { query: Record<string, string>; me: Viewer; signal: AbortSignal };
 type Page = (view: View) => Promise<Child[]>;
 declare var trustedTypes:
   | {

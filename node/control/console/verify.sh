@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints verify.html: the template, with each file in its place. book.js does the same in a browser.
+# Prints verify.html: the template, with each file in its place. verification.js does the same in a browser.
 set -euo pipefail
 cd "$(dirname "$0")"
 while IFS= read -r line; do

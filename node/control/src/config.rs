@@ -21,6 +21,7 @@ mod monitoring;
 mod replay;
 mod sso;
 mod text_formats;
+mod values;
 
 pub use address::Address;
 pub use bootstrap::BootstrapSettings;

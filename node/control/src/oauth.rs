@@ -14,6 +14,7 @@ pub mod fetch;
 pub mod form;
 mod id_token;
 pub(crate) mod provider;
+pub mod random;
 pub mod reason;
 pub(crate) mod redirects;
 pub mod rules;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tollbook_state::command::{Micros, Ticket, TicketHolder, TokenHash};
 
-use crate::oauth::client::random_text;
+use crate::oauth::random::random_text;
 use crate::times::after;
 
 /// What a secret opens. It is hashed with the secret, so that none opens anything else.

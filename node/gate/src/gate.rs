@@ -30,7 +30,7 @@ use crate::readers::Readers;
 use crate::record::ledger::{Admitted, Ledger, Unadmitted};
 use crate::sender::SenderFault;
 use crate::sessions::Sessions;
-use crate::signing::Signer;
+use crate::signing::RequestSigner;
 
 /// Answers to servers' own requests on their way at once.
 const SERVER_ANSWERS: usize = 64;
@@ -114,7 +114,7 @@ pub struct GateParts {
     /// Commits to arguments and results, and encrypts them.
     pub committers: Committers,
     /// Signs assertions and receipts.
-    pub signer: Signer,
+    pub signer: RequestSigner,
 }
 
 /// See `request.rs`.
@@ -217,7 +217,7 @@ impl Gate {
     }
 
     /// Signs assertions and receipts.
-    pub const fn signer(&self) -> &Signer {
+    pub const fn signer(&self) -> &RequestSigner {
         &self.ledger.signer
     }
 

@@ -51,7 +51,7 @@ pub struct ScheduledKey {
 
 /// See the module.
 #[derive(Debug)]
-pub struct Signer {
+pub struct RequestSigner {
     /// The state.
     pub replica: Replica,
     /// The private keys.
@@ -70,7 +70,7 @@ fn phase(is_oldest: bool, from: Micros, next: Option<Micros>, now: Micros) -> Ke
     }
 }
 
-impl Signer {
+impl RequestSigner {
     /// All stored keys, oldest first.
     pub fn schedule(&self) -> Vec<ScheduledKey> {
         let now = self.replica.now();

@@ -308,6 +308,11 @@ impl State {
             AdminCommand::UserRename { actor, from, to } => {
                 self.user_rename(entry, &actor, (&from, &to))
             }
+            AdminCommand::ToolReject {
+                actor,
+                server,
+                hash,
+            } => self.tool_reject(entry, &actor, (server, hash)),
             AdminCommand::ToolsPin {
                 actor,
                 server,

@@ -94,6 +94,8 @@ pub struct Batch {
 /// The highest version of commands that this program knows: what it says in its `NodeStart`. A
 /// state whose `version` is above it was changed in ways that this program cannot follow.
 pub const SPEAKS: u16 = 17;
+/// From this cluster version on, a tool definition can be rejected, and an apply notes its objects.
+pub const ANNOTATIONS: u16 = 17;
 /// From this cluster version on, tokens can be bound to their senders, and requests can be signed.
 pub const SENDERS: u16 = 17;
 /// From this cluster version on, a policy can have a shadow, and can use the operator `integer`.
@@ -519,6 +521,7 @@ impl Command {
             Self::Vault(_) | Self::OutcomeSent { .. } => VAULT,
             Self::OAuth(_) | Self::IntentSignedIn(..) => OAUTH,
             Self::Console(command) => command.version(),
+            Self::Admin(inner) if matches!(**inner, AdminCommand::ToolReject { .. }) => ANNOTATIONS,
             Self::Admin(_) => CHANGE_SETS,
             Self::Export(_) => DESTINATIONS,
             Self::Parts(_) => GRANT_PARTS,

@@ -11,6 +11,7 @@ extern crate alloc;
 extern crate std;
 
 mod admit;
+mod annotations;
 mod apply;
 mod applying;
 mod audit_log;
@@ -155,6 +156,7 @@ pub struct State {
     parts: parts::PartTables,
     shadows: BTreeMap<String, ShadowPolicy>,
     senders: senders::SenderTables,
+    annotations: annotations::Annotations,
     /// Digest of all that was written, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }

@@ -232,6 +232,7 @@ impl State {
             Row::Parts(grant) => encoded(self.parts.rows.get(grant)),
             Row::Shadow(name) => encoded(self.shadows.get(name)),
             Row::Sender(row) => encoded(self.senders.get(*row).as_ref()),
+            Row::Annotations => encoded(self.annotations.stored()),
             Row::Written => encoded(self.written.as_ref()),
         }
     }
@@ -301,6 +302,7 @@ impl State {
             .chain(self.parts.rows.keys().copied().map(Row::Parts))
             .chain(self.shadows.keys().cloned().map(Row::Shadow))
             .chain(self.senders.rows())
+            .chain(self.annotations.stored().map(|_| Row::Annotations))
             .chain(written)
     }
 
@@ -474,6 +476,10 @@ impl State {
                 Row::LegalHold(name)
             }
             Some(rows::PARTS) => self.parts.insert(row.decode()?),
+            Some(rows::ANNOTATIONS) => {
+                self.annotations = row.decode()?;
+                Row::Annotations
+            }
             Some(rows::SENDER) => self.senders.insert(row.decode()?),
             Some(rows::SHADOW) => {
                 let shadow: ShadowPolicy = row.decode()?;

@@ -56,6 +56,7 @@
 //! | `Y` | the parts of a grant | grant id |
 //! | `0` | [`ShadowPolicy`](crate::ShadowPolicy) | name |
 //! | `1` | binding of a grant, key of a sign-in, or used proof | `b`, `k` or `p`, and its ID |
+//! | `2` | rejected tool definitions, and objects from configuration files | |
 
 pub(crate) mod console;
 pub(crate) mod oauth;
@@ -580,6 +581,7 @@ pub(crate) enum Row {
     Parts(GrantId),
     Shadow(String),
     Sender(SenderRow),
+    Annotations,
     Written,
 }
 
@@ -636,6 +638,7 @@ pub(crate) const PARTS: u8 = b'Y';
 pub(crate) const CAPTURE: u8 = b'Z';
 pub(crate) const SHADOW: u8 = b'0';
 pub(crate) const SENDER: u8 = b'1';
+pub(crate) const ANNOTATIONS: u8 = b'2';
 
 impl Row {
     /// Its key in the state family.
@@ -695,6 +698,7 @@ impl Row {
             Self::Parts(grant) => joined(PARTS, &grant.0),
             Self::Shadow(name) => joined(SHADOW, name.as_bytes()),
             Self::Sender(row) => joined(SENDER, &row.key()),
+            Self::Annotations => joined(ANNOTATIONS, &[]),
             Self::Written => joined(WRITTEN, &[]),
         }
     }

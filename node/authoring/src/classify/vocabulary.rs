@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
-/// WordList, separated by spaces.
+/// Words, separated by spaces.
 #[derive(Debug)]
 pub(super) struct WordList {
     text: &'static str,

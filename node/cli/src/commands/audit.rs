@@ -142,8 +142,7 @@ pub(super) enum AuditCommand {
     /// Exits with 0 if the gateway signed the receipt and the export has its records, 3 if not, and
     /// 4 if a file is unreadable or the export does not cover the call.
     #[command(after_help = "Example:\n  \
-        tollbook audit check-receipt headers.txt evidence --trust trust.policy \
-        --request request.json --response response.json")]
+        tollbook audit check-receipt headers.txt evidence --request in.json --response out.json")]
     CheckReceipt(receipt::CheckReceiptArgs),
     /// Let an auditor verify one argument, or the response, of one call
     ///

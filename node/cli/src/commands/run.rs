@@ -57,6 +57,9 @@ pub(super) struct Dev {
     /// Port for MCP clients; 0 picks a free port
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     port: u16,
+    /// Add four servers and twenty users who keep making calls, to explore the console
+    #[arg(long)]
+    sample_data: bool,
 }
 
 /// Watch a scripted demo of policy decisions and audit log verification
@@ -96,7 +99,7 @@ pub(super) fn serve(serve: ServeArgs) -> Result<Exit, Failure> {
 pub(super) fn dev(dev: Dev) -> Result<Exit, Failure> {
     let mut printed = Ok(());
     let mut show = |text: &str| printed = out::text(text);
-    match runtime()?.block_on(dev::run(dev.dir, dev.port, &mut show)) {
+    match runtime()?.block_on(dev::run(dev.dir, dev.port, dev.sample_data, &mut show)) {
         Ok(()) => printed.map(|()| Exit::Done),
         Err(DevError::Trial(error)) => Err(of_trial(error)),
         Err(error) => Err(failure("TB-DEV", Exit::Failed, error)),

@@ -40,9 +40,11 @@ pub(super) enum Behaviour {
 }
 
 impl Catalogue {
-    pub(super) fn new() -> Self {
+    /// `keep` chooses the tools, and may change them.
+    pub(super) fn new(keep: impl FnMut(&mut Value) -> bool) -> Self {
         let text = include_str!("tools.json");
-        let entries: Vec<Value> = serde_json::from_str(text).expect("tools.json is an array");
+        let mut entries: Vec<Value> = serde_json::from_str(text).expect("tools.json is an array");
+        entries.retain_mut(keep);
         let tools: Vec<SampleTool> = entries.iter().map(SampleTool::new).collect();
         let by_name = tools
             .iter()

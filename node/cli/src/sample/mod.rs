@@ -87,9 +87,18 @@ struct Hangup;
 impl Sample {
     /// Serves on `listener` until [`Sample::stop`]; `tasks` does not end before that.
     pub fn start(listener: TcpListener, tasks: &TaskTracker) -> io::Result<Self> {
+        Self::start_with(listener, tasks, |_| true)
+    }
+
+    /// The same with the tool definitions that `keep` chooses, and may change.
+    pub fn start_with(
+        listener: TcpListener,
+        tasks: &TaskTracker,
+        keep: impl FnMut(&mut Value) -> bool,
+    ) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let shared = Arc::new(SampleShared {
-            catalogue: Catalogue::new(),
+            catalogue: Catalogue::new(keep),
             sessions: SampleSessions::default(),
             stop: CancellationToken::new(),
             loopback_only: address.ip().is_loopback(),

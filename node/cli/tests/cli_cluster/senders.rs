@@ -25,32 +25,29 @@ fn await_rejection(office: &Office, reason: &str) -> Value {
     })
 }
 
+fn published_keys(office: &Office, node: usize) -> Vec<Value> {
+    let url = office.nodes[node].address("data") + "/.well-known/jwks.json";
+    let all: Value = web::send("GET", &url, "", "").body.parse().unwrap();
+    assert!(!all.to_string().contains(r#""d""#));
+    Vec::from_iter(
+        all["keys"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["kid"].clone()),
+    )
+}
+
 #[test]
 fn every_node_signs_the_exact_request_with_a_key_that_all_nodes_publish() {
     let office = Office::of(3, "");
     let server = office.server("s --sign-requests", &[json!([tool("a", "")])]);
     let agent = office.agent("s", &json!({}));
-    let published = |node: usize| {
-        let url = office.nodes[node].address("data") + "/.well-known/jwks.json";
-        let all: Value = web::send("GET", &url, "", "").body.parse().unwrap();
-        assert!(!all.to_string().contains(r#""d""#));
-        Vec::from_iter(
-            all["keys"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(|it| it["kid"].clone()),
-        )
-    };
+    let published = |node| published_keys(&office, node);
     let assertion = |node: usize| {
         assert_has(&agent.at(&office.nodes[node]).send("POST", CALL), "ran");
-        server
-            .lock()
-            .heard
-            .pop()
-            .unwrap()
-            .header("tollbook-assertion")
-            .to_owned()
+        let heard = server.lock().heard.pop().unwrap();
+        heard.header("tollbook-assertion").to_owned()
     };
     let (first, url) = (published(0), office.json("server show s")["url"].clone());
     for node in 0..3 {
@@ -71,17 +68,8 @@ fn every_node_signs_the_exact_request_with_a_key_that_all_nodes_publish() {
             ]
         );
         assert_eq!(claims["iss"], office.json("signing-key list")["issuer"]);
-        assert_has(
-            &office
-                .run(
-                    &format!("audit tail --from {} --output jsonl", claims["record"]),
-                    0,
-                )
-                .lines()
-                .next()
-                .unwrap(),
-            "\"intent\"",
-        );
+        let tail = format!("audit tail --from {} --output jsonl", claims["record"]);
+        assert_has(office.run(&tail, 0).lines().next().unwrap(), "\"intent\"");
     }
     office.run("signing-key rotate", 0);
     office.run("signing-key rotate --overlap 1s", 0);
@@ -112,6 +100,22 @@ fn every_node_signs_the_exact_request_with_a_key_that_all_nodes_publish() {
     );
     office.run("server set s --without sign-requests", 0);
     assert_eq!(assertion(0), "");
+}
+
+/// `Refusal::NoSigningKey`
+#[test]
+fn a_node_that_cannot_sign_forwards_nothing_unsigned() {
+    let mut office = Office::of(1, "");
+    let server = office.server("s --sign-requests", &[json!([tool("a", "")])]);
+    let agent = office.agent("s", &json!({"a": {"capture": "none"}}));
+    assert_has(&agent.send("POST", CALL), "ran");
+    office.nodes[0].kill();
+    std::fs::remove_file(office.nodes[0].dir.join("keys/seal.key")).unwrap();
+    server.lock().heard.clear();
+    office.nodes[0].serve();
+    let answer = agent.at(&office.nodes[0]).send("POST", CALL);
+    assert_has(&answer, "cannot create or decrypt the signing key");
+    assert!(server.lock().heard.is_empty());
 }
 
 #[test]
@@ -160,6 +164,27 @@ fn a_bound_token_works_only_from_its_networks_at_every_node_and_endpoint() {
     office.run("audit verify", 0);
 }
 
+fn check_receipt(office: &Office, [response, request, export]: [&str; 3], code: i32) -> String {
+    let home = office.home.path().display();
+    let last = response
+        .lines()
+        .rfind(|line| line.contains("jsonrpc"))
+        .unwrap();
+    let files = [
+        ("receipt", response),
+        ("request", request),
+        ("response", last.trim_start_matches("data: ")),
+    ];
+    let [receipt, request, response] = files.map(|(name, text)| office.file(name, &text));
+    office.run(
+        &format!(
+            "audit check-receipt {receipt} {home}/{export} --request {request} \
+            --response {response}"
+        ),
+        code,
+    )
+}
+
 #[test]
 fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
     let office = Office::of(1, "");
@@ -184,23 +209,7 @@ fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
     }
     let (dir, home) = (office.nodes[0].dir.display(), office.home.path().display());
     let check = |response: &str, request: &str, export: &str, code| {
-        let last = response
-            .lines()
-            .rfind(|line| line.contains("jsonrpc"))
-            .unwrap();
-        let files = [
-            ("receipt", response),
-            ("request", request),
-            ("response", last.trim_start_matches("data: ")),
-        ];
-        let [receipt, request, response] = files.map(|(name, text)| office.file(name, &text));
-        office.run(
-            &format!(
-                "audit check-receipt {receipt} {home}/{export} --request {request} \
-            --response {response}"
-            ),
-            code,
-        )
+        check_receipt(&office, [response, request, export], code)
     };
     // The key need not exist any more.
     office.run("signing-key rotate --overlap 0s", 0);
@@ -234,7 +243,7 @@ fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
     );
     assert_has(
         &check(
-            &response.replace(token, &token[..token.len() - 2]),
+            &response.replace(token, token.split_at(token.len() - 2).0),
             request,
             "backup",
             3,

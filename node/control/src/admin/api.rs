@@ -18,6 +18,7 @@ mod operate;
 mod senders;
 mod server;
 mod tools;
+mod trace;
 mod words;
 
 pub use self::access::{
@@ -59,8 +60,9 @@ pub use self::senders::{GrantBinding, SigningKey, SigningKeyRotation, SigningKey
 pub use self::server::Server;
 pub use self::tools::{
     Acceptance, AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed, RoleHolder, RoleNew,
-    RoleRotation, ServerTool, ServerToolVariant, ServerTools,
+    RoleRotation, ServerTool, ServerToolVariant, ServerTools, ToolRejection,
 };
+pub use self::trace::{CallTrace, CallTraceStep, TraceRequest};
 pub use crate::cluster::status::{BookReach, SyncTimes};
 pub use crate::doctor::{Diagnosis, DiagnosisLevel};
 pub use crate::reload::{Reloaded, SettingInUse, SettingsInUse};

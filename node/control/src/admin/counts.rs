@@ -14,6 +14,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use tollbook_audit::Head;
+use tollbook_state::Grant;
 
 use super::api::{CallCounts, CountRow, LiveCall, LiveCalls};
 use super::guard::Actor;
@@ -23,7 +24,7 @@ use super::{Plane, audit, respond};
 use crate::counts::Counts;
 use crate::counts::table::{CallSum, CountKey, MINUTE_US};
 
-const NAMES: [&str; 5] = ["grant", "server", "tool", "rule", "outcome"];
+const NAMES: [&str; 6] = ["grant", "server", "tool", "rule", "outcome", "user"];
 /// Rows of one answer; those with the fewest calls are left out.
 const ROWS_MAX: usize = 2000;
 const LINE_EVERY: Duration = Duration::from_secs(1);
@@ -67,8 +68,13 @@ pub(super) async fn counts(
         respond::now(&plane).0,
     );
     let found = respond::blocking(move || {
+        let owners = plane.replica.read(|state| {
+            let grants = asked.by.contains("user").then(|| state.grants_after(""));
+            let owner = |grant: &Grant| Some((grant.label.clone(), grant.owner.clone()?));
+            grants.into_iter().flatten().filter_map(owner).collect()
+        });
         let counts = plane.console.counts.lock();
-        let (rows, total) = grouped(&counts, &asked, since, step);
+        let (rows, total) = grouped((&counts, &owners), &asked, since, step);
         CallCounts {
             since: since.max(counts.table.since),
             now,
@@ -82,7 +88,7 @@ pub(super) async fn counts(
 
 /// The rows, and the calls of all of them.
 fn grouped(
-    counts: &Counts,
+    (counts, owners): (&Counts, &BTreeMap<String, String>),
     asked: &CountsWanted,
     since: u64,
     step: Option<u64>,
@@ -95,9 +101,19 @@ fn grouped(
         &asked.rule,
         &asked.outcome,
     ];
+    let nobody = String::new();
     let mut groups = BTreeMap::<_, CallSum>::new();
     for (start, key, sum) in counts.table.rows(since) {
-        let mut names = [&key.grant, &key.server, &key.tool, &key.rule, &key.outcome].map(Some);
+        let user = owners.get(&key.grant).unwrap_or(&nobody);
+        let mut names = [
+            &key.grant,
+            &key.server,
+            &key.tool,
+            &key.rule,
+            &key.outcome,
+            user,
+        ]
+        .map(Some);
         if wanted
             .iter()
             .zip(names)
@@ -117,9 +133,10 @@ fn grouped(
     let mut groups = Vec::from_iter(groups);
     groups.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.count));
     let rows = groups.into_iter().take(ROWS_MAX).map(|((t, names), sum)| {
-        let [grant, server, tool, rule, outcome] = names.map(|name| name.cloned());
+        let [grant, server, tool, rule, outcome, user] = names.map(|name| name.cloned());
         CountRow {
             t,
+            user,
             grant,
             server,
             tool,

@@ -12,19 +12,19 @@ use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::Value;
 
-use tollbook_clients::{Client, GateLink, System, snippet, variable};
+use tollbook_clients::System;
 use tollbook_state::command::{Micros, TicketHolder, TokenHash};
 use tollbook_state::{Grant, State as ClusterState, link_actor};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::Reference;
 
-use super::api::{ClientLines, CredentialValue, GrantTurn, OwnGrant, SessionNew};
+use super::api::{CredentialValue, GrantTurn, OwnGrant, SessionNew};
 use super::console::{self, ticket_holder, use_ticket};
 use super::guard::{self, Actor};
 use super::named_change::NamedChange;
 use super::problem::AdminRefusal;
 use super::respond::{JsonBody, Queried};
-use super::{Plane, credentials, grants, respond, sessions, static_files, usage};
+use super::{Plane, client_config, credentials, grants, respond, sessions, static_files, usage};
 use crate::tickets::TicketPurpose;
 
 const COOKIE: &str = "__Host-my-access";
@@ -169,14 +169,7 @@ async fn list(
     visitor: Visitor,
     headers: HeaderMap,
 ) -> Result<Response, AdminRefusal> {
-    let browser = headers
-        .get(http::header::USER_AGENT)
-        .and_then(|name| name.to_str().ok())
-        .unwrap_or_default();
-    let system = [("Windows", System::Windows), ("Mac", System::Mac)]
-        .into_iter()
-        .find(|(word, _)| browser.contains(word))
-        .map_or(System::Linux, |(_, system)| system);
+    let system = client_config::system(&headers);
     let own = respond::blocking(move || {
         let (now, own) = (
             respond::now(&plane),
@@ -221,30 +214,13 @@ fn shown(plane: &Plane, grant: &Grant, system: System, now: Micros) -> OwnGrant 
     {
         tools.remove(hidden);
     }
-    let (server, endpoint) = usage.grant.client_entry();
-    let token = usage.grant.token_name(endpoint);
-    let link = GateLink {
-        endpoint: endpoint.to_owned(),
-        variable: variable(token),
-        program: "tollbook".to_owned(),
-        token_file: format!("/path/to/{token}.token"),
-    };
-    let clients = Client::ALL.map(|client| {
-        let lines = snippet(client, server, &link, system);
-        ClientLines {
-            client: client.title().to_owned(),
-            text: lines.text,
-            place: lines.place,
-            token: lines.token,
-        }
-    });
     OwnGrant {
         allows_others: policy
             .get("default")
             .is_some_and(|action| action == "allow"),
         tools: tools.into_iter().collect(),
         keys,
-        clients: clients.into(),
+        clients: client_config::lines(&usage.grant, system),
         usage,
     }
 }

@@ -143,6 +143,8 @@ pub(super) enum AdminRefusal {
     BindingCertificate(String),
     #[error("`{0}` is not a network; give an address, or CIDR notation such as `10.0.0.0/8`")]
     BindingNetwork(String),
+    #[error("the arguments cannot be read: {0}; give a JSON object")]
+    Arguments(String),
     #[error(
         "this node cannot admit new nodes because it cannot use its keys; restore `keys/` in its \
          data directory"

@@ -31,6 +31,7 @@ fn all() -> Vec<AdminRoute> {
         access::policy_routes(),
         access::authoring_routes(),
         access::sender_routes(),
+        access::setup_routes(),
         access::approval_routes(),
         access::grant_routes(),
         access::credential_routes(),

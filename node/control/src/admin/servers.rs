@@ -123,12 +123,31 @@ async fn put(
         CommandResult::Conflict { revision }
     };
     problem::put(result, &name, unknown, held_to)?;
+    tested(plane, id, name, &upstream).await
+}
+
+/// Connects to a server and asks for its tools. What goes wrong is among its warnings.
+pub(super) async fn test(
+    State(plane): State<Arc<Plane>>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminRefusal> {
+    let server = plane.replica.read(|state| find(state, &name).cloned())?;
+    let server = tested(&plane, server.id, server.name, &server.upstream).await?;
+    respond::object(StatusCode::OK, &server, Some(server.revision))
+}
+
+async fn tested(
+    plane: &Plane,
+    id: ServerId,
+    name: String,
+    upstream: &Upstream,
+) -> Result<api::Server, AdminRefusal> {
     let gate = Arc::clone(&plane.gate);
     let asking = plane
         .gate
         .tasks
         .spawn(async move { survey(&gate, id).await });
-    let unreachable = || doctor::unreachable(&plane.gate, &name, &upstream);
+    let unreachable = || doctor::unreachable(&plane.gate, &name, upstream);
     let problem = match tokio::time::timeout(TOOLS_WAIT, asking).await {
         Ok(Ok(Ok(true))) => None,
         // The gateway does not list for a server that knows each user, but it can connect.
@@ -145,7 +164,7 @@ async fn put(
     };
     let shown = |state: &ClusterState| {
         state.server(&id).map(|server| api::Server {
-            warnings: servers::warnings(&upstream)
+            warnings: servers::warnings(upstream)
                 .into_iter()
                 .chain(problem.or_else(|| plane.gate.health.list_failure(server)))
                 .chain(tool_warnings(state, server))
@@ -180,6 +199,18 @@ fn held(state: &ClusterState, server: ServerId) -> usize {
         .tools_of(server)
         .filter(|tool| state.is_quarantined(tool))
         .count()
+}
+
+fn rejected(state: &ClusterState, server: ServerId) -> usize {
+    let held = state
+        .tools_of(server)
+        .filter(|tool| state.is_quarantined(tool));
+    held.filter(|tool| {
+        state
+            .awaited(tool)
+            .is_some_and(|it| state.is_rejected(server, it.hash))
+    })
+    .count()
 }
 
 fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
@@ -235,6 +266,7 @@ fn shown(plane: &Plane, state: &ClusterState, server: &Server) -> api::Server {
         on_change: Some(state.inventory(server.id).on_change),
         tools: state.tools_of(server.id).count(),
         held: held(state, server.id),
+        rejected: rejected(state, server.id),
         revision: server.revision,
         created: times::time(server.created),
         warnings: Vec::from_iter(plane.gate.health.list_failure(server)),

@@ -13,7 +13,7 @@ use tollbook_state::command::TokenHash;
 use tollbook_upstream::clock::{Clock, Moment};
 
 use super::problem::AdminRefusal;
-use crate::oauth::client::random_text;
+use crate::oauth::random::random_text;
 use crate::tickets::TicketPurpose;
 
 pub(super) const SESSION_FOR: Duration = Duration::from_hours(12);

@@ -28,6 +28,22 @@ macro_rules! embedded {
     ($($name:literal),+) => { concat!($(include_str!(concat!("../../console/", $name))),+) };
 }
 
+macro_rules! by_name {
+    ($($name:literal)+) => { &[$(($name, embedded!($name))),+] };
+}
+
+const FILES: &[(&str, &str)] = by_name!(
+    "actions.js" "add-server.js" "api.js" "apply-policy.js" "approvals.js" "attention.js"
+    "audit-log.js" "audit-tabs.js" "call.js" "calls.js" "charts.js" "check.js" "clients.js"
+    "cluster.js" "console.css" "credentials.js" "denied.js" "destinations.js" "differences.js"
+    "dom.js" "editor.js" "grant-form.js" "grant.js" "grants.js" "icon.svg" "json-editor.js"
+    "json.js" "layout.js" "live.js" "look.css" "main.js" "me.js" "outcomes.js" "overview.js"
+    "places.js" "policies.js" "policy.js" "preferences.js" "record.js" "records.js" "replay.js"
+    "roles.js" "rule-form.js" "rules.js" "search.js" "server-form.js" "server.js" "servers.js"
+    "settings.js" "sidebar.js" "sign-in.js" "sso.js" "table.js" "trace.js" "users.js"
+    "verification.js" "verify.template"
+);
+
 pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
     Router::new().route("/console/{file}", get(file))
 }
@@ -42,31 +58,6 @@ pub(super) async fn own_access(asked: HeaderMap) -> Response {
 
 async fn file(Path(name): Path<String>, asked: HeaderMap) -> Result<Response, AdminRefusal> {
     let text = match &*name {
-        "actions.js" => embedded!("actions.js"),
-        "api.js" => embedded!("api.js"),
-        "approvals.js" => embedded!("approvals.js"),
-        "book.js" => embedded!("book.js"),
-        "charts.js" => embedded!("charts.js"),
-        "check.js" => embedded!("check.js"),
-        "denied.js" => embedded!("denied.js"),
-        "dom.js" => embedded!("dom.js"),
-        "editor.js" => embedded!("editor.js"),
-        "grants.js" => embedded!("grants.js"),
-        "icon.svg" => embedded!("icon.svg"),
-        "live.js" => embedded!("live.js"),
-        "look.css" => embedded!("look.css"),
-        "main.js" => embedded!("main.js"),
-        "me.js" => embedded!("me.js"),
-        "needs.js" => embedded!("needs.js"),
-        "nodes.js" => embedded!("nodes.js"),
-        "now.js" => embedded!("now.js"),
-        "places.js" => embedded!("places.js"),
-        "policies.js" => embedded!("policies.js"),
-        "record.js" => embedded!("record.js"),
-        "rehearsal.js" => embedded!("rehearsal.js"),
-        "servers.js" => embedded!("servers.js"),
-        "sign-in.js" => embedded!("sign-in.js"),
-        "verify.template" => embedded!("verify.template"),
         "verify.js" => embedded!(
             "verify/hashes.js",
             "verify/stop.js",
@@ -77,7 +68,10 @@ async fn file(Path(name): Path<String>, asked: HeaderMap) -> Result<Response, Ad
             "verify/log.js",
             "verify/worker.js"
         ),
-        _ => return Err(AdminRefusal::PathUnknown),
+        _ => {
+            let found = FILES.iter().find(|(known, _)| *known == name);
+            found.ok_or(AdminRefusal::PathUnknown)?.1
+        }
     };
     Ok(serve(
         &asked,

@@ -9,15 +9,17 @@ use http::StatusCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use tollbook_audit::hex;
+use tollbook_audit::{hex, unhex};
 use tollbook_authoring::recommend::{classify_all, recommend};
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_state::command::{
-    Definition, ServerId, TOOL_CONTROL, TOOL_VARIANTS, Tool, ToolCommand,
+    ANNOTATIONS, AdminCommand, Definition, ServerId, TOOL_CONTROL, TOOL_VARIANTS, Tool, ToolCommand,
 };
 use tollbook_state::{CommandResult, State as ClusterState};
 
-use super::api::{Acceptance, ServerRecommendation, ServerTool, ServerToolVariant, ServerTools};
+use super::api::{
+    Acceptance, ServerRecommendation, ServerTool, ServerToolVariant, ServerTools, ToolRejection,
+};
 use super::guard::Actor;
 use super::operations::servers::find;
 use super::problem::{self, AdminRefusal};
@@ -174,6 +176,30 @@ pub(super) async fn accept(
     list(State(plane), Path(name)).await
 }
 
+pub(super) async fn reject(
+    State(plane): State<Arc<Plane>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+    JsonBody(asked): JsonBody<ToolRejection>,
+) -> Result<Response, AdminRefusal> {
+    check_version(&plane, ANNOTATIONS)?;
+    respond::catch_up(&plane).await?;
+    let command = AdminCommand::ToolReject {
+        actor: admin.0.clone(),
+        server: plane
+            .replica
+            .read(|state| find(state, &name).map(|server| server.id))?,
+        hash: unhex(&asked.definition).ok_or(AdminRefusal::ToolsChanged)?,
+    };
+    let title = format!("reject a tool of {name}");
+    let result = submit::commit(&plane, &admin, title, &command.into()).await?;
+    if result == CommandResult::NotFound {
+        return Err(AdminRefusal::ToolsChanged);
+    }
+    problem::recorded(result)?;
+    list(State(plane), Path(name)).await
+}
+
 /// The definitions that are named by their hashes, and all that wait of the named tools.
 fn named_definitions(
     state: &ClusterState,
@@ -218,12 +244,14 @@ fn shown(state: &ClusterState, tool: &Tool) -> Option<ServerTool> {
     };
     let variants = state.definitions_of(tool).filter(|one| !is_shown(one));
     let variants = variants.map(|one| ServerToolVariant {
+        rejected: state.is_rejected(tool.server, one.hash),
         state: state.state_of(tool, one).name().to_owned(),
         hash: hex(&one.hash),
         findings: one.findings.clone(),
         text: one.text.clone(),
     });
     Some(ServerTool {
+        rejected: offered.is_some_and(|one| state.is_rejected(tool.server, one.hash)),
         name: tool.name.clone(),
         state: standing.name().to_owned(),
         hash: hex(&listed.hash),

@@ -8,7 +8,8 @@ use super::text_formats::{
     COLLECTOR, COLLECTOR_HEADER, FILE, FOLDER, HOST, LEVEL, LOG_ORIGIN, NAME, NETWORK, ORIGIN,
     PEOPLE_URL, PROGRAM, PROXY_CREDENTIALS,
 };
-use super::{Address, Config, GivenValue, LogFormat, ProgramMode, read_duration, read_size};
+use super::values::{WANTED_COUNT, WANTED_SIZE, address, bytes, count, list, text, word};
+use super::{Address, Config, GivenValue, LogFormat, ProgramMode, read_duration};
 use super::{write_duration, write_size};
 
 /// One key.
@@ -41,7 +42,6 @@ pub(super) enum SettingValue {
 }
 
 const SIZE_MAX: usize = 1 << 30;
-const COUNT_MAX: usize = 1 << 20;
 const SETTING_DURATION_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// All keys, a section's together.
@@ -540,59 +540,6 @@ pub(super) fn sections() -> Vec<&'static str> {
     let mut all: Vec<&'static str> = KEYS.iter().map(|key| key.section).collect();
     all.dedup();
     all
-}
-
-const WANTED_COUNT: &str = "a whole number from 1 to 1048576, without quotes";
-const WANTED_SIZE: &str = "a size from 1B to 1GiB, such as `4MiB`";
-
-fn address(given: &GivenValue<'_>) -> Result<Address, &'static str> {
-    text(given)
-        .and_then(Address::parse)
-        .ok_or("HOST:PORT, such as `127.0.0.1:7300`")
-}
-
-fn bytes(given: &GivenValue<'_>) -> Option<u64> {
-    match given {
-        GivenValue::Text(text) | GivenValue::Whole(text) => read_size(text),
-        GivenValue::List(_) | GivenValue::Odd | GivenValue::Truth(_) => None,
-    }
-}
-
-fn count(given: &GivenValue<'_>) -> Result<usize, &'static str> {
-    let number = match given {
-        GivenValue::Whole(text) => text.parse().ok(),
-        GivenValue::List(_) | GivenValue::Odd | GivenValue::Text(_) | GivenValue::Truth(_) => None,
-    };
-    number
-        .filter(|count| (1..=COUNT_MAX).contains(count))
-        .ok_or(WANTED_COUNT)
-}
-
-fn list(given: &GivenValue<'_>, words: &Words) -> Result<Vec<String>, &'static str> {
-    match given {
-        GivenValue::List(items) if items.iter().all(|item| (words.good)(item)) => {
-            Ok(items.iter().map(|item| (*item).to_owned()).collect())
-        }
-        GivenValue::List(_)
-        | GivenValue::Odd
-        | GivenValue::Text(_)
-        | GivenValue::Truth(_)
-        | GivenValue::Whole(_) => Err(words.wanted),
-    }
-}
-
-fn text<'a>(given: &GivenValue<'a>) -> Option<&'a str> {
-    match given {
-        GivenValue::Text(text) => Some(text),
-        GivenValue::List(_) | GivenValue::Odd | GivenValue::Truth(_) | GivenValue::Whole(_) => None,
-    }
-}
-
-fn word(given: &GivenValue<'_>, words: &Words) -> Result<String, &'static str> {
-    text(given)
-        .filter(|text| (words.good)(text))
-        .map(str::to_owned)
-        .ok_or(words.wanted)
 }
 
 /// A TOML basic string. No value that gets here holds a quote, a backslash or a control character,

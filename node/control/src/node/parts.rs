@@ -21,7 +21,7 @@ use tollbook_gate::listen::{self, Lane, PeopleDoor, Spread};
 use tollbook_gate::request;
 use tollbook_gate::sessions::Sessions;
 use tollbook_gate::sessions::session::SessionKey;
-use tollbook_gate::signing::Signer;
+use tollbook_gate::signing::RequestSigner;
 use tollbook_raft::{Cluster, ClusterOptions, FatalFailure, JoinHook, Quic, QuicSettings};
 use tollbook_storage::{Paths, Rocks};
 use tollbook_upstream::broker::Broker;
@@ -189,9 +189,9 @@ fn committers(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> Committ
     }
 }
 
-fn signer(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> Signer {
+fn signer(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> RequestSigner {
     let store = VaultSigningKeys::new(Arc::clone(vault), cluster.members().clone());
-    Signer {
+    RequestSigner {
         replica: cluster.replica().clone(),
         store: Arc::new(store),
         issuer: config.cluster.origin.as_str().into(),

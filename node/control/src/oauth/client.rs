@@ -8,7 +8,7 @@ use std::time::Duration;
 use base64ct::{Base64, Encoding as _};
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method};
-use oauth2::{ClientSecret, CsrfToken, PkceCodeChallenge, PkceCodeVerifier};
+use oauth2::{ClientSecret, PkceCodeChallenge, PkceCodeVerifier};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use url::Url;
@@ -24,6 +24,7 @@ use super::dpop;
 use super::error::OAuthError;
 use super::fetch::{Fetcher, post};
 use super::form::Parameters;
+use super::random::random_text;
 use super::reason::IssuerReason;
 
 /// A token is renewed no earlier than this before its end.
@@ -218,12 +219,6 @@ fn sensitive(text: String) -> HeaderValue {
     let mut value = HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static(""));
     value.set_sensitive(true);
     value
-}
-
-/// 192 random bits, as text that fits an address and the name of a cookie.
-#[must_use]
-pub fn random_text() -> String {
-    CsrfToken::new_random_len(24).into_secret()
 }
 
 impl Attempt {

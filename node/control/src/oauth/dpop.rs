@@ -11,8 +11,8 @@ use tollbook_state::Micros;
 use tollbook_state::command::UsedProof;
 use tollbook_upstream::jws::{JwsKey, sha256_base64, thumbprint};
 
-use super::client::random_text;
 use super::id_token::install_verifiers;
+use super::random::random_text;
 
 /// The signature algorithms that a client can use.
 pub(crate) const ALGORITHMS: [&str; 9] = [

@@ -14,10 +14,10 @@ use super::rejected::Rejected;
 use super::token::{proof, random_id};
 use super::{AuthorizationServer, Routed, page};
 use crate::names::is_user_name;
-use crate::oauth::client::random_text;
 use crate::oauth::error::OAuthError;
 use crate::oauth::form::Parameters;
 use crate::oauth::provider::{Identified, Provider};
+use crate::oauth::random::random_text;
 use crate::oauth::store::TokenSlot;
 use crate::times::after;
 

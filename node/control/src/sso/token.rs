@@ -23,9 +23,9 @@ use super::keys::NextTokens;
 use super::rejected::{Rejected, json};
 use super::{AuthorizationServer, Routed, scopes};
 use crate::oauth::broker::Admission;
-use crate::oauth::client::random_text;
 use crate::oauth::error::OAuthError;
 use crate::oauth::form::Parameters;
+use crate::oauth::random::random_text;
 use crate::oauth::store::is_applied;
 use crate::times::after;
 

@@ -68,6 +68,10 @@ pub struct CallFilter {
 /// A search for calls. `args`, `arguments` and `results` need the role `auditor`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent options of the API"
+)]
 pub struct CallQuery {
     /// Which calls.
     pub filter: CallFilter,
@@ -81,6 +85,9 @@ pub struct CallQuery {
     pub approvals: bool,
     /// Stop after so many calls.
     pub limit: Option<u64>,
+    /// Begin with the newest call.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub newest_first: bool,
 }
 
 impl CallQuery {
@@ -142,6 +149,7 @@ impl CallQuery {
             ("limit", number(self.limit)),
             ("arguments", flag(self.arguments)),
             ("results", flag(self.results)),
+            ("newest_first", flag(self.newest_first)),
         ];
         let singles = singles.into_iter();
         let singles = singles.filter_map(|(name, value)| Some((name, value?)));

@@ -18,7 +18,8 @@ use super::{id, unknown};
 /// How far apart the records of one approval request can be: longer than a request lives.
 const REQUEST_SPAN_US: u64 = 15 * 24 * 3600 * 1_000_000;
 
-/// Gives `emit` the matching calls in the order of their intents, and then [`CallLine::End`].
+/// Gives `emit` the matching calls in the order of their intents or its reverse, and then
+/// [`CallLine::End`].
 ///
 /// `source` is needed if [`CallQuery::reads_payloads`].
 pub fn search(
@@ -38,6 +39,9 @@ pub fn search(
         ..SearchEnd::default()
     };
     let mut scan = CallScan::new(log, &query.filter)?;
+    if query.newest_first {
+        scan.reverse();
+    }
     'blocks: while let Some(calls) = scan.next(log, &mut |at| emit(CallLine::Progress(at)))? {
         let reached = calls.last().map(|call| call.row.index);
         for mut call in calls {
@@ -160,6 +164,7 @@ struct CallScan<'f> {
     segments: Vec<usize>,
     blocks: Vec<BlockAt>,
     current: Option<usize>,
+    is_reversed: bool,
 }
 
 impl<'f> CallScan<'f> {
@@ -171,6 +176,7 @@ impl<'f> CallScan<'f> {
             segments: segments.rev().collect(),
             blocks: Vec::new(),
             current: None,
+            is_reversed: false,
         };
         if let Some(key) = scan.only_id() {
             // The ID's own time is only a hint, since the node's clock may have been wrong.
@@ -178,6 +184,11 @@ impl<'f> CallScan<'f> {
             (scan.segments).sort_by_key(|at| std::cmp::Reverse(at.abs_diff(likely)));
         }
         Ok(scan)
+    }
+
+    fn reverse(&mut self) {
+        self.is_reversed = true;
+        self.segments.sort_unstable();
     }
 
     fn only_id(&self) -> Option<u128> {
@@ -193,7 +204,10 @@ impl<'f> CallScan<'f> {
     ) -> Result<Option<Vec<FoundCall>>, CallsError> {
         loop {
             while let Some(block) = self.blocks.pop() {
-                let calls = self.calls_of(log, block, progress)?;
+                let mut calls = self.calls_of(log, block, progress)?;
+                if self.is_reversed {
+                    calls.reverse();
+                }
                 if calls.is_empty() {
                     continue;
                 }
@@ -209,7 +223,9 @@ impl<'f> CallScan<'f> {
                 log.release(done);
             }
             self.blocks = log.blocks(segment, progress, |header| self.may_match(header))?;
-            self.blocks.reverse();
+            if !self.is_reversed {
+                self.blocks.reverse();
+            }
         }
     }
 

@@ -38,6 +38,24 @@ fn busy_log() -> (TestLog, Vec<[String; 4]>) {
 }
 
 #[test]
+fn newest_first_is_the_reverse_order_across_segments() {
+    let (log, calls) = busy_log();
+    for limit in [1, 7, 90] {
+        let query = CallQuery {
+            newest_first: true,
+            limit: Some(limit),
+            ..CallQuery::default()
+        };
+        let (rows, _) = run(log.open(), &query).unwrap();
+        let expected = calls.iter().rev().take(limit.try_into().unwrap());
+        assert_eq!(
+            Vec::from_iter(rows.iter().map(|row| &row.call)),
+            Vec::from_iter(expected.map(|call| &call[0]))
+        );
+    }
+}
+
+#[test]
 fn each_filter_selects_exactly_its_calls_in_order() {
     type Expected = fn(&[String; 4]) -> bool;
     let (log, calls) = busy_log();

@@ -468,16 +468,8 @@ impl<'a> Exchange<'a> {
             if authorize(&gate, &grant, &mut outgoing).is_err() {
                 return;
             }
-            let mut carried = Vec::new();
-            let sent = send(
-                &gate,
-                &grant,
-                &route,
-                (outgoing, None),
-                send_by,
-                &mut carried,
-            )
-            .await;
+            let (unrecorded, mut carried) = ((outgoing, None), Vec::new());
+            let sent = send(&gate, &grant, &route, unrecorded, send_by, &mut carried).await;
             if let Ok(sent) = sent {
                 let answered = sent.response(send_by).await;
                 tracing::debug!(

@@ -34,7 +34,7 @@ use crate::inspect::Inspector;
 use crate::limits::{Limits, SharedDeadlines};
 use crate::record::refusals::Refusals;
 use crate::sender::SenderFault;
-use crate::signing::Signer;
+use crate::signing::RequestSigner;
 
 /// Proof that one call may be forwarded once, until a moment. Only [`Ledger::reserve_and_record`]
 /// makes it, from a committed intent.
@@ -146,7 +146,7 @@ pub(crate) struct Ledger {
     told: Option<Arc<str>>,
     committers: Committers,
     /// Signs assertions and receipts, which refer to records.
-    pub(crate) signer: Signer,
+    pub(crate) signer: RequestSigner,
 }
 
 impl Admitted {
@@ -178,7 +178,7 @@ impl Ledger {
         clock: Clock,
         limits: &Limits,
         (deadlines, told, tasks): (SharedDeadlines, Option<Arc<str>>, TaskTracker),
-        (committers, signer): (Committers, Signer),
+        (committers, signer): (Committers, RequestSigner),
     ) -> Self {
         Self {
             signer,

@@ -59,6 +59,15 @@ pub enum AdminCommand {
         /// For the audit log.
         reason: String,
     },
+    /// Marks a quarantined tool definition as reviewed and rejected. It stays in quarantine.
+    ToolReject {
+        /// Who rejects it.
+        actor: String,
+        /// The server.
+        server: ServerId,
+        /// The definition.
+        hash: [u8; 32],
+    },
 }
 
 /// A role, and the servers that it is limited to.

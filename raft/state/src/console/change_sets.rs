@@ -9,7 +9,7 @@ use crate::applying::{Applying, DONE, applied, within};
 use crate::audit_log::{BatchProposer, Entry};
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
-    AdminCommand, ChangeSet, Command, ConsoleCommand, Micros, PartCommand, PlanOrigin,
+    ANNOTATIONS, AdminCommand, ChangeSet, Command, ConsoleCommand, Micros, PartCommand, PlanOrigin,
     ProposedChange, ToolCommand, VaultCommand,
 };
 use crate::effects::{CommandResult, Rejection};
@@ -120,6 +120,10 @@ impl State {
         waited_us: u64,
     ) -> Applying {
         let commands = self.checked_commands(set)?;
+        let objects = commands
+            .iter()
+            .filter_map(Command::managed_object)
+            .collect();
         // A single command changes nothing unless it succeeds.
         let saved = (commands.len() > 1).then(|| (self.clone(), entry.clone()));
         for mut command in commands {
@@ -132,6 +136,9 @@ impl State {
             }
         }
         if let Some(plan) = &set.plan {
+            if self.version() >= ANNOTATIONS {
+                self.note_managed(entry, objects, &plan.source);
+            }
             let changes = describe::single("changes", set.commands.len().to_string());
             let (action, fields) = ((&*set.actor, "apply"), (Vec::new(), changes));
             self.described_record(entry, action, ("configuration", &plan.source), &fields);

@@ -90,6 +90,7 @@ const fn kind(row: &Row) -> RowKind {
         ) => RowKind::Inventory,
         Row::Policy(_) => RowKind::Policy,
         Row::Console(ConsoleRow::Former(..) | ConsoleRow::Authors(_)) => RowKind::FormerPolicy,
+        Row::Annotations => RowKind::Request,
         Row::Shadow(_) => RowKind::Shadow,
         Row::Grant(_) | Row::Sender(SenderRow::Binding(_)) => RowKind::Grant,
         Row::Sender(SenderRow::Key(_) | SenderRow::Proof(_)) => RowKind::Session,

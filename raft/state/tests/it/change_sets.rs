@@ -69,6 +69,11 @@ pub(crate) fn approve(person: &str, request: &str) -> Command {
 }
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
+    let tool_reject = AdminCommand::ToolReject {
+        actor: "admin".into(),
+        server: SERVER,
+        hash: [3; 32],
+    };
     let pin = AdminCommand::ToolsPin {
         actor: "admin".into(),
         server: SERVER,
@@ -100,6 +105,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         bytes: 9,
     };
     vec![
+        ("tool_reject", tool_reject.into()),
         ("reject", reject.into()),
         ("seen", seen.into()),
         (
@@ -129,7 +135,10 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 
 pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     let mut world = World::of_version(CHANGE_SETS);
-    world.run(commands().into_iter().map(|(_, command)| command).collect());
+    let all = commands()
+        .into_iter()
+        .filter(|(name, _)| *name != "tool_reject");
+    world.run(all.map(|(_, command)| command).collect());
     let row = |letter| {
         world
             .rows

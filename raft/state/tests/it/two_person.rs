@@ -35,7 +35,8 @@ const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut Counte
     Tools.RolePut Tools.Review Tools.InventoryRestore Tools.SumsRestore Tools.VariantsRestore
     Vault.RecoveryShown Console.TicketPut Admin.RoleAssign Admin.UserRename Admin.ToolsPin
     Export.DestinationPut Export.DestinationRemove Export.RetentionPut Export.HoldPut
-    Export.HoldRemove Export.PruneUnexported Parts.Add Shadow.Put Shadow.Remove Sender.Bind";
+    Export.HoldRemove Export.PruneUnexported Parts.Add Shadow.Put Shadow.Remove Sender.Bind
+    Admin.ToolReject";
 const GROUPS: [&str; 9] = [
     "Admin", "Console", "Export", "OAuth", "Parts", "Sender", "Shadow", "Tools", "Vault",
 ];

@@ -102,6 +102,7 @@ pub(super) fn run(args: CallsArgs, output: Output) -> Result<Exit, Failure> {
         results: args.results,
         approvals: false,
         limit: args.limit,
+        newest_first: false,
     };
     query.check().map_err(source::failure)?;
     let format = args.format.unwrap_or(match output {

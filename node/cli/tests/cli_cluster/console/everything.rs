@@ -31,10 +31,10 @@ PUT audit/retention {"retention":"1d"}; POST audit/holds {"name":"n","reason":"r
 DELETE audit/holds/h; POST grants/s/servers {"server":"other"}
 PUT policies/s/shadow {"version":"1"}; DELETE policies/s/shadow
 PUT grants/s/binding {"networks":["127.0.0.1"]}; POST signing-keys/rotate {}"#;
-/// These wait too, but need an identity provider or an old audit log. Their commands are covered by
-/// the state machine's test of every command.
+/// These wait too, but need an identity provider, an old audit log or a changed tool. Their
+/// commands are covered by the state machine's test of every command.
 const WAIT_UNTRIED: &str = "POST servers/s/oauth; PUT servers/s/oauth; PUT sign-in
-POST audit/prunings";
+POST audit/prunings; POST servers/s/reject";
 const TAKE_ACCESS_AWAY: &str = "DELETE servers/s; DELETE servers/s/oauth; DELETE policies/s
 DELETE grants/s; DELETE credentials/c; DELETE owners/ann; DELETE admins/cat; DELETE sign-ins/x
 DELETE session; DELETE login; DELETE grants/s/servers/s";
@@ -43,7 +43,7 @@ const CHANGE_NO_ACCESS: &str = "POST policies/s/check; POST policies/s/rehearsal
 POST configuration/plan; POST audit/payloads; POST audit/openings; POST audit/census
 POST backup/completed; POST approvals/x/give; POST approvals/x/refuse; POST session; POST login
 POST session/links; POST me/token; POST config/reload; POST cluster/drain; POST cluster/transfer
-POST destinations/d/test";
+POST destinations/d/test; POST servers/s/test; POST policies/s/trace";
 
 fn requests(list: &str) -> impl Iterator<Item = [&str; 3]> {
     list.lines().flat_map(|line| line.split("; ")).map(|one| {

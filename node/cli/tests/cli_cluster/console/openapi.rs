@@ -24,6 +24,8 @@ POST policies/s/rehearsal {"version":"1"}; POST policies/s/proposals {"version":
 PUT policies/p {"version":"1"}; GET policies; GET policies/p; GET policies/p/revisions/1
 PUT policies/p/shadow {"version":"1","default":"allow"}; GET policies/p/shadow
 GET policies/p/shadow/report; DELETE policies/p/shadow; GET servers/s/recommendation
+POST servers/s/test; GET grants/s/clients; GET configuration/managed; GET counts?by=user
+POST policies/s/trace {"policy":"{\"version\":\"1\"}","tool":"a","arguments":"{}"}
 POST signing-keys/rotate {}; GET signing-keys
 DELETE policies/p; GET second-person; PUT second-person {"setting":"never"}
 POST grants {"name":"g","server":"s"}; POST grants/g/extend {}; POST grants/g/rotate {}; GET grants
@@ -164,8 +166,8 @@ fn real_answers_are_as_described() {
         }
         tried.insert(at);
     }
-    // These need an issuer or an auditor, or answer with no text.
-    let untried = Regex::new("/oauth$|/sign-in|/login$|/state$|/payloads").unwrap();
+    // These need an issuer, an auditor or a changed tool, or answer with no text.
+    let untried = Regex::new("/oauth$|/sign-in|/login$|/state$|/payloads|/reject$").unwrap();
     for (at, (method, path, _)) in all.iter().enumerate() {
         assert!(
             tried.contains(&at) || untried.is_match(path),

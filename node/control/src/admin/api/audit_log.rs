@@ -26,6 +26,9 @@ pub struct CallCounts {
 pub struct CountRow {
     /// With `step`: when the step begins.
     pub t: Option<u64>,
+    /// The grant's current owner; empty if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
     /// The grant's name.
     pub grant: Option<String>,
     /// The server's name.

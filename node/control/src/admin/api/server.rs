@@ -59,6 +59,9 @@ pub struct Server {
     /// How many of them are quarantined, pending review.
     #[serde(default)]
     pub held: usize,
+    /// How many of those a reviewer has rejected.
+    #[serde(default)]
+    pub rejected: usize,
     /// 1 for a new one; every change adds 1.
     pub revision: u64,
     /// When it was created.

@@ -29,6 +29,9 @@ pub struct ServerTools {
 /// One tool of an inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerTool {
+    /// Whether a reviewer has rejected this definition. It stays in quarantine.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rejected: bool,
     /// The name.
     pub name: String,
     /// `accepted`, `reworded`, `new` or `changed`.
@@ -59,6 +62,9 @@ pub struct ServerTool {
 /// Another definition of a tool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerToolVariant {
+    /// Whether a reviewer has rejected this definition. It stays in quarantine.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rejected: bool,
     /// `accepted`, `reworded`, `new` or `changed`.
     pub state: String,
     /// The hash of this definition.
@@ -232,4 +238,12 @@ pub struct Reviewed {
     pub label: String,
     /// The counter's previous value, in bytes.
     pub was: u64,
+}
+
+/// Rejects a quarantined tool definition.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ToolRejection {
+    /// The definition's whole hash.
+    pub definition: String,
 }

@@ -295,6 +295,15 @@ impl Describer<'_> {
                 item(Change, "user", from, vec![format!("name: {from} -> {to}")])
             }
             AdminCommand::ToolsPin { server, hashes, .. } => self.pinned(*server, hashes),
+            AdminCommand::ToolReject { server, hash, .. } => PlanItem {
+                widens: false,
+                ..item(
+                    Change,
+                    "server",
+                    self.server_name(server),
+                    vec![format!("reject the tool definition {}", hex(hash))],
+                )
+            },
             _ => unknown(),
         }
     }

@@ -63,6 +63,7 @@ impl AdminRefusal {
             Self::BindingCertificate(_) | Self::BindingNetwork(_) => {
                 ("TB-ADMIN-BINDING", S::BAD_REQUEST)
             }
+            Self::Arguments(_) => ("TB-ADMIN-ARGUMENTS", S::BAD_REQUEST),
             Self::Owner => ("TB-ADMIN-OWNER", S::BAD_REQUEST),
             Self::GrantIsPart(_) | Self::GrantServers(_) => {
                 ("TB-ADMIN-GRANT-SERVERS", S::BAD_REQUEST)

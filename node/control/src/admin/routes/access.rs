@@ -6,8 +6,9 @@ use tollbook_state::command::Permission::{Administer, Approve, Decide, Read};
 
 use crate::admin::route::{AdminRoute, AnyObject, delete, get, patch, post, put};
 use crate::admin::{
-    api, approvals, changes, credentials, declarative, drafts, grants, oauth, policies,
-    role_assignments, servers, shadows, sign_in, signing_keys, tools, usage, users,
+    api, approvals, changes, client_config, credentials, declarative, drafts, grants, managed,
+    oauth, policies, role_assignments, servers, shadows, sign_in, signing_keys, tools, trace,
+    usage, users,
 };
 
 pub(super) fn server_routes() -> Vec<AdminRoute> {
@@ -204,6 +205,49 @@ pub(super) fn sender_routes() -> Vec<AdminRoute> {
         .takes::<api::SigningKeyRotation>()
         .returns::<api::SigningKeys>()
         .may_wait(),
+    ]
+}
+
+pub(super) fn setup_routes() -> Vec<AdminRoute> {
+    vec![
+        post(
+            "servers/{name}/test",
+            Administer,
+            servers::test,
+            "Connect to a server and list its tools",
+        )
+        .returns::<api::Server>(),
+        post(
+            "servers/{name}/reject",
+            Administer,
+            tools::reject,
+            "Mark a quarantined tool definition as rejected",
+        )
+        .takes::<api::ToolRejection>()
+        .returns::<api::ServerTools>()
+        .may_wait(),
+        post(
+            "policies/{name}/trace",
+            Read,
+            trace::trace,
+            "Evaluate one call against a policy's text, step by step",
+        )
+        .takes::<api::TraceRequest>()
+        .returns::<api::CallTrace>(),
+        get(
+            "grants/{name}/clients",
+            Read,
+            client_config::show,
+            "Get a grant's configuration for each known MCP client",
+        )
+        .returns::<Vec<api::ClientLines>>(),
+        get(
+            "configuration/managed",
+            Read,
+            managed::list,
+            "List the objects that an apply has added or changed, with its source",
+        )
+        .returns::<std::collections::BTreeMap<String, String>>(),
     ]
 }
 

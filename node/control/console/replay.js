@@ -2,11 +2,10 @@
 
 import { action } from "./actions.js";
 import { api, path } from "./api.js";
-import { chart, shape } from "./charts.js";
+import { chart } from "./charts.js";
 import {
   address,
   box,
-  choice,
   facts,
   fill,
   foreign,
@@ -14,48 +13,55 @@ import {
   number,
   prose,
   section,
+  shape,
   span,
   table,
   time,
 } from "./dom.js";
+import { periodChoice } from "./layout.js";
 
 const [LANES_MAX, LANE_PIXELS] = [8, 36];
-const SIGNS = { deny: "●", allow: "■", unsure: "◆" };
-const PATHS = { deny: "m-4 0a4 4 0 1 0 0-.01", allow: "m-4-4h8v8h-8", unsure: "m0-5 5 5-5 5-5-5" };
+const SIGNS = { deny: "●", neutral: "■", unsure: "◆" };
+const PATHS = {
+  deny: "m-4 0a4 4 0 1 0 0-.01",
+  neutral: "m-4-4h8v8h-8",
+  unsure: "m0-5 5 5-5 5-5-5",
+};
 
-/** @type {(name: string, area: HTMLTextAreaElement, range?: string) => Child} */
-export function rehearsal(name, area, range = "7d") {
-  const [result, outdated] = [box("stack"), box("unsure")];
+/** @type {(name: string, text: string, since: string) => Promise<Child>} */
+export async function replayCalls(name, text, since) {
+  /** @type {Api["Rehearsal"]} */
+  const found = await api(address(path("policies", name, "rehearsal"), { since }), { body: text });
+  return [numbers(found), picture(found)];
+}
+
+/** @type {(name: string, area: HTMLTextAreaElement, period?: string) => Child} */
+export function replay(name, area, period = "7d") {
+  const outdated = box("unsure");
   let judged = "";
   const compare = () =>
     fill(outdated, judged && judged !== area.value && "◆ The draft has changed since this replay.");
   area.addEventListener("input", compare);
   const form = action({
     label: "Replay calls",
-    fields: choice("Period", ["1h", "24h", "7d", "30d"], {
-      name: "since",
-      value: range,
-    }),
+    fields: periodChoice(period),
     words: ({ since }) => ["policy", "replay", name, `${name}.json`, "--since", since],
     run: async ({ since }) => {
-      const body = area.value;
-      history.replaceState(null, "", address("#/policies", { name, since }));
-      /** @type {Api["Rehearsal"]} */
-      const found = await api(address(path("policies", name, "rehearsal"), { since }), { body });
-      judged = body;
+      const text = area.value;
+      const result = await replayCalls(name, text, since);
+      judged = text;
       compare();
-      fill(result, picture(found));
-      return numbers(found);
+      return result;
     },
   });
-  return section("Replay (dry run)", form, outdated, result);
+  return section("Replay on past calls", outdated, form);
 }
 
 /** @type {(found: Api["Rehearsal"]) => Child} */
 const numbers = ({ denied, passed, unknown, unchanged, ...found }) => [
   facts({
     "Would now be denied": span("deny", `${SIGNS.deny} ${number(denied.count)}`),
-    "Would now be allowed": span("allow", `${SIGNS.allow} ${number(passed.count)}`),
+    "Would now be allowed": span("neutral", `${SIGNS.neutral} ${number(passed.count)}`),
     Inconclusive: [
       span("unsure", `${SIGNS.unsure} ${number(unknown.count)}`),
       unknown.count > 0 && prose(` (most recent: ${unknown.newest[0].why})`),
@@ -64,7 +70,7 @@ const numbers = ({ denied, passed, unknown, unchanged, ...found }) => [
   }),
   unknown.count > 0 &&
     !found.keeps_arguments &&
-    box("faint", "Arguments are not captured. Run: tollbook audit capture arguments"),
+    box("faint", "Arguments are not captured. Turn on payload capture in Settings."),
   found.silent_nodes.map((node) => box("unsure", `◆ Node ${node} is not responding.`)),
   !found.is_complete &&
     box(
@@ -80,7 +86,7 @@ const numbers = ({ denied, passed, unknown, unchanged, ...found }) => [
 function picture({ denied, passed, unknown, until }) {
   const kinds = /** @type {const} */ ([
     ["deny", "would be denied", denied],
-    ["allow", "would be allowed", passed],
+    ["neutral", "would be allowed", passed],
     ["unsure", "inconclusive", unknown],
   ]);
   const calls = kinds.flatMap(([kind, words, { newest }]) =>
@@ -99,7 +105,7 @@ function picture({ denied, passed, unknown, until }) {
       ];
     });
   const rows = calls.map((call) => [
-    link(time(call.t), "audit-log", { record: call.index }),
+    link(time(call.t), "call", { record: call.index }),
     foreign(call.tool),
     span(call.kind, call.words),
     foreign(call.why),

@@ -1,0 +1,168 @@
+// The guided flow for a new server: connect it, choose its policy, and connect a client.
+
+import { action, filters, leave } from "./actions.js";
+import { api, ifMissing, may, path } from "./api.js";
+import {
+  address,
+  checkbox,
+  counted,
+  details,
+  el,
+  field,
+  line,
+  link,
+  prose,
+  section,
+} from "./dom.js";
+import { grantFields, grantWords, issueGrant } from "./grant-form.js";
+import { notice, title } from "./layout.js";
+import { classBadges } from "./server.js";
+import { saveServer, serverFields, serverWords } from "./server-form.js";
+import { dataTable } from "./table.js";
+
+const STEPS = ["Connection", "Tools and policy", "Client"];
+const TREATMENTS = {
+  allow: "Allowed",
+  approval: "Needs approval",
+  approval_after_reading: "Needs approval after reading sensitive data",
+  deny: "Denied",
+};
+
+/** @type {Page} */
+export async function page({ query, me }) {
+  if (!may(me, "administrator")) throw new Error("Adding a server needs the administrator role.");
+  const { name, policy } = query;
+  const step = name ? (policy ? 2 : 1) : 0;
+  return [
+    title(name ? `Set up ${name}` : "Add server"),
+    el(
+      "ol",
+      { className: "steps" },
+      STEPS.map((label, at) => el("li", { ariaCurrent: at === step ? "step" : null }, label)),
+    ),
+    await [connection, policyStep, clientStep][step](query),
+  ];
+}
+
+/** @type {() => Child} */
+function connection() {
+  /** The server exists after the first attempt, even if it did not respond.
+   * @type {Api["Server"] | undefined} */
+  let added;
+  const nameField = field("Name", { name: "name", required: true, placeholder: "payments" });
+  const form = action({
+    label: "Add and test connection",
+    fields: [nameField, serverFields()],
+    words: (values) => serverWords("add", values),
+    run: async (values) => {
+      added = await saveServer(values, added);
+      const { name, tools, warnings = [] } = added;
+      nameField.querySelector("input")?.setAttribute("readonly", "");
+      if (tools && !warnings.length)
+        return leave(`Connected. The server has ${counted(tools, "tool")}.`, "add-server", {
+          name,
+        });
+      return [
+        notice(
+          "unsure",
+          tools
+            ? "The server was added, with warnings."
+            : "The server was added, but it listed no tools. Correct the connection and try again.",
+        ),
+        warnings.map((one) => line(prose(one))),
+        line(
+          tools
+            ? link("Continue", "add-server", { name })
+            : link("View server", "servers", { name }),
+        ),
+      ];
+    },
+  });
+  form.className = "narrow";
+  return section("Connect the server", form);
+}
+
+/** @type {(query: View["query"]) => Promise<Child>} */
+async function policyStep({ name, read_only }) {
+  /** @type {Api["ServerRecommendation"]} */
+  const found = await api(
+    address(path("servers", name, "recommendation"), { read_only: !!read_only }),
+  );
+  const apply = action({
+    label: "Apply recommended policy",
+    fields: field("Policy name", { name: "policy", value: name, required: true }),
+    words: () => ["policy", "recommend", name, read_only && "--read-only"],
+    run: async ({ policy }) => {
+      if (await api(path("policies", policy)).catch(ifMissing))
+        throw new Error(`A policy named ${policy} exists already. Choose another name.`);
+      /** @type {Api["PolicyApplied"]} */
+      const { request } = await api(path("policies", policy), {
+        method: "PUT",
+        body: found.policy,
+        revision: 0,
+      });
+      if (!request) return leave(`Policy ${policy} is active.`, "add-server", { name, policy });
+      return notice(
+        "unsure",
+        link("The policy is pending approval.", "approvals", { id: request }),
+        " Once it is approved, ",
+        link("connect a client", "add-server", { name, policy }),
+        ".",
+      );
+    },
+  });
+  return section(
+    "Recommended policy",
+    line(
+      found.library
+        ? `From the policy library's entry ${found.library.name}. `
+        : "From each tool's name, description and schema. Check the classes before you apply it. ",
+      "All other tools are denied.",
+    ),
+    found.library?.notes.map((note) => notice("neutral", prose(note))),
+    found.quarantined.length > 0 &&
+      notice(
+        "unsure",
+        `${counted(found.quarantined.length, "tool is", "tools are")} quarantined and left out. `,
+        link("Review tools", "servers", { name }),
+      ),
+    filters(
+      "add-server",
+      null,
+      el("input", { type: "hidden", name: "name", value: name }),
+      checkbox("Allow only tools that read", { name: "read_only", checked: !!read_only }),
+    ),
+    dataTable(
+      found.tools,
+      [
+        ["Tool", (tool) => tool.name],
+        ["Classes", ({ classes }) => classes.join(" "), ({ classes }) => classBadges(classes)],
+        ["Decision", ({ treatment }) => TREATMENTS[treatment]],
+        ["Limit", ({ limit }) => limit],
+        ["Why", ({ why }) => why, ({ why }) => prose(why)],
+      ],
+      "The server has no accepted tools.",
+    ),
+    details("Policy as JSON", el("pre", {}, found.policy)),
+    apply,
+  );
+}
+
+/** @type {(query: View["query"]) => Child} */
+function clientStep({ name: server, policy }) {
+  const form = action({
+    label: "Create grant",
+    fields: grantFields(),
+    words: (values) => grantWords({ ...values, server, policy }),
+    run: async (values) => [
+      await issueGrant({ ...values, server, policy }),
+      line(link("Watch its calls", "audit-log", { view: "live" })),
+    ],
+  });
+  form.className = "narrow";
+  return section(
+    "Connect a client",
+    line(`A grant gives one client a token for ${server}, under the policy ${policy}.`),
+    form,
+  );
+}

@@ -1,0 +1,187 @@
+// The "Needs attention" list: one item for each cause, the most urgent first.
+
+import { counted, details, el, foreign, link, number, span, time } from "./dom.js";
+import { badge, empty } from "./layout.js";
+import { callsIn, healthOf } from "./outcomes.js";
+
+const [SHOWN_MAX, MANY_DENIALS, WEEK_MS] = [6, 20, 7 * 864e5];
+/** @type {[Tone, string][]} */
+const RANKS = [
+  ["deny", "Critical"],
+  ["unsure", "Review"],
+  ["neutral", "Notice"],
+];
+const [CRITICAL, REVIEW, NOTICE] = RANKS.keys();
+/** The audit log's size when all of it was last seen to be signed, and when that was. */
+let unsigned = { records: 0, since: 0 };
+
+/** @typedef {[rank: number, text: Child, action?: Child]} Item */
+
+/** @type {(all: Api["AskedCall"][]) => Item[]} */
+function requests(all) {
+  const waiting = all.filter(({ status }) => status === "waiting");
+  const first = waiting.map(({ until }) => until).sort()[0];
+  const text = [
+    `${counted(waiting.length, "request is", "requests are")} pending approval. The next expires at `,
+    time(first),
+    ".",
+  ];
+  return waiting.length ? [[REVIEW, text, link("Review requests", "approvals")]] : [];
+}
+
+/** Denials and lost calls are listed with their cause, if the server has one.
+ * @type {(servers: Api["Server"][], outcomes: Api["CallCounts"], denials: Api["CallCounts"]) => Item[]} */
+function serverItems(servers, outcomes, denials) {
+  const [outcomesOf, denialsOf] = [outcomes, denials].map(({ rows }) =>
+    Map.groupBy(rows, ({ server }) => server),
+  );
+  return servers.flatMap((server) => {
+    const { name } = server;
+    const named = () => el("strong", {}, name);
+    const [rows = [], denied = []] = [outcomesOf.get(name), denialsOf.get(name)];
+    const [{ tone, text }, unknown] = [healthOf(server, rows), callsIn(rows, "unsure")];
+    const mayHaveRun =
+      unknown > 0 && ` ${counted(unknown, "call")} may have run without an answer.`;
+    const [held, view] = [
+      server.held - (server.rejected ?? 0),
+      link("View server", "servers", { name }),
+    ];
+    const byPin = callsIn(denied.filter(({ rule }) => rule?.startsWith("/pin/")));
+    /** @type {Item[]} */
+    const items = [];
+    if (tone === "deny" || tone === "error")
+      items.push([
+        CRITICAL,
+        [
+          "Server ",
+          named(),
+          ` is failing: ${counted(callsIn(rows, "error"), "error")} in the last hour.`,
+          mayHaveRun,
+        ],
+        view,
+      ]);
+    else if (unknown) items.push([REVIEW, ["Server ", named(), ":", mayHaveRun], view]);
+    else if (tone === "unsure")
+      items.push([REVIEW, ["Server ", named(), `: ${text.toLowerCase()}.`], view]);
+    if (held > 0)
+      items.push([
+        REVIEW,
+        [
+          `${counted(held, "tool")} of `,
+          named(),
+          ` ${held === 1 ? "is" : "are"} quarantined`,
+          byPin > 0 && `, which denied ${counted(byPin, "call")}`,
+          ".",
+        ],
+        link("Review tools", "servers", { name }),
+      ]);
+    for (const { rule, count, index } of denied)
+      if (count >= MANY_DENIALS && !rule?.startsWith("/pin/"))
+        items.push([
+          NOTICE,
+          [
+            `${number(count)} calls to `,
+            named(),
+            ` were denied by `,
+            el("code", {}, foreign(rule)),
+            ".",
+          ],
+          link("View rule", "denied", { rule, record: index }),
+        ]);
+    return items;
+  });
+}
+
+/** @type {(page: Api["UsagePage"]) => Item[]} */
+function grants({ grants: all, after }) {
+  const count = `${after ? "More than " : ""}${counted(all.length, "grant expires soon or is", "grants expire soon or are")}`;
+  return all.length
+    ? [[NOTICE, `${count} near a limit.`, link("View grants", "grants", { attention: true })]]
+    : [];
+}
+
+/** @type {(setting: Api["SecondPersonSetting"]) => Item[]} */
+const breakGlass = ({ glass_broken, reason }) =>
+  glass_broken && Date.now() - Date.parse(glass_broken) < WEEK_MS
+    ? [
+        [
+          CRITICAL,
+          [
+            "Two-person approval was changed by break-glass at ",
+            time(glass_broken),
+            ": ",
+            foreign(reason),
+          ],
+          link("View setting", "settings"),
+        ],
+      ]
+    : [];
+
+/** @type {(cluster: Api["ClusterStatus"]) => Item[]} */
+function nodes(cluster) {
+  const names = cluster.nodes
+    .filter((node) => !node.up || node.not_ready.length)
+    .map(({ name }) => name);
+  return names.length
+    ? [
+        [
+          CRITICAL,
+          `${counted(names.length, "node is", "nodes are")} not ready: ${names.join(", ")}.`,
+          link("View cluster", "cluster"),
+        ],
+      ]
+    : [];
+}
+
+/** @type {(status: Api["Status"]) => Item[]} */
+function signatures({ records, signed }) {
+  if (signed >= unsigned.records) unsigned = { records, since: Date.now() };
+  return Date.now() - unsigned.since > 9000
+    ? [
+        [
+          CRITICAL,
+          `${counted(records - signed, "audit record is", "audit records are")} still not signed.`,
+          link("View cluster", "cluster"),
+        ],
+      ]
+    : [];
+}
+
+/** @type {(all: Api["DestinationStatus"][]) => Item[]} */
+const destinations = (all) =>
+  all
+    .filter(({ error }) => error)
+    .map(({ name, error }) => [
+      CRITICAL,
+      [`Destination ${name} is failing: `, foreign(error)],
+      link("View settings", "settings"),
+    ]);
+
+/** What cannot be loaded is an item too.
+ * @type {(get: typeof import("./api.js").api) => Promise<Child>} */
+export async function needsAttention(get) {
+  /** @type {(items: (...answers: never[]) => Item[], ...paths: string[]) => Promise<Item[]>} */
+  const ask = (items, ...paths) =>
+    Promise.all(paths.map((path) => get(path)))
+      .then((answers) => items(.../** @type {never[]} */ (answers)))
+      .catch((error) => [[REVIEW, `Cannot load /${paths[0].split("?")[0]}. ${error.message}`]]);
+  const all = await Promise.all([
+    ask(breakGlass, "second-person"),
+    ask(nodes, "cluster"),
+    ask(signatures, "status"),
+    ask(destinations, "destinations"),
+    ask(requests, "approvals"),
+    ask(serverItems, "servers", "counts?by=server,outcome", "counts?by=server,rule&outcome=denied"),
+    ask(grants, "usage?attention=true"),
+  ]);
+  const items = all
+    .flat()
+    .sort(([one], [two]) => one - two)
+    .map(([rank, text, action]) => el("li", {}, badge(...RANKS[rank]), span("text", text), action));
+  if (!items.length) return empty("Nothing needs attention.");
+  const more = items.splice(SHOWN_MAX);
+  return [
+    el("ul", {}, items),
+    more.length > 0 && details(`${number(more.length)} more`, el("ul", {}, more)),
+  ];
+}

@@ -1,0 +1,176 @@
+// The page of one call: who made it, how it was decided, and what the server answered.
+
+import { findCalls } from "./calls.js";
+import { ruleOf } from "./denied.js";
+import {
+  box,
+  counted,
+  duration,
+  el,
+  facts,
+  foreign,
+  line,
+  link,
+  number,
+  section,
+  span,
+  time,
+} from "./dom.js";
+import { jsonBlock, labelled } from "./json.js";
+import { later, title } from "./layout.js";
+import { toneOf, verdict } from "./outcomes.js";
+import { fetchRecord } from "./record.js";
+
+/** Why a payload is not shown.
+ * @type {Record<string, string>} */
+const MISSING = {
+  none: "The call has none.",
+  not_captured: "Not captured. An administrator can turn on payload capture in Settings.",
+  too_large: "Not stored, because it was over the size limit.",
+  erased: "Erased.",
+  expired: "Deleted at the end of its retention period.",
+};
+
+/** @type {Page} */
+export async function page({ query, me, signal }) {
+  const id = query.id ?? (await fetchRecord(query.record)).call;
+  if (!id) throw new Error("This record does not belong to a call.");
+  const isAuditor = me.role === "auditor";
+  const found = await findCalls(
+    { filter: { call: id }, approvals: true, arguments: isAuditor, results: isAuditor, limit: 2 },
+    signal,
+  );
+  if (found.length > 1) throw new Error("Several calls begin with this ID. Enter more of it.");
+  if (!found.length)
+    throw new Error("This call is not in the node's audit log. It may have been pruned.");
+  const [call] = found;
+  const { user, grant, server, rule } = call;
+  return [
+    title(
+      [foreign(call.tool ?? call.method), ` on ${server}`],
+      ["Call ", call.call],
+      verdict(call.outcome ?? call.decision),
+    ),
+    box(
+      "columns",
+      section("What happened", el("ol", { className: "timeline" }, story(call))),
+      section(
+        "Details",
+        facts({
+          User: user && link(foreign(user), "users", { name: user }),
+          Grant: link(foreign(grant), "grants", { name: call.grant_id }),
+          Server: link(server, "servers", { name: server }),
+          Method: foreign(call.method),
+          "Client, as it reported": foreign(call.client),
+          "Client address": foreign(call.from),
+          "Sender proven by": call.sender?.replaceAll("+", ", "),
+          Certificate: foreign(call.certificate),
+          "Shadow policy": call.shadow && [call.shadow, " ", foreign(call.shadow_rule)],
+          "Audit records": [call.index, call.outcome_index].map(
+            (index) => index !== null && [link(number(index), "audit-log", { record: index }), " "],
+          ),
+        }),
+      ),
+    ),
+    box(
+      "columns",
+      section("Arguments", argumentsOf(call, isAuditor)),
+      rule
+        ? section(
+            "Denying rule",
+            line(el("code", {}, foreign(rule))),
+            later(fetchRecord(call.index).then((intent) => ruleOf(intent, me))),
+          )
+        : section(
+            "Result",
+            isAuditor && call.result_status === "stored"
+              ? jsonBlock(call.result)
+              : whyHidden(call.result_status),
+          ),
+    ),
+  ];
+}
+
+/** @type {(status: string) => Child} */
+const whyHidden = (status) =>
+  box(
+    "faint",
+    status === "stored"
+      ? "Captured. A user with the auditor role can read it here."
+      : (MISSING[status] ?? `Not available: ${status.replace("_", " ")}.`),
+  );
+
+/** @type {(call: Api["CallRow"], isAuditor: boolean) => Child} */
+function argumentsOf(call, isAuditor) {
+  if (isAuditor && call.arguments_status === "stored") return labelled(call.arguments);
+  const clear = new Map(/** @type {[string, string][]} */ (call.clear));
+  const hidden = (call.argument_names ?? []).filter((name) => !clear.has(`args.${name}`));
+  const rows = [
+    ...Array.from(clear, ([path, value]) => [
+      foreign(path.replace(/^args\./, "")),
+      el("code", {}, foreign(value)),
+    ]),
+    ...hidden.map((name) => [foreign(name), span("faint", "not in plain text")]),
+  ];
+  return [
+    rows.length > 0 &&
+      el(
+        "dl",
+        {},
+        rows.map(([name, value]) => [el("dt", {}, name), el("dd", {}, value)]),
+      ),
+    whyHidden(call.arguments_status),
+  ];
+}
+
+/** @type {(call: Api["CallRow"]) => Child} */
+function story(call) {
+  const { policy, outcome } = call;
+  /** @type {(head: Child, ...text: Child[]) => Child} */
+  const step = (head, ...text) => el("li", {}, box("", head), box("faint", text));
+  const decisions = (call.approvals ?? []).map(({ person, decision, reason, t }) =>
+    step([foreign(person), `: ${decision}`], time(t), reason && [". ", foreign(reason)]),
+  );
+  const isDenied = call.decision === "deny";
+  return [
+    !isDenied && decisions,
+    step(
+      ["Received from ", foreign(call.user ?? call.grant)],
+      time(call.t),
+      call.resumes && [
+        ". It continues ",
+        link("an earlier call", "call", { id: call.resumes }),
+        ".",
+      ],
+    ),
+    step(
+      [
+        verdict(call.decision),
+        policy && [
+          " under policy ",
+          link(policy.name, "policies", { name: policy.name }),
+          `, revision ${policy.revision}`,
+        ],
+      ],
+      foreign(call.message),
+      call.reason && [" (", foreign(call.reason), ")"],
+      isDenied && call.request && " The call needed approval.",
+    ),
+    isDenied && decisions,
+    isDenied &&
+      call.approved_call &&
+      step(
+        link("The approved call", "call", { id: call.approved_call }),
+        "The agent repeated the call.",
+      ),
+    outcome &&
+      step(
+        [verdict(outcome), call.duration_us !== null && [" after ", duration(call.duration_us)]],
+        call.cause && [foreign(call.cause), ". "],
+        !!call.bytes && `The response had ${counted(call.bytes, "byte")}. `,
+        call.inspected && `It was ${call.inspected} by the policy. `,
+        toneOf(outcome) === "unsure" &&
+          "The call may have run. Check on the server before you repeat it.",
+      ),
+  ];
+}

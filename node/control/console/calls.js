@@ -1,0 +1,47 @@
+// Searches calls in the audit log, and shows them one to a row.
+
+import { linesOf, request } from "./api.js";
+import { duration, foreign, link, time } from "./dom.js";
+import { parseExactly } from "./json.js";
+import { verdict } from "./outcomes.js";
+import { dataTable } from "./table.js";
+
+/** The matching calls, newest first. It fails if the answer ends early.
+ * @param {Partial<Omit<Api["CallQuery"], "filter">> & {filter: Partial<Api["CallFilter"]>}} query
+ * @param {AbortSignal} [signal]
+ * @param {(line: {progress?: number, end?: Api["SearchEnd"], count: number}) => void} [observe]
+ * @returns {Promise<Api["CallRow"][]>}
+ */
+export async function findCalls(query, signal, observe) {
+  const response = await request("audit/calls", { body: { ...query, newest_first: true }, signal });
+  const calls = [];
+  for await (const text of linesOf(response)) {
+    const { call, progress, end, error } = query.arguments ? parseExactly(text) : JSON.parse(text);
+    if (error) throw new Error(`The search failed: ${error}.`);
+    if (call) calls.push(call);
+    else observe?.({ progress, end, count: calls.length });
+    if (end) return calls;
+  }
+  throw new Error("The search ended early. Try again.");
+}
+
+/** @type {(calls: Api["CallRow"][], none: Child) => Child} */
+export const callTable = (calls, none) =>
+  dataTable(
+    calls,
+    [
+      ["Time", ({ t }) => t, ({ t, call }) => link(time(t), "call", { id: call })],
+      ["User", ({ user, grant }) => user ?? grant],
+      ["Server", ({ server }) => server],
+      ["Tool", ({ tool, method }) => tool ?? method, ({ tool, method }) => foreign(tool ?? method)],
+      ["Decision", ({ decision }) => decision, ({ decision }) => verdict(decision)],
+      ["Outcome", ({ outcome }) => outcome, ({ outcome }) => outcome && verdict(outcome)],
+      [
+        "Duration",
+        ({ duration_us }) => duration_us ?? -1,
+        ({ duration_us }) => duration(duration_us),
+      ],
+    ],
+    none,
+    { hasFilter: false, pageRows: Math.max(1, calls.length) },
+  );

@@ -1,0 +1,126 @@
+// The Cluster page: the readiness of each node, the findings of `doctor`, and cluster operations.
+
+import { command, copyable, dialogButton, refresh } from "./actions.js";
+import { api, may } from "./api.js";
+import { box, choice, counted, duration, el, line, number, prose, section } from "./dom.js";
+import { badge, empty, later, title } from "./layout.js";
+import { dataTable } from "./table.js";
+
+/** @type {Record<string, string>} */
+const REASONS = {
+  draining: "draining",
+  disk_full: "disk nearly full",
+  clock: "clock jumped",
+  no_quorum: "no quorum",
+  learner: "learner, not yet a voter",
+  catching_up: "catching up with the leader",
+  policy: "cannot compile a policy",
+  sealed: "cannot decrypt credentials",
+};
+
+/** @type {(node: Api["ClusterNode"]) => Child} */
+function state({ up, not_ready }) {
+  if (!up) return badge("deny", "Not responding");
+  return not_ready.length
+    ? not_ready.map((why) => badge("unsure", REASONS[why] ?? why))
+    : badge("allow", "Ready");
+}
+
+/** @type {(diagnoses: Api["Diagnoses"]) => Child} */
+const findingList = ({ findings }) =>
+  findings.length
+    ? el(
+        "ul",
+        {},
+        findings.map(({ level, message }) =>
+          el(
+            "li",
+            {},
+            level === "error" ? badge("deny", "Error") : badge("unsure", "Warning"),
+            box("text", prose(message)),
+          ),
+        ),
+      )
+    : empty("The checks found nothing.");
+
+/** @type {Page} */
+export async function page({ me }) {
+  /** @type {Api["ClusterStatus"]} */
+  const { nodes } = await api("cluster");
+  const ready = nodes.filter(({ up, not_ready }) => up && !not_ready.length);
+  return [
+    title(
+      "Cluster",
+      `${ready.length} of ${counted(nodes.length, "node is", "nodes are")} ready.`,
+      may(me, "administrator") && changeButtons(nodes),
+    ),
+    section(
+      "Nodes",
+      dataTable(
+        nodes,
+        [
+          ["Name", ({ name }) => name],
+          ["Role", ({ role }) => role],
+          ["State", (node) => +ready.includes(node), state],
+          ["Entries behind", ({ lag }) => lag],
+          ["Clock ahead", (node) => node.clock_ahead_us, (node) => duration(node.clock_ahead_us)],
+          ["Sync p99", ({ sync }) => sync?.p99_us, ({ sync }) => duration(sync?.p99_us)],
+          [
+            "Free disk",
+            (node) => node.disk_free,
+            ({ disk_free }) =>
+              disk_free !== null && `${number(Math.floor(disk_free / 1e8) / 10)} GB`,
+          ],
+          ["Version", ({ version }) => version],
+        ],
+        null,
+      ),
+    ),
+    section("Health checks", later(api("doctor").then(findingList))),
+  ];
+}
+
+/** @type {(nodes: Api["ClusterNode"][]) => Child} */
+function changeButtons(nodes) {
+  const voters = nodes.filter(({ role, up }) => role === "voter" && up).map(({ name }) => name);
+  return [
+    dialogButton("Add node", "", () => ({
+      about: line("A join token lets one new machine join this cluster."),
+      label: "Create join token",
+      words: () => ["cluster", "token"],
+      run: async (body) => {
+        /** @type {Api["JoinTokenMade"]} */
+        const { token, peer } = await api("cluster/tokens", { body });
+        return [
+          copyable(token, "token"),
+          line(
+            "Run this on the new machine within 15 minutes: ",
+            command("join", peer, "--token-file", "FILE", "--dir", "DIR"),
+          ),
+        ];
+      },
+    })),
+    voters.length > 0 &&
+      dialogButton("Transfer leadership", "", () => ({
+        label: "Transfer",
+        fields: choice("New leader", voters, { name: "to" }),
+        words: ({ to }) => ["cluster", "transfer", "--to", to],
+        run: (body) =>
+          api("cluster/transfer", { body }).then(() => refresh(`${body.to} is now the leader.`)),
+      })),
+    dialogButton("Drain", "danger", async () => {
+      /** @type {Api["ClusterHealth"]} */
+      const { node } = await api("health");
+      return {
+        title: `Drain ${node}?`,
+        about: line(`${node} serves this console. It will reject new calls until it is restarted.`),
+        label: "Drain node",
+        words: () => ["cluster", "drain"],
+        run: (body) =>
+          api("cluster/drain", { body }).then(({ name }) =>
+            refresh(`${name} is draining and rejects new calls.`),
+          ),
+      };
+    }),
+  ];
+}

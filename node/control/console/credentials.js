@@ -1,0 +1,91 @@
+// The Credentials page: the secrets that the gateway sends to servers. Values are never shown.
+
+import { dialogButton, flags, refresh } from "./actions.js";
+import { api, ifMissing, may, path } from "./api.js";
+import { address, box, field, line, time } from "./dom.js";
+import { panel, title } from "./layout.js";
+import { dataTable } from "./table.js";
+
+/** @type {() => Child} */
+const valueField = () =>
+  field("Value", { name: "value", type: "password", required: true, autocomplete: "off" });
+/** @type {(name: string, owner?: string | null) => string} */
+const routeOf = (name, owner) => address(path("credentials", name), { owner });
+
+/** @type {(name: string, owner: string | null, value: string) => Promise<undefined>} */
+async function store(name, owner, value) {
+  /** @type {Api["CredentialSet"]} */
+  const { not_yet } = await api(routeOf(name, owner), { method: "PUT", body: { value } });
+  return not_yet.length
+    ? refresh(`Credential stored. These nodes do not have it yet: ${not_yet.join(", ")}.`, "unsure")
+    : refresh("Credential stored.");
+}
+
+/** @type {Page} */
+export async function page({ me }) {
+  const add = dialogButton("Add credential", "primary", () => ({
+    label: "Store credential",
+    fields: [
+      field("Name", { name: "name", required: true }),
+      valueField(),
+      field("User, for a personal credential (optional)", { name: "owner" }),
+    ],
+    words: ({ name, owner }) => [
+      "credential",
+      "set",
+      name || "NAME",
+      "--from=-",
+      ...flags({ owner }),
+    ],
+    run: async ({ name, owner, value }) => {
+      if (await api(routeOf(name, owner)).catch(ifMissing))
+        throw new Error(
+          `A credential named ${name} exists already. Choose another name, or replace it from the list.`,
+        );
+      return store(name, owner, value);
+    },
+  }));
+  return [
+    title(
+      "Credentials",
+      "Secrets that the gateway sends to servers. They are stored encrypted, and never shown again.",
+      may(me, "administrator") && add,
+    ),
+    panel(credentialTable(await api("credentials"), me)),
+  ];
+}
+
+/** @type {(all: Api["Credential"][], me: Viewer) => Child} */
+export const credentialTable = (all, me) =>
+  dataTable(
+    all,
+    [
+      ["Name", ({ name }) => name],
+      ["User", ({ owner }) => owner ?? "Shared"],
+      ["Version", ({ version }) => version],
+      ["Set by", ({ actor }) => actor],
+      ["Set at", ({ set }) => set, ({ set }) => time(set)],
+      ["", () => null, (one) => may(me, "administrator") && box("bar", changeButtons(one))],
+    ],
+    "No credentials yet.",
+  );
+
+/** @type {(credential: Api["Credential"]) => Child} */
+const changeButtons = ({ name, owner }) => [
+  dialogButton("Replace", "", () => ({
+    title: `Replace ${name}`,
+    about: line("The next call uses the new value. The old one cannot be restored."),
+    label: "Replace value",
+    fields: valueField(),
+    words: () => ["credential", "set", name, "--from=-", owner && `--owner=${owner}`],
+    run: ({ value }) => store(name, owner, value),
+  })),
+  dialogButton("Remove", "danger", () => ({
+    title: `Remove ${name}?`,
+    about: line("Calls to servers that need it will fail. This cannot be undone."),
+    label: "Remove credential",
+    words: () => ["credential", "remove", name, owner && `--owner=${owner}`],
+    run: () =>
+      api(routeOf(name, owner), { method: "DELETE" }).then(() => refresh("Credential removed.")),
+  })),
+];

@@ -1,0 +1,121 @@
+// The destinations on the Settings page: SIEM exports, notifications and witnesses.
+
+import { dialogButton, flags, refresh } from "./actions.js";
+import { api, path } from "./api.js";
+import { box, choice, field, foreign, line } from "./dom.js";
+import { badge, card, notice } from "./layout.js";
+import { dataTable } from "./table.js";
+
+/** Each type's label, and the fields that it takes.
+ * @type {Record<string, [string, string[]]>} */
+const TYPES = {
+  splunk: ["Export to Splunk (HEC)", ["url", "credential", "format"]],
+  syslog: ["Export to syslog over TLS", ["url", "format"]],
+  http: ["Export over HTTPS", ["url", "credential", "format"]],
+  file: ["Export to a file on each node", ["format"]],
+  slack: ["Notify in Slack", ["credential"]],
+  teams: ["Notify in Teams", ["credential"]],
+  webhook: ["Notify by webhook", ["url", "credential"]],
+  witness: ["Send checkpoints to a witness", ["url", "key"]],
+};
+
+/** @type {(mayChange: boolean) => Promise<Child>} */
+export async function destinations(mayChange) {
+  /** @type {Api["DestinationStatus"][]} */
+  const all = await api("destinations");
+  return card(
+    "Exports and notifications",
+    mayChange && dialogButton("Add destination", "", addDialog),
+    dataTable(
+      all,
+      [
+        ["Name", ({ name }) => name],
+        ["Type", ({ settings }) => TYPES[settings.type][0]],
+        ["URL", ({ settings }) => settings.url],
+        ["Records waiting", ({ backlog }) => backlog],
+        [
+          "State",
+          ({ error }) => error,
+          ({ error }) =>
+            error ? [badge("deny", "Failing"), " ", foreign(error)] : badge("neutral", "No errors"),
+        ],
+        ["", () => null, ({ name }) => mayChange && box("bar", changeButtons(name))],
+      ],
+      "No destinations yet. A destination receives audit events, notifications or checkpoints.",
+    ),
+  );
+}
+
+/** @type {() => import("./actions.js").Dialog} */
+function addDialog() {
+  const fields = {
+    url: field("URL", { name: "url" }),
+    credential: field("Name of the stored credential", { name: "credential" }),
+    format: choice("Format", ["flat", "ocsf", "cef", "raw"], { name: "format" }),
+    key: field("The witness's verifier key", { name: "key" }),
+  };
+  /** @type {(type: string) => void} */
+  const reveal = (type) => {
+    for (const [name, one] of Object.entries(fields)) one.hidden = !TYPES[type][1].includes(name);
+  };
+  /** @type {(values: Record<string, string>) => Record<string, string>} */
+  const settings = (values) =>
+    Object.fromEntries(
+      ["type", ...TYPES[values.type][1]]
+        .filter((name) => values[name])
+        .map((name) => [name, values[name]]),
+    );
+  reveal("splunk");
+  const labels = Object.fromEntries(Object.entries(TYPES).map(([type, [label]]) => [type, label]));
+  return {
+    label: "Save destination",
+    fields: [
+      field("Name", { name: "name", required: true }),
+      choice(
+        "Type",
+        Object.keys(TYPES),
+        {
+          name: "type",
+          onchange: ({ target }) => target instanceof HTMLSelectElement && reveal(target.value),
+        },
+        labels,
+      ),
+      Object.values(fields),
+    ],
+    words: (values) => ["destination", "add", values.name || "NAME", ...flags(settings(values))],
+    run: async (values) => {
+      /** @type {Api["DestinationStatus"][]} */
+      const all = await api("destinations");
+      if (all.some(({ name }) => name === values.name))
+        throw new Error(`A destination named ${values.name} exists already. Choose another name.`);
+      const notifies = ["slack", "teams", "webhook"].includes(values.type);
+      const body = { ...settings(values), console_url: notifies ? location.origin : undefined };
+      return api(path("destinations", values.name), { method: "PUT", body }).then(() =>
+        refresh("Destination added."),
+      );
+    },
+  };
+}
+
+/** @type {(name: string) => Child} */
+const changeButtons = (name) => [
+  dialogButton("Test", "", () => ({
+    title: `Test ${name}`,
+    label: "Send test",
+    words: () => ["destination", "test", name],
+    run: () =>
+      api(path("destinations", name, "test"), { body: {} }).then(() =>
+        notice("allow", "The destination accepted the test."),
+      ),
+  })),
+  dialogButton("Remove", "danger", () => ({
+    title: `Remove ${name}?`,
+    about: line("Nothing more is sent to it, including records that are still waiting."),
+    label: "Remove destination",
+    words: () => ["destination", "remove", name],
+    run: () =>
+      api(path("destinations", name), { method: "DELETE" }).then(() =>
+        refresh("Destination removed."),
+      ),
+  })),
+];

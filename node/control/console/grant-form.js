@@ -1,0 +1,48 @@
+// Creates a grant, and shows its token or link with the client's configuration.
+
+import { copyable, flags, shownOnce } from "./actions.js";
+import { api, path } from "./api.js";
+import { clientConfiguration } from "./clients.js";
+import { field, line } from "./dom.js";
+import { later, notice } from "./layout.js";
+
+/** @type {(...more: Child[]) => Child} */
+export const grantFields = (...more) => [
+  field("Grant name", { name: "name", required: true, placeholder: "support-bot" }),
+  field("User (optional)", { name: "owner", placeholder: "name@example.com" }),
+  more,
+  field("Valid for", { name: "expires", value: "90d", required: true }),
+];
+
+/** @type {(values: Record<string, string>) => (string | undefined)[]} */
+export const grantWords = ({ name, ...values }) => [
+  "grant",
+  "create",
+  name || "NAME",
+  ...flags(values),
+];
+
+/** With an SSO listener, the user collects the token, and no administrator sees it.
+ * @type {(values: Record<string, string>) => Promise<Child>} */
+export async function issueGrant(values) {
+  /** @type {Api["SignInWays"]} */
+  const { people } = await api("session");
+  /** @type {Api["GrantMade"]} */
+  const made = await api("grants", {
+    body: { ...values, owner: values.owner || null, collect: !!people },
+  });
+  return [
+    notice("allow", `Grant ${made.name} created.`),
+    made.link
+      ? [
+          line(
+            "Send this link to the user. It works once, within 72 hours, and shows the token and the client's configuration.",
+          ),
+          copyable(made.link, "link"),
+        ]
+      : [
+          shownOnce(`${made.token}`),
+          later(api(path("grants", made.id, "clients")).then(clientConfiguration)),
+        ],
+  ];
+}

@@ -1,0 +1,140 @@
+// The page of one grant: its usage and client configuration, and the changes to it.
+
+import { dialogButton, flags, managed, refresh, shownOnce } from "./actions.js";
+import { api, may, path } from "./api.js";
+import { limitsUsed } from "./charts.js";
+import { clientConfiguration } from "./clients.js";
+import {
+  address,
+  box,
+  choice,
+  facts,
+  field,
+  foreign,
+  line,
+  link,
+  section,
+  table,
+  time,
+} from "./dom.js";
+import { policyOf, severalServers, statusOf } from "./grants.js";
+import { later, title } from "./layout.js";
+import { signInTable } from "./sso.js";
+import { labelCounters } from "./users.js";
+
+/** @type {Page} */
+export async function page({ query, me }) {
+  /** @type {Api["Grant"]} */
+  const grant = await api(path("grants", query.name));
+  const { id, name, owner, binding } = grant;
+  /** @type {[Api["UsagePage"], Api["SignIn"][], Api["Owner"] | undefined, (name: string) => Child]} */
+  const [usage, signIns, person, warning] = await Promise.all([
+    api(address("usage", { find: name, after: name.slice(0, -1) })),
+    owner ? api(address("sign-ins", { owner })) : [],
+    api(path("owners", owner ?? id)).catch(() => undefined),
+    managed("grant", name),
+  ]);
+  const used = usage.grants.find((one) => one.grant.id === id);
+  const [servers, ownSignIns] = [
+    severalServers(grant),
+    signIns.filter((one) => one.grant === name),
+  ];
+  const about = facts({
+    Status: statusOf(grant),
+    User: owner && link(foreign(owner), "users", { name: owner }),
+    Server: grant.server && link(grant.server, "servers", { name: grant.server }),
+    Policy: policyOf(grant),
+    Endpoint: servers.length ? grant.address : grant.endpoint,
+    "Bound to": [binding?.certificate, ...(binding?.networks ?? [])].map(
+      (one) => one && box("", one),
+    ),
+    Expires: time(grant.expires),
+    Revoked: time(grant.revoked),
+    "Last used": time(used?.last_used),
+    Limits: limitsUsed(used?.limits ?? []),
+  });
+  return [
+    title(
+      `Grant ${name}`,
+      link("View calls", "audit-log", { grant: id }),
+      may(me, "administrator") &&
+        !grant.revoked &&
+        changeButtons(grant, !!used?.is_of_sign_ins, () => warning(name)),
+    ),
+    warning(name),
+    box(
+      "columns",
+      section(
+        "Details",
+        about,
+        table(
+          ["Prefix", "Server", "Policy"],
+          servers.map((one) => [one.prefix, one.server, policyOf(one)]),
+        ),
+      ),
+      !grant.revoked &&
+        !used?.is_of_sign_ins &&
+        section(
+          "Client configuration",
+          later(api(path("grants", id, "clients")).then(clientConfiguration)),
+        ),
+    ),
+    ownSignIns.length > 0 && section("Sign-ins", signInTable(ownSignIns, me)),
+    labelCounters(owner ?? id, person?.seen ?? {}, me),
+  ];
+}
+
+/** A grant that comes from SSO follows the SSO rules, so it can only be revoked.
+ * @type {(grant: Api["Grant"], isOfSso: boolean, warning: () => Child) => Child} */
+function changeButtons({ id, name, policy, revision }, isOfSso, warning) {
+  const revoke = dialogButton("Revoke", "danger", () => ({
+    title: `Revoke ${name}?`,
+    about: [warning(), line("Its token stops working immediately. This cannot be undone.")],
+    label: "Revoke grant",
+    words: () => ["grant", "revoke", name],
+    run: () => api(path("grants", id), { method: "DELETE" }).then(() => refresh("Grant revoked.")),
+  }));
+  if (isOfSso) return revoke;
+  return [
+    dialogButton("Change policy", "", async () => {
+      /** @type {Api["Policy"][]} */
+      const policies = await api("policies");
+      return {
+        about: [warning(), line("The token stays the same. The new policy decides the next call.")],
+        label: "Save policy",
+        fields: choice(
+          "Policy",
+          policies.map((one) => one.name),
+          { name: "policy", value: policy ?? "", required: true },
+        ),
+        words: (values) => ["grant", "set", name, ...flags(values)],
+        run: (body) =>
+          api(path("grants", id), { method: "PATCH", body, revision }).then(() =>
+            refresh("Policy changed."),
+          ),
+      };
+    }),
+    dialogButton("Extend", "", () => ({
+      about: warning(),
+      label: "Extend grant",
+      fields: field("Valid from now for", { name: "expires", value: "90d", required: true }),
+      words: (values) => ["grant", "extend", name, ...flags(values)],
+      run: (body) =>
+        api(path("grants", id, "extend"), { body, revision }).then(() =>
+          refresh("Grant extended."),
+        ),
+    })),
+    dialogButton("Rotate token", "", () => ({
+      label: "Create new token",
+      fields: field("The old token stays valid for", {
+        name: "overlap",
+        value: "1h",
+        required: true,
+      }),
+      words: (values) => ["grant", "rotate", name, ...flags(values)],
+      run: (body) =>
+        api(path("grants", id, "rotate"), { body, revision }).then(({ token }) => shownOnce(token)),
+    })),
+    revoke,
+  ];
+}

@@ -1,0 +1,57 @@
+// The words and colours for the outcome of a call, and a server's health from its outcomes.
+
+import { badge } from "./layout.js";
+
+/** A call that may have run is never called failed.
+ * @type {Map<string, [Tone, string]>} */
+export const OUTCOMES = new Map([
+  ["ok", ["allow", "Succeeded"]],
+  ["tool_error", ["error", "Tool error"]],
+  ["rpc_error", ["error", "Server error"]],
+  ["upstream_down", ["error", "Unreachable"]],
+  ["not_sent", ["error", "Not sent"]],
+  ["timeout", ["unsure", "Timed out"]],
+  ["cancelled", ["unsure", "Cancelled"]],
+  ["detached", ["unsure", "Client left"]],
+  ["unknown", ["unsure", "Unknown"]],
+  ["open", ["neutral", "In progress"]],
+]);
+const ANSWERED = ["ok", "tool_error", "rpc_error"];
+const UNANSWERED = ["upstream_down", "timeout", "unknown"];
+
+/** @type {(outcome?: string | null) => [Tone, string]} */
+function meaning(outcome) {
+  if (outcome === "denied" || outcome === "deny") return ["deny", "Denied"];
+  if (outcome === "allow") return ["neutral", "Allowed"];
+  return OUTCOMES.get(outcome ?? "") ?? ["unsure", outcome ?? "Unknown"];
+}
+
+/** @type {(outcome?: string | null) => Tone} */
+export const toneOf = (outcome) => meaning(outcome)[0];
+
+/** The badge of an outcome or a decision.
+ * @type {(outcome: string) => HTMLElement} */
+export const verdict = (outcome) => badge(...meaning(outcome));
+
+/** @type {(rows: Api["CountRow"][], tone?: Tone) => number} */
+export const callsIn = (rows, tone) =>
+  rows.reduce((sum, row) => sum + (!tone || toneOf(row.outcome) === tone ? row.count : 0), 0);
+
+/** `rows` are one server's counts by outcome. `failure` is the newest unanswered call.
+ * @type {(server: Api["Server"], rows?: Api["CountRow"][]) =>
+ *   {tone: Tone, text: string, failure?: Api["CountRow"]}} */
+export function healthOf(server, rows = []) {
+  const [answer, failure] = [ANSWERED, UNANSWERED].map((outcomes) =>
+    rows
+      .filter(({ outcome }) => outcomes.includes(`${outcome}`))
+      .sort((one, two) => two.last - one.last)
+      .at(0),
+  );
+  if (failure && failure.last >= (answer?.last ?? 0))
+    return { tone: "deny", text: "Failing", failure };
+  if (callsIn(rows, "allow")) return { tone: "allow", text: "Responding", failure };
+  if (answer) return { tone: "error", text: "Only errors", failure };
+  return server.tools
+    ? { tone: "neutral", text: "No recent calls" }
+    : { tone: "unsure", text: "No tools listed" };
+}

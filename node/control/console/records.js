@@ -1,0 +1,171 @@
+// The audit log's Changes and Records tabs, and the page of one record.
+
+import { action, filters } from "./actions.js";
+import { api, path, request } from "./api.js";
+import { auditTitle } from "./audit-tabs.js";
+import {
+  address,
+  choice,
+  el,
+  field,
+  foreign,
+  line,
+  link,
+  number,
+  save,
+  section,
+  span,
+  time,
+} from "./dom.js";
+import { jsonBlock } from "./json.js";
+import { panel, title } from "./layout.js";
+import { verdict } from "./outcomes.js";
+import { callFacts, fetchRecord } from "./record.js";
+import { dataTable } from "./table.js";
+
+const KINDS = ["", "intent", "outcome", "admin", "approval", "access", "manifest", "node"];
+const SEARCHED = ["Grant", "Owner", "Server", "Tool", "Rule", "Call"];
+const ROWS = 50;
+/** Plain words for the most frequent actions. The others are shown as they are recorded.
+ * @type {Map<string, string>} */
+const ACTIONS = new Map(
+  Object.entries({
+    server_put: "Saved server",
+    server_remove: "Removed server",
+    policy_put: "Applied policy",
+    policy_remove: "Removed policy",
+    grant_put: "Saved grant",
+    grant_revoke: "Revoked grant",
+    grant_rotate: "Rotated token of",
+    role_put: "Assigned role",
+    role_remove: "Removed role",
+    tools_accept: "Accepted tool",
+    tools_reject: "Rejected tool",
+    tools_mode: "Set tool pinning to",
+    credential_set: "Set credential",
+    credential_remove: "Removed credential",
+    owner_remove: "Offboarded user",
+    change_ask: "Requested change",
+    second_person: "Set two-person approval",
+  }),
+);
+
+/** @type {Page} */
+export async function page({ query }) {
+  if (query.record) return oneRecord(await fetchRecord(query.record));
+  const { view, before, day = "", ...wanted } = query;
+  const isChanges = view === "changes";
+  const since = day && Date.parse(day) * 1000;
+  /** @type {{records: Fields[], before: number | null}} */
+  const found = await api(
+    address("audit/pages", {
+      ...wanted,
+      ...(isChanges && { kind: "admin" }),
+      before,
+      since,
+      until: since && since + 864e8,
+      limit: ROWS,
+    }),
+  );
+  const search = filters(
+    "audit-log",
+    "Search",
+    el("input", { type: "hidden", name: "view", value: isChanges ? view : "records" }),
+    !isChanges && [
+      SEARCHED.map((label) =>
+        field(label, {
+          name: label.toLowerCase(),
+          value: wanted[label.toLowerCase()] ?? "",
+          size: 8,
+        }),
+      ),
+      choice("Kind", KINDS, { name: "kind", value: wanted.kind ?? "" }),
+    ],
+    field("Day (UTC)", { name: "day", type: "date", value: day }),
+  );
+  const none = found.before
+    ? `No matches back to record ${number(found.before)}.`
+    : "No records match.";
+  return [
+    ...(isChanges
+      ? auditTitle("Changes", "Who changed what in the gateway's configuration.")
+      : auditTitle("Records", "Every record, as it is stored.")),
+    panel(
+      search,
+      dataTable(found.records, isChanges ? CHANGE_COLUMNS : RECORD_COLUMNS, none, {
+        hasFilter: false,
+        pageRows: ROWS,
+      }),
+      !!found.before &&
+        line(link("Older records", "audit-log", { ...query, before: found.before })),
+    ),
+  ];
+}
+
+/** @type {Column<Fields>} */
+const TIME_COLUMN = [
+  "Time",
+  ({ index }) => index,
+  ({ index, t }) => link(time(t) ?? number(index), "audit-log", { record: index }),
+];
+/** @type {Column<Fields>[]} */
+const CHANGE_COLUMNS = [
+  TIME_COLUMN,
+  ["Actor", ({ actor }) => actor],
+  ["Change", ({ action, name, target }) => `${ACTIONS.get(action) ?? action} ${name || target}`],
+  ["Details", () => null, changedFields],
+];
+/** @type {Column<Fields>[]} */
+const RECORD_COLUMNS = [
+  TIME_COLUMN,
+  ["Record", ({ index }) => index],
+  ["Kind", ({ k }) => k],
+  ["Actor", (one) => one.label ?? one.actor ?? one.person ?? one.grant],
+  [
+    "Details",
+    (one) =>
+      [one.tool ?? one.method, one.action, one.name, one.event, one.decision, one.cause]
+        .filter(Boolean)
+        .join(" "),
+  ],
+  [
+    "Result",
+    (one) => one.verdict ?? one.status,
+    (one) => (one.verdict ?? one.status) && verdict(one.verdict ?? one.status),
+  ],
+];
+
+/** @type {(record: Fields) => Child} */
+function changedFields(record) {
+  /** @type {string[][]} */
+  const fields = record.fields ?? [];
+  const changed = fields.filter(
+    ([name, before, after]) => before !== after && !["name", "server", "digest"].includes(name),
+  );
+  return changed.map(([name, before, after], at) => [
+    span("faint", `${at ? ", " : ""}${name.replaceAll("_", " ")} `),
+    before && [foreign(before), " → "],
+    foreign(after) ?? "not set",
+  ]);
+}
+
+/** @type {(record: Fields) => Child[]} */
+function oneRecord(record) {
+  const { index, k: kind, call } = record;
+  const proof = action({
+    label: "Download proof",
+    words: () => ["audit", "prove", "DIR", `--index=${index}`],
+    run: async () => {
+      save(`record-${index}.proof`, await (await request(path("audit", "proofs", index))).text());
+      return "Proof downloaded.";
+    },
+  });
+  return [
+    title(
+      `Record ${number(index)}: ${kind}`,
+      call && link("View the whole call", "call", { id: call }),
+    ),
+    kind === "intent" && section("Call", callFacts(record)),
+    section("Record", jsonBlock(record), proof),
+  ];
+}

@@ -1,0 +1,135 @@
+// The Roles page: who can use the admin API and the console, and for what.
+
+import { dialogButton, flags, managed, refresh, shownOnce } from "./actions.js";
+import { api, may, path } from "./api.js";
+import { box, choice, field, foreign, line, link, time } from "./dom.js";
+import { panel, title } from "./layout.js";
+import { dataTable } from "./table.js";
+
+const ROLES = {
+  reader: "Reader: sees everything but secrets and payloads",
+  auditor: "Auditor: also reads arguments and results",
+  approver: "Approver: also decides on requests",
+  administrator: "Administrator: changes anything",
+  monitor: "Monitor: reads metrics and status",
+  backup: "Backup: takes backups",
+};
+
+/** @type {(holder?: Api["RoleHolder"]) => Child} */
+const roleFields = (holder) => [
+  choice("Role", Object.keys(ROLES), { name: "role", value: holder?.role ?? "reader" }, ROLES),
+  field("Limit an approver to these servers (optional)", {
+    name: "servers",
+    value: holder?.servers?.join(", ") ?? "",
+  }),
+];
+/** @type {(text: string) => string[]} */
+const names = (text) => text.split(/[\s,]+/).filter(Boolean);
+/** @type {(verb: string, values: Record<string, string>) => (string | undefined)[]} */
+const roleWords = (verb, { person, servers, ...rest }) => [
+  "role",
+  verb,
+  person || "NAME",
+  ...flags(rest),
+  ...names(servers).map((one) => `--server=${one}`),
+];
+
+/** @type {Page} */
+export async function page({ me }) {
+  /** @type {[Api["RoleHolder"][], (name: string) => Child]} */
+  const [all, warning] = await Promise.all([api("admins"), managed("role")]);
+  const isAdministrator = may(me, "administrator");
+  const add = dialogButton("Assign role", "primary", () => ({
+    label: "Assign and create token",
+    fields: [
+      field("User", { name: "person", required: true }),
+      roleFields(),
+      field("Valid for", { name: "expires", value: "90d", required: true }),
+    ],
+    words: (values) => roleWords("add", values),
+    run: (values) =>
+      api("admins", { body: { ...values, servers: names(values.servers) } }).then(({ token }) =>
+        shownOnce(token),
+      ),
+  }));
+  return [
+    title(
+      "Roles",
+      "A role gives a user access to this console and the admin API.",
+      isAdministrator && add,
+    ),
+    panel(
+      dataTable(
+        all,
+        [
+          [
+            "User",
+            ({ person }) => person,
+            ({ person }) => link(foreign(person), "users", { name: person }),
+          ],
+          [
+            "Role",
+            ({ role, servers }) => (servers?.length ? `${role} for ${servers.join(", ")}` : role),
+          ],
+          [
+            "Source",
+            ({ person, from_sso }) =>
+              from_sso ? "SSO rules" : warning(person) ? "Configuration files" : "Assigned",
+          ],
+          ["Expires", ({ expires }) => expires, ({ expires }) => time(expires)],
+          [
+            "",
+            () => null,
+            (holder) => isAdministrator && box("bar", changeButtons(holder, warning)),
+          ],
+        ],
+        "No roles yet. Until then, only a node's admin.token can sign in.",
+      ),
+    ),
+  ];
+}
+
+/** @type {(holder: Api["RoleHolder"], warning: (name: string) => Child) => Child} */
+function changeButtons(holder, warning) {
+  const { person } = holder;
+  const route = path("admins", person);
+  return [
+    !holder.from_sso && [
+      dialogButton("Change", "", () => ({
+        title: ["Change the role of ", foreign(person)],
+        about: warning(person),
+        label: "Save role",
+        fields: roleFields(holder),
+        words: (values) => roleWords("set", { ...values, person }),
+        run: ({ role, servers }) =>
+          api(route, { method: "PUT", body: { role, servers: names(servers) } }).then(() =>
+            refresh("Role changed."),
+          ),
+      })),
+      dialogButton("Rotate token", "", () => ({
+        about: line(
+          "The current token of ",
+          foreign(person),
+          " stops working, and their console sessions end.",
+        ),
+        label: "Create new token",
+        danger: true,
+        words: () => ["role", "rotate", person],
+        run: () => api(`${route}/rotate`, { body: {} }).then(({ token }) => shownOnce(token)),
+      })),
+    ],
+    dialogButton("Remove", "danger", () => ({
+      title: ["Remove the role of ", foreign(person), "?"],
+      about: [
+        warning(person),
+        line(
+          "Their token and console sessions stop working. Their grants stay.",
+          holder.from_sso && " The SSO rules give the role again at the next sign-in.",
+        ),
+      ],
+      label: "Remove role",
+      words: () => ["role", "remove", person],
+      run: () => api(route, { method: "DELETE" }).then(() => refresh("Role removed.")),
+    })),
+  ];
+}

@@ -1,0 +1,144 @@
+// Puts the rules of a policy into words.
+
+import { box, el, foreign, span } from "./dom.js";
+import { badge } from "./layout.js";
+import { dataTable } from "./table.js";
+
+/** @type {Record<string, string>} */
+export const OPERATORS = {
+  eq: "is",
+  neq: "is not",
+  lt: "is under",
+  lte: "is at most",
+  gt: "is over",
+  gte: "is at least",
+  in: "is one of",
+  not_in: "is none of",
+  regex: "matches",
+  not_regex: "does not match",
+  contains: "contains",
+  not_contains: "does not contain",
+  url_in: "is a URL under",
+  path_in: "is a path under",
+};
+
+/** @typedef {{conditions: {path: string, op: string, value?: unknown}[], ask?: unknown}} Rule */
+/** @typedef {{counter: string, max: unknown, window: string, scope?: string}} Limit */
+/** @typedef {{deny?: string, only?: string[], require?: Rule[], deny_if?: Rule[], limits?: Limit[]}} ToolRules */
+/** @typedef {{default?: string, description?: string, hide?: string[], tools?: Record<string, ToolRules>}} PolicyDocument */
+
+/** @type {(rule: Rule) => string} */
+const inWords = ({ conditions }) =>
+  conditions
+    .map(({ path, op, value }) => {
+      const subject = path
+        .replace(/^args\./, "")
+        .replace(/^seen\.(.*)/, "the $1 data that you received, in bytes,");
+      if (op === "integer") return `${subject} is ${value ? "an integer" : "a fraction"}`;
+      return op === "exists"
+        ? `${subject} is ${value === false ? "missing" : "given"}`
+        : `${subject} ${OPERATORS[op] ?? op} ${JSON.stringify(value)}`;
+    })
+    .join(" and ");
+
+/** The conditions on a tool's calls, a phrase for each.
+ * @type {(tool: ToolRules) => string[]} */
+export const conditionsOf = ({ only, require = [], deny_if = [] }) => [
+  ...require.map((rule) => `only if ${inWords(rule)}`),
+  ...deny_if.map((rule) => `${rule.ask ? "with approval" : "not"} if ${inWords(rule)}`),
+  ...(only ? [only.length ? `with no arguments but ${only.join(", ")}` : "with no arguments"] : []),
+];
+
+/** Fields that have no wording are shown as JSON, so that nothing is left out.
+ * @type {(fields: object) => Child} */
+const asJson = (fields) =>
+  Object.entries(fields).map(([name, value]) =>
+    box("", span("faint", `${name}: `), el("code", {}, foreign(JSON.stringify(value)))),
+  );
+
+/** @type {(tool: ToolRules) => Child} */
+function conditionCell(tool) {
+  const { deny, only, require, deny_if, limits, ...others } = tool;
+  return [
+    deny && box("faint", foreign(deny)),
+    conditionsOf(tool).map((text) => box("", foreign(text[0].toUpperCase() + text.slice(1)))),
+    asJson(others),
+  ];
+}
+
+/** @type {(limit: Limit) => Child} */
+const limitCell = ({ counter, max, window, scope, ...others }) =>
+  box(
+    "",
+    `${JSON.stringify(max)} ${counter} per ${window}`,
+    scope && span("faint", ` (${scope})`),
+    asJson(others),
+  );
+
+/** @type {(tool: ToolRules) => [Tone, string]} */
+function decisionOf(tool) {
+  if (tool.deny !== undefined) return ["deny", "Denied"];
+  if (tool.deny_if?.some(({ ask }) => ask)) return ["unsure", "Approval"];
+  return ["neutral", conditionsOf(tool).length ? "Conditional" : "Allowed"];
+}
+
+/** @type {(policy: PolicyDocument & Record<string, unknown>) => Child} */
+export function ruleTable({
+  version,
+  $schema,
+  description,
+  default: fallback,
+  hide = [],
+  tools = {},
+  ...others
+}) {
+  const { "*": every, ...named } = tools;
+  /** @type {{name: string, isTool?: boolean, decision?: [Tone, string], rules: ToolRules}[]} */
+  const rows = [
+    ...Object.entries(named)
+      .filter(([name]) => !hide.includes(name))
+      .map(([name, rules]) => ({ name, isTool: true, decision: decisionOf(rules), rules })),
+    ...hide.map((name) => ({
+      name,
+      isTool: true,
+      decision: /** @type {[Tone, string]} */ (["deny", "Hidden"]),
+      rules: {},
+    })),
+    {
+      name: "Other tools",
+      decision: fallback === "allow" ? ["unsure", "Allowed"] : ["deny", "Denied"],
+      rules: {},
+    },
+    ...(every ? [{ name: "Every tool", rules: every }] : []),
+  ];
+  return [
+    dataTable(
+      rows,
+      [
+        [
+          "Tool",
+          ({ name }) => name,
+          ({ name, isTool }) => (isTool ? el("code", {}, foreign(name)) : name),
+        ],
+        [
+          "Decision",
+          ({ decision }) => decision?.[1],
+          ({ decision }) => decision && badge(...decision),
+        ],
+        [
+          "Conditions",
+          ({ rules }) => conditionsOf(rules).join(" "),
+          ({ rules }) => conditionCell(rules),
+        ],
+        [
+          "Limits",
+          ({ rules }) => rules.limits?.[0]?.counter,
+          ({ rules }) => rules.limits?.map(limitCell),
+        ],
+      ],
+      null,
+      { pageRows: 100 },
+    ),
+    asJson(others),
+  ];
+}

@@ -1,0 +1,54 @@
+// The results of the header's search field.
+
+import { api } from "./api.js";
+import { address, foreign, line, link, section } from "./dom.js";
+import { title } from "./layout.js";
+import { dataTable } from "./table.js";
+
+/** @type {Page} */
+export async function page({ query }) {
+  const wanted = (query.q ?? "").trim();
+  /** @type {[{name: string}[], {name: string}[], {name: string}[], Api["UsagePage"]]} */
+  const [servers, policies, users, usage] = await Promise.all([
+    api("servers"),
+    api("policies"),
+    api("owners"),
+    api(address("usage", { find: wanted })),
+  ]);
+  /** @type {(kind: string, page: string, all: {name: string}[]) => {kind: string, page: string, name: string}[]} */
+  const results = (kind, page, all) => all.map(({ name }) => ({ kind, page, name }));
+  const found = [
+    ...results("Server", "servers", servers),
+    ...results("Policy", "policies", policies),
+    ...results("User", "users", users),
+  ].filter(({ name }) => name.toLowerCase().includes(wanted.toLowerCase()));
+  found.push(
+    ...results(
+      "Grant",
+      "grants",
+      usage.grants.map(({ grant }) => grant),
+    ),
+  );
+  return [
+    title(["Search: ", foreign(wanted)]),
+    section(
+      "Objects",
+      dataTable(
+        found,
+        [
+          ["Name", ({ name }) => name, ({ name, page }) => link(foreign(name), page, { name })],
+          ["Type", ({ kind }) => kind],
+        ],
+        "No server, policy, user or grant matches.",
+        { hasFilter: false },
+      ),
+      usage.after && line(link("All matching grants", "grants", { find: wanted })),
+    ),
+    section(
+      "Audit log",
+      /^[\da-f-]{8,36}$/i.test(wanted) &&
+        line(link("Open the call with this ID", "call", { id: wanted })),
+      line(link("Calls to a tool with this name", "audit-log", { tool: wanted })),
+    ),
+  ];
+}

@@ -1,0 +1,156 @@
+// The fields of a server's connection, for adding and editing it.
+
+import { flags } from "./actions.js";
+import { api, ifMissing, path } from "./api.js";
+import { box, choice, details, field, textField } from "./dom.js";
+
+const TRANSPORTS = {
+  http: "Streamable HTTP",
+  sse: "HTTP with SSE (older servers)",
+  stdio: "stdio (each node runs a program)",
+};
+const ON_CHANGE = {
+  hold: "Quarantine it",
+  text: "Quarantine it, unless only its wording changed",
+  note: "Only record the change",
+};
+
+/** @type {(text?: string) => string[]} */
+const lines = (text = "") =>
+  text
+    .split("\n")
+    .map((one) => one.trim())
+    .filter(Boolean);
+/** @type {(all: Api["Header"][] | undefined, sign: string) => string} */
+const asLines = (all = [], sign) => all.map(({ name, from }) => `${name}${sign}${from}`).join("\n");
+/** @type {(text: string | undefined, sign: string) => Api["Header"][]} */
+const references = (text, sign) =>
+  lines(text).map((one) => {
+    const [name, ...from] = one.split(sign);
+    return { name: name.trim(), from: from.join(sign).trim() };
+  });
+
+/** @type {(server?: Api["Server"]) => Child} */
+export function serverFields(server) {
+  const { program } = server ?? {};
+  stored = undefined;
+  const chosen = program ? "stdio" : (server?.transport ?? "http");
+  const remote = box(
+    "fields",
+    field("URL", {
+      name: "url",
+      type: "url",
+      value: server?.url ?? "",
+      placeholder: "https://mcp.example.com/mcp",
+    }),
+    field("Authorization header (optional)", {
+      name: "secret",
+      type: "password",
+      autocomplete: "off",
+      placeholder: "Bearer …",
+    }),
+    box("faint", "The header is stored encrypted as a credential. Clients never see it."),
+    details(
+      "Other headers",
+      textField("One to a line, as Name:stored:CREDENTIAL", {
+        name: "headers",
+        value: asLines(server?.headers, ":"),
+      }),
+    ),
+  );
+  const local = box(
+    "fields",
+    textField("Program and arguments, one to a line", {
+      name: "command",
+      rows: 4,
+      value: program?.command.join("\n") ?? "",
+    }),
+    textField("Environment, one to a line, as NAME=stored:CREDENTIAL", {
+      name: "environment",
+      value: asLines(program?.environment, "="),
+    }),
+  );
+  /** @type {(transport: string) => void} */
+  const reveal = (transport) => {
+    [remote.hidden, local.hidden] = [transport === "stdio", transport !== "stdio"];
+  };
+  reveal(chosen);
+  return [
+    choice(
+      "Transport",
+      Object.keys(TRANSPORTS),
+      {
+        name: "transport",
+        value: chosen,
+        onchange: ({ target }) => target instanceof HTMLSelectElement && reveal(target.value),
+      },
+      TRANSPORTS,
+    ),
+    remote,
+    local,
+    choice(
+      "When a tool changes",
+      Object.keys(ON_CHANGE),
+      { name: "on_change", value: server?.on_change ?? "hold" },
+      ON_CHANGE,
+    ),
+  ];
+}
+
+/** @type {(verb: string, values: Record<string, string>) => (string | undefined)[]} */
+export const serverWords = (verb, { name, transport, url, command }) => [
+  "server",
+  verb,
+  name || "NAME",
+  ...(transport === "stdio"
+    ? ["--stdio", "--", ...lines(command)]
+    : flags({ url, transport: transport === "sse" ? transport : "" })),
+];
+
+/** The last secret, so that another attempt with the same form does not store it again.
+ * @type {{server: string, value: string, reference: string} | undefined} */
+let stored;
+
+/** Stores the secret under a name that is free, so that no other server's credential is replaced.
+ * @type {(server: string, value: string) => Promise<string>} */
+async function storeSecret(server, value) {
+  if (stored?.server === server && stored.value === value) return stored.reference;
+  for (let attempt = 1; ; attempt++) {
+    const name = `${server}-authorization${attempt > 1 ? `-${attempt}` : ""}`;
+    if (await api(path("credentials", name)).catch(ifMissing)) continue;
+    await api(path("credentials", name), { method: "PUT", body: { value } });
+    stored = { server, value, reference: `stored:${name}` };
+    return stored.reference;
+  }
+}
+
+/** Adds or updates the server. Settings that the form does not show stay as they are.
+ * @type {(values: Record<string, string>, server?: Api["Server"]) => Promise<Api["Server"]>} */
+export async function saveServer({ name, transport, url, secret, on_change, ...texts }, server) {
+  let connection;
+  if (transport === "stdio") {
+    // An argument can be empty or have spaces around it, so an unchanged command is kept as it is.
+    const before = server?.program?.command;
+    const command =
+      before?.join("\n") === texts.command.replaceAll("\r", "") ? before : lines(texts.command);
+    connection = {
+      program: { ...server?.program, command, environment: references(texts.environment, "=") },
+    };
+  } else {
+    const headers = references(texts.headers, ":").filter(
+      (one) => !secret || one.name.toLowerCase() !== "authorization",
+    );
+    if (secret) headers.push({ name: "Authorization", from: await storeSecret(name, secret) });
+    connection = {
+      url,
+      transport,
+      headers,
+      networks: server?.networks,
+      pass_headers: server?.pass_headers,
+    };
+  }
+  const body = { name, on_change, ...connection };
+  return server
+    ? api(path("servers", name), { method: "PUT", body, revision: server.revision })
+    : api("servers", { body });
+}

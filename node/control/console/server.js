@@ -1,0 +1,224 @@
+// The page of one server: its connection and health, its tools, and the review of changed tools.
+
+import { action, dialogButton, leave, managed, refresh } from "./actions.js";
+import { api, may, path } from "./api.js";
+import { callsChart } from "./charts.js";
+import { toolDifference } from "./differences.js";
+import {
+  address,
+  box,
+  counted,
+  details,
+  el,
+  facts,
+  foreign,
+  line,
+  link,
+  prose,
+  section,
+  time,
+} from "./dom.js";
+import { jsonBlock, parseExactly } from "./json.js";
+import { badge, card, notice, title } from "./layout.js";
+import { healthOf, verdict } from "./outcomes.js";
+import { saveServer, serverFields, serverWords } from "./server-form.js";
+import { dataTable } from "./table.js";
+
+/** @type {(classes: string[]) => Child} */
+export const classBadges = (classes) =>
+  classes.map((one) => [badge(["read", "write"].includes(one) ? "neutral" : "unsure", one), " "]);
+
+/** @type {Page} */
+export async function page({ query, me }) {
+  /** @type {Api["Server"]} */
+  const server = await api(path("servers", query.name));
+  const { name } = server;
+  /** @type {[Api["ServerTools"], Api["CallCounts"], (name: string) => Child]} */
+  const [inventory, counts, warning] = await Promise.all([
+    api(path("servers", name, "tools")),
+    api(address("counts", { by: "outcome", step: "1m", server: name })),
+    managed("server", name),
+  ]);
+  const { tone, text, failure } = healthOf(server, counts.rows);
+  const isAdministrator = may(me, "administrator");
+  const about = facts({
+    Health: badge(tone, text),
+    "Last failure": failure && [
+      link(time(failure.last), "call", { record: failure.index }),
+      " ",
+      verdict(`${failure.outcome}`),
+      " ",
+      foreign(failure.cause),
+    ],
+    Address: server.url ?? server.program?.command.join(" "),
+    "Client endpoint": server.named_endpoint ?? server.endpoint,
+    Headers: server.headers.map((one) => box("", `${one.name}: ${one.from}`)),
+    OAuth: server.oauth && `${server.oauth.status} (${server.oauth.issuer})`,
+    "Signed requests": server.sign_requests && "On",
+  });
+  return [
+    title(
+      name,
+      [
+        `${counted(server.tools, "tool")}, ${server.held} quarantined. `,
+        link("View calls", "audit-log", { server: name }),
+      ],
+      isAdministrator && changeButtons(server, () => warning(name)),
+    ),
+    warning(name),
+    reviews(inventory, isAdministrator, () => warning(name)),
+    box(
+      "columns",
+      section("Connection", about, isAdministrator && connectionTest(name)),
+      section("Calls in the last hour", callsChart(counts, 6e7)),
+    ),
+    card(
+      "Tools",
+      isAdministrator && link("Recommend a policy", "add-server", { name }),
+      dataTable(
+        inventory.tools,
+        [
+          ["Tool", (tool) => tool.name, definition],
+          ["Classes", ({ classes }) => classes.join(" "), ({ classes }) => classBadges(classes)],
+          [
+            "State",
+            ({ state }) => state,
+            ({ state, rejected }) =>
+              badge(state === "accepted" ? "neutral" : "unsure", rejected ? "rejected" : state),
+          ],
+          [
+            "Last changed",
+            (tool) => tool.changed ?? tool.first_seen,
+            (tool) => time(tool.changed ?? tool.first_seen),
+          ],
+        ],
+        "The server has not listed any tools.",
+      ),
+    ),
+  ];
+}
+
+/** @type {(tool: Api["ServerTool"]) => Child} */
+function definition({ name, accepted, offered, reasons }) {
+  const [text, body] = [accepted ?? offered, box("stack")];
+  const shown = details(foreign(name), body);
+  shown.addEventListener(
+    "toggle",
+    () => {
+      const parsed = text && parseExactly(text);
+      body.append(
+        ...[
+          typeof parsed?.description === "string" && line(el("bdi", {}, parsed.description)),
+          ...reasons.map((reason) => box("faint", prose(reason))),
+          parsed ? jsonBlock(parsed) : box("faint", "The text of this definition is not stored."),
+        ].filter((part) => part instanceof Node),
+      );
+    },
+    { once: true },
+  );
+  return shown;
+}
+
+/** @type {(name: string) => Child} */
+const connectionTest = (name) =>
+  action({
+    label: "Test connection",
+    run: async () => {
+      /** @type {Api["Server"]} */
+      const { warnings = [], tools } = await api(path("servers", name, "test"), { body: {} });
+      return warnings.length
+        ? warnings.map((one) => notice("unsure", prose(one)))
+        : notice("allow", `The server responded and has ${counted(tools, "tool")}.`);
+    },
+  });
+
+/** @type {(server: Api["Server"], warning: () => Child) => Child} */
+function changeButtons(server, warning) {
+  const { name, revision } = server;
+  return [
+    dialogButton("Edit", "", () => ({
+      title: `Edit ${name}`,
+      about: warning(),
+      label: "Save server",
+      fields: serverFields(server),
+      words: (values) => serverWords("set", { ...values, name }),
+      run: async (values) => {
+        const { warnings = [] } = await saveServer({ ...values, name }, server);
+        return warnings.length
+          ? refresh(["Server saved, with warnings: ", prose(warnings.join("; "))], "unsure")
+          : refresh("Server saved.");
+      },
+    })),
+    dialogButton("Remove", "danger", () => ({
+      title: `Remove ${name}?`,
+      about: [warning(), line("Clients can no longer reach this server. This cannot be undone.")],
+      label: "Remove server",
+      words: () => ["server", "remove", name],
+      run: () =>
+        api(path("servers", name), { method: "DELETE", revision }).then(() =>
+          leave(`Server ${name} removed.`, "servers"),
+        ),
+    })),
+  ];
+}
+
+/** A section for each definition that is not accepted.
+ * @type {(inventory: Api["ServerTools"], mayDecide: boolean, warning: () => Child) => Child} */
+const reviews = ({ server, tools, hash }, mayDecide, warning) =>
+  tools
+    .flatMap((tool) => [
+      tool,
+      ...tool.variants.map(({ text, ...variant }) => ({
+        ...tool,
+        rejected: false,
+        ...variant,
+        offered: text,
+      })),
+    ])
+    .filter(({ state }) => state !== "accepted")
+    .map((tool) => {
+      // Naming the tool would also accept its other definitions.
+      const several = tool.variants.length > 0;
+      const body = several ? { hash, definitions: [tool.hash] } : { hash, tools: [tool.name] };
+      const accept = dialogButton("Accept", "", () => ({
+        title: ["Accept ", foreign(tool.name), "?"],
+        about: [
+          warning(),
+          line(
+            "Clients will see this definition, and can call the tool where their policy allows it.",
+          ),
+        ],
+        label: "Accept definition",
+        words: () => [
+          "server",
+          "accept",
+          server,
+          `--hash=${hash}`,
+          several ? `--definition=${tool.hash}` : `--tool=${tool.name}`,
+        ],
+        run: () =>
+          api(path("servers", server, "accept"), { body }).then(() =>
+            refresh("Definition accepted."),
+          ),
+      }));
+      const reject = dialogButton("Reject", "danger", () => ({
+        title: ["Reject ", foreign(tool.name), "?"],
+        about: line(
+          "The definition stays in quarantine, and no longer counts as waiting for review. You can still accept it later.",
+        ),
+        label: "Reject definition",
+        run: () =>
+          api(path("servers", server, "reject"), { body: { definition: tool.hash } }).then(() =>
+            refresh("Definition rejected."),
+          ),
+      }));
+      const difference = [
+        tool.findings.map((finding) => notice("unsure", finding)),
+        toolDifference(tool.accepted, tool.offered),
+      ];
+      return card(
+        [foreign(tool.name), ` is ${tool.rejected ? "rejected" : tool.state}`],
+        mayDecide && [accept, !tool.rejected && reject],
+        tool.rejected ? details("Show the definition", difference) : difference,
+      );
+    });

@@ -1,0 +1,176 @@
+// The Settings page: two-person approval, payload capture, retention, backups and destinations.
+
+import { command, dialogButton, flags, pending, refresh } from "./actions.js";
+import { api, may, path } from "./api.js";
+import { destinations } from "./destinations.js";
+import { box, choice, counted, facts, field, foreign, line, number, time } from "./dom.js";
+import { badge, card, later, notice, title } from "./layout.js";
+import { dataTable } from "./table.js";
+
+const DAY_SECONDS = 86_400;
+const TWO_PERSON = {
+  never: "No change needs approval",
+  loosens: "Policy changes need approval, unless they are stricter",
+  always: "All policy changes need approval",
+  everything: "All changes need approval, unless they only take access away",
+};
+/** @type {Record<string, string>} */
+const CAPTURE = { none: "Nothing", arguments: "Arguments", all: "Arguments and results" };
+
+/** @type {Page} */
+export async function page({ me }) {
+  const mayChange = may(me, "administrator");
+  const [first, second, third, last] = await Promise.all(
+    [twoPerson, capture, retention, destinations].map((part) => part(mayChange)),
+  );
+  return [
+    title("Settings", "These settings apply to the whole cluster."),
+    box("columns", first, second, third, card("Backups", null, later(api("health").then(backups)))),
+    last,
+  ];
+}
+
+/** @type {(mayChange: boolean) => Promise<Child>} */
+async function twoPerson(mayChange) {
+  /** @type {Api["SecondPersonSetting"]} */
+  const { setting, approvers, glass_broken, reason } = await api("second-person");
+  const change = dialogButton("Change", "", () => ({
+    title: "Two-person approval",
+    label: "Save setting",
+    fields: choice(
+      "Mode",
+      Object.keys(TWO_PERSON),
+      { name: "setting", value: setting },
+      TWO_PERSON,
+    ),
+    words: (values) => ["two-person", values.setting],
+    run: async (body) => {
+      const { request } = await api("second-person", { method: "PUT", body });
+      return request ? pending(request) : refresh("Setting saved.");
+    },
+  }));
+  return card(
+    "Two-person approval",
+    mayChange && change,
+    facts({
+      Mode: TWO_PERSON[setting],
+      "Users who can approve": number(approvers),
+      "Last break-glass": glass_broken && [time(glass_broken), ": ", foreign(reason)],
+    }),
+    approvers < 2 &&
+      notice("neutral", "It needs at least two users with the approver or administrator role."),
+  );
+}
+
+/** @type {(mayChange: boolean) => Promise<Child>} */
+async function capture(mayChange) {
+  /** @type {Api["CaptureStatus"]} */
+  const { level, limit_bytes, retention_seconds } = await api("audit/capture");
+  const days = `${+(retention_seconds / DAY_SECONDS).toFixed(3)}`;
+  const change = dialogButton("Change", "", () => ({
+    title: "Payload capture",
+    about: notice("unsure", "A shorter period deletes older payloads for good."),
+    label: "Save setting",
+    fields: [
+      choice("Capture", Object.keys(CAPTURE), { name: "level", value: level }, CAPTURE),
+      field("Days to keep payloads", {
+        name: "days",
+        type: "number",
+        min: "0",
+        step: "any",
+        value: days,
+        required: true,
+      }),
+    ],
+    words: (values) => ["audit", "capture", values.level, `--retention=${values.days}d`],
+    run: (values) => {
+      const body = {
+        level: values.level,
+        retention_seconds: values.days === days ? null : Math.round(+values.days * DAY_SECONDS),
+      };
+      return api("audit/capture", { method: "PUT", body }).then(() => refresh("Setting saved."));
+    },
+  }));
+  return card(
+    "Payload capture",
+    mayChange && change,
+    facts({
+      Captured: CAPTURE[level],
+      "Kept for": counted(+days, "day"),
+      "Size limit": counted(limit_bytes, "byte"),
+    }),
+    box("faint", "Payloads are encrypted. Only auditors can read them."),
+  );
+}
+
+/** @type {(mayChange: boolean) => Promise<Child>} */
+async function retention(mayChange) {
+  /** @type {[Api["RetentionSetting"], Api["HoldConfig"][]]} */
+  const [setting, holds] = await Promise.all([api("audit/retention"), api("audit/holds")]);
+  const change = dialogButton("Change", "", () => ({
+    title: "Audit log retention",
+    about: notice("unsure", "Older records are pruned daily, and cannot be restored."),
+    label: "Save retention",
+    danger: true,
+    fields: field("Keep records for, such as 365d or forever", {
+      name: "retention",
+      value: setting.retention,
+      required: true,
+    }),
+    words: (values) => ["audit", "retention", values.retention],
+    run: (body) =>
+      api("audit/retention", { method: "PUT", body }).then(() => refresh("Setting saved.")),
+  }));
+  const place = dialogButton("Add legal hold", "", () => ({
+    about: line("A legal hold stops pruning and erasure."),
+    label: "Place hold",
+    fields: [
+      field("Name", { name: "name", required: true }),
+      field("Reason", { name: "reason", required: true }),
+      field("User (empty for all users)", { name: "user" }),
+    ],
+    words: ({ name, ...rest }) => ["audit", "hold", "add", name || "NAME", ...flags(rest)],
+    run: ({ user, ...rest }) =>
+      api("audit/holds", { body: { ...rest, users: user ? [user] : [] } }).then(() =>
+        refresh("Hold placed."),
+      ),
+  }));
+  /** @type {(hold: Api["HoldConfig"]) => Child} */
+  const release = ({ name }) =>
+    dialogButton("Release", "danger", () => ({
+      title: `Release ${name}?`,
+      about: line("The records that it covers can be pruned and erased again."),
+      label: "Release hold",
+      words: () => ["audit", "hold", "remove", name],
+      run: () =>
+        api(path("audit", "holds", name), { method: "DELETE" }).then(() =>
+          refresh("Hold released."),
+        ),
+    }));
+  return card(
+    "Retention",
+    mayChange && [place, change],
+    facts({ "Records are kept": setting.retention }),
+    holds.length > 0 &&
+      dataTable(
+        holds,
+        [
+          ["Legal hold", ({ name }) => name],
+          ["Users", ({ users }) => users?.join(", ") || "All"],
+          ["Reason", ({ reason }) => reason],
+          ["", () => null, (hold) => mayChange && release(hold)],
+        ],
+        null,
+      ),
+  );
+}
+
+/** @type {(health: Api["ClusterHealth"]) => Child} */
+const backups = ({ last_backup }) => [
+  facts({ "Last backup": time(last_backup) ?? badge("unsure", "None recorded") }),
+  box(
+    "faint",
+    "A backup is written and verified on the machine that keeps it. Schedule this command there, with a token of the backup role:",
+  ),
+  command("backup", "create", "/backups/tollbook"),
+];

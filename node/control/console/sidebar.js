@@ -1,0 +1,80 @@
+// The sidebar: a link to each page, and the number of pending approvals.
+
+import { api } from "./api.js";
+import { box, fill, link, number, shape, span } from "./dom.js";
+
+const AGAIN_MS = 10_000;
+/** By group: a page's name, which is also that of its module, its label and its icon. */
+const GROUPS = {
+  Activity: [
+    ["overview", "Overview", "M2 14V8M6 14V3M10 14V6M14 14V10"],
+    ["audit-log", "Audit log", "M3 1.5h10v13H3zM5.5 5h5M5.5 8h5M5.5 11h3"],
+    ["approvals", "Approvals", "M2 2h12v12H2zM5 8l2 2 4-4"],
+  ],
+  Gateway: [
+    ["servers", "Servers", "M2 2h12v5H2zM2 9h12v5H2zM4.5 4.5h1M4.5 11.5h1"],
+    ["policies", "Policies", "M8 1.5l5.5 2V8c0 3-2.5 5.5-5.5 6.5C5 13.5 2.5 11 2.5 8V3.5z"],
+  ],
+  Access: [
+    ["users", "Users", "M8 2a3 3 0 1 0 0 6 3 3 0 0 0 0-6M2 14.5c1-5 11-5 12 0"],
+    ["grants", "Grants", "M1.5 4h13v8h-13zM10.5 4v8M4 7h4M4 9h2"],
+    ["roles", "Roles", "M8 2l1.8 4 4.2.4-3.2 2.9 1 4.3L8 11.4l-3.8 2.2 1-4.3L2 6.4 6.2 6z"],
+    ["sso", "SSO", "M9 2h5v12H9M2 8h8M7 5l3 3-3 3"],
+    ["credentials", "Credentials", "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2"],
+  ],
+  System: [
+    [
+      "cluster",
+      "Cluster",
+      "M6 1.5h4v4H6zM1.5 10.5h4v4h-4zM10.5 10.5h4v4h-4zM8 5.5V8M3.5 10.5V8h9v2.5",
+    ],
+    ["settings", "Settings", "M2 4h12M2 8h12M2 12h12M5 2.5v3M11 6.5v3M7 10.5v3"],
+  ],
+};
+/** Every page, with the sidebar's entry that it belongs to. */
+export const PAGES = new Map([
+  ...Object.values(GROUPS)
+    .flat()
+    .map(([page]) => /** @type {const} */ ([page, page])),
+  ["call", "audit-log"],
+  ["denied", "audit-log"],
+  ["add-server", "servers"],
+  ["search", ""],
+]);
+const count = span("count");
+/** @type {Map<string, HTMLElement>} */
+const links = new Map();
+
+/** @type {(sidebar: Element) => void} */
+export function drawSidebar(sidebar) {
+  const groups = Object.entries(GROUPS).map(([group, pages]) => [
+    box("group", group),
+    pages.map(([page, label, d]) => {
+      const icon = shape(
+        "svg",
+        { viewBox: "0 0 16 16", "aria-hidden": true },
+        shape("path", { d }),
+      );
+      links.set(page, link([icon, label, page === "approvals" && count], page));
+      return links.get(page);
+    }),
+  ]);
+  fill(sidebar, groups);
+}
+
+/** @type {(page: string) => void} */
+export function markCurrent(page) {
+  for (const [name, one] of links) one.ariaCurrent = PAGES.get(page) === name ? "page" : null;
+}
+
+/** Keeps the count up to date. It shows `?` while the node does not say.
+ * @type {(signal: AbortSignal) => Promise<void>} */
+export async function showPending(signal) {
+  for (; !signal.aborted; await new Promise((again) => setTimeout(again, AGAIN_MS))) {
+    if (document.hidden) continue;
+    /** @type {Api["AskedCall"][] | undefined} */
+    const all = await api("approvals", { signal, inBackground: true }).catch(() => undefined);
+    const pending = all?.filter(({ status }) => status === "waiting").length;
+    if (!signal.aborted) fill(count, pending === undefined ? "?" : pending > 0 && number(pending));
+  }
+}

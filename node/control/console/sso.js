@@ -1,0 +1,96 @@
+// The SSO page: the identity provider's rules, and the clients that are signed in.
+
+import { dialogButton, managed, refresh } from "./actions.js";
+import { api, ifMissing, may, path } from "./api.js";
+import { details, el, facts, foreign, line, link, section, textField, time } from "./dom.js";
+import { card, empty, title } from "./layout.js";
+import { dataTable } from "./table.js";
+
+const EXAMPLE = {
+  version: "1",
+  provider: {
+    issuer: "https://login.example.com",
+    client_id: "tollbook",
+    client_secret: "stored:sso",
+    owner: "email",
+    groups: "groups",
+  },
+  grants: [],
+};
+
+/** @type {Page} */
+export async function page({ me }) {
+  /** @type {[Api["RulesInForce"] | undefined, Api["SignIn"][], (name: string) => Child]} */
+  const [active, signIns, warning] = await Promise.all([
+    api("sign-in").catch(ifMissing),
+    api("sign-ins"),
+    managed("sso"),
+  ]);
+  const text = JSON.stringify(active?.rules ?? EXAMPLE, null, 2);
+  const { provider } = JSON.parse(text);
+  const edit = dialogButton(active ? "Edit rules" : "Set up SSO", active ? "" : "primary", () => ({
+    isWide: true,
+    about: [
+      warning("rules"),
+      line(
+        "The rules decide who can sign in, and which servers and roles each group gets. Store the client secret under Credentials first.",
+      ),
+    ],
+    label: "Apply rules",
+    fields: textField("SSO rules", { name: "rules", value: text, rows: 18 }),
+    words: () => ["sso", "apply", "sso.json"],
+    run: ({ rules }) =>
+      api("sign-in", { method: "PUT", body: rules }).then(() => refresh("SSO rules applied.")),
+  }));
+  return [
+    title(
+      "SSO",
+      "Users sign in through your identity provider, and get grants and roles by group.",
+    ),
+    warning("rules"),
+    card(
+      "Identity provider",
+      may(me, "administrator") && edit,
+      active
+        ? [
+            facts({
+              Issuer: provider?.issuer,
+              "Client ID": provider?.client_id,
+              "Redirect URI": active.redirect,
+              Revision: `${active.revision}`,
+            }),
+            details("All rules", el("pre", {}, text)),
+          ]
+        : empty("SSO is not set up."),
+    ),
+    section("Sign-ins", signInTable(signIns, me)),
+  ];
+}
+
+/** @type {(all: Api["SignIn"][], me: Viewer) => Child} */
+export const signInTable = (all, me) =>
+  dataTable(
+    all,
+    [
+      ["User", ({ owner }) => owner, ({ owner }) => link(foreign(owner), "users", { name: owner })],
+      ["Client", ({ client }) => client],
+      ["Server", ({ server }) => server || "All"],
+      ["Signed in", ({ created }) => created, ({ created }) => time(created)],
+      ["Last refreshed", ({ refreshed }) => refreshed, ({ refreshed }) => time(refreshed)],
+      [
+        "",
+        () => null,
+        ({ id }) =>
+          may(me, "administrator") &&
+          dialogButton("End", "danger", () => ({
+            title: "End this sign-in?",
+            about: line("The client's token stops working. The user can sign in again."),
+            label: "End sign-in",
+            words: () => ["sso", "end", id],
+            run: () =>
+              api(path("sign-ins", id), { method: "DELETE" }).then(() => refresh("Sign-in ended.")),
+          })),
+      ],
+    ],
+    "No client is signed in.",
+  );

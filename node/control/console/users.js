@@ -1,0 +1,165 @@
+// The Users page: everything that one user can reach, and offboarding.
+
+import { dialogButton, flags, leave, refresh } from "./actions.js";
+import { api, may, path } from "./api.js";
+import { credentialTable } from "./credentials.js";
+import { address, counted, facts, field, foreign, line, link, section } from "./dom.js";
+import { GRANT_COLUMNS } from "./grants.js";
+import { badge, notice, panel, title } from "./layout.js";
+import { signInTable } from "./sso.js";
+import { dataTable } from "./table.js";
+
+/** @type {Page} */
+export async function page({ query: { name }, me }) {
+  if (name) return oneUser(name, me);
+  /** @type {Api["UserSummary"][]} */
+  const all = await api("owners");
+  return [
+    title("Users", `${counted(all.length, "user")} with a grant, a role or an SSO account.`),
+    panel(
+      dataTable(
+        all,
+        [
+          [
+            "Name",
+            (user) => user.name,
+            (user) => link(foreign(user.name), "users", { name: user.name }),
+          ],
+          [
+            "Status",
+            ({ removed }) => (removed ? "Offboarded" : "Active"),
+            ({ removed }) =>
+              badge(removed ? "unsure" : "neutral", removed ? "Offboarded" : "Active"),
+          ],
+          ["Role", ({ role }) => role],
+          ["Grants", ({ grants }) => grants],
+          ["Credentials", ({ credentials }) => credentials],
+          ["SSO", ({ sso }) => (sso ? "Yes" : "No")],
+        ],
+        "No users yet. A user appears with their first grant, role or SSO sign-in.",
+      ),
+    ),
+  ];
+}
+
+/** @type {(asked: string, me: Viewer) => Promise<Child[]>} */
+async function oneUser(asked, me) {
+  /** @type {[Api["Owner"], Api["SignIn"][]]} */
+  const [user, signIns] = await Promise.all([
+    api(path("owners", asked)),
+    api(address("sign-ins", { owner: asked })),
+  ]);
+  const { name, account } = user;
+  return [
+    title(
+      foreign(name),
+      link("View calls", "audit-log", { user: name }),
+      may(me, "administrator") && changeButtons(user),
+    ),
+    account?.removed && notice("unsure", "This user is offboarded, and cannot sign in."),
+    section(
+      "Account",
+      facts({
+        Role: user.role ?? "None",
+        "SSO subject": foreign(account?.subject),
+        Groups: foreign(account?.groups.join(", ")),
+        "Connected servers": account?.connected.join(", "),
+      }),
+    ),
+    section(
+      "Grants",
+      dataTable(
+        user.grants,
+        GRANT_COLUMNS.filter(([head]) => head !== "User"),
+        "This user has no grants.",
+      ),
+    ),
+    signIns.length > 0 && section("Sign-ins", signInTable(signIns, me)),
+    user.credentials.length > 0 &&
+      section("Personal credentials", credentialTable(user.credentials, me)),
+    labelCounters(name, user.seen, me),
+  ];
+}
+
+/** @type {(user: Api["Owner"]) => Child} */
+function changeButtons({ name, grants, credentials, role, account }) {
+  if (account?.removed)
+    return dialogButton("Allow again", "", () => ({
+      about: line("The user can sign in and get grants again. Revoked grants stay revoked."),
+      label: "Allow user",
+      words: () => ["user", "allow", name],
+      run: () =>
+        api(path("owners", name, "allow"), { body: {} }).then(() => refresh("User allowed.")),
+    }));
+  const lost = `${counted(grants.filter(({ revoked }) => !revoked).length, "grant")}, ${counted(credentials.length, "personal credential")}`;
+  return [
+    dialogButton("Rename", "", () => ({
+      label: "Rename user",
+      fields: field("New name", { name: "name", value: name, required: true }),
+      words: (values) => ["user", "rename", name, values.name],
+      run: (body) =>
+        api(path("owners", name, "rename"), { body }).then(() =>
+          leave("User renamed.", "users", body),
+        ),
+    })),
+    dialogButton("Offboard", "danger", () => ({
+      title: ["Offboard ", foreign(name), "?"],
+      about: line(
+        `This ends ${lost}${role ? `, the ${role} role` : ""} and all sign-ins in one step. The audit log keeps the user's calls.`,
+      ),
+      label: "Offboard user",
+      words: () => ["user", "remove", name],
+      run: async () => {
+        /** @type {Api["OwnerRemoved"]} */
+        const done = await api(path("owners", name), { method: "DELETE" });
+        return [
+          notice(
+            "allow",
+            `Offboarded: ${counted(done.grants, "grant")} revoked, ${counted(done.credentials, "credential")} removed.`,
+          ),
+          done.not_yet.length > 0 &&
+            notice("unsure", `These nodes have not applied it yet: ${done.not_yet.join(", ")}.`),
+          Object.entries(done.not_revoked).map(([issuer, count]) =>
+            notice(
+              "unsure",
+              `${counted(count, "upstream token")} may still be valid. Revoke at the issuer: ${issuer}.`,
+            ),
+          ),
+        ];
+      },
+    })),
+  ];
+}
+
+/** How much labelled data a user has received. Rules with `seen` read these counters.
+ * @type {(user: string, seen: Record<string, number>, me: Viewer) => Child} */
+export function labelCounters(user, seen, me) {
+  /** @type {(label: string) => Child} */
+  const reset = (label) =>
+    dialogButton("Reset", "", () => ({
+      about: line(`Calls that a policy stops because of ${label} data are allowed again.`),
+      label: "Reset counter",
+      fields: field("Reason", { name: "reason", required: true }),
+      words: ({ reason }) => ["user", "reset-label", user, ...flags({ label, reason })],
+      run: ({ reason }) =>
+        api(path("owners", user, "review"), { body: { label, reason } }).then(() =>
+          refresh("Counter reset."),
+        ),
+    }));
+  const counters = Object.entries(seen);
+  return (
+    counters.length > 0 &&
+    section(
+      "Labelled data received in the last 24 hours",
+      dataTable(
+        counters,
+        [
+          ["Label", ([label]) => label],
+          ["Bytes", ([, bytes]) => bytes],
+          ["", () => null, ([label]) => may(me, "approver") && reset(label)],
+        ],
+        null,
+      ),
+    )
+  );
+}

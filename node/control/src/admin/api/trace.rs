@@ -1,0 +1,42 @@
+//! Admin API types for trying a call against a policy.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A call to evaluate. Nothing is sent, counted or recorded.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TraceRequest {
+    /// The policy, as JSON text.
+    pub policy: String,
+    /// The tool's name.
+    pub tool: String,
+    /// The arguments, as JSON text.
+    pub arguments: String,
+}
+
+/// How a policy decides a call, if all counters are at zero.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct CallTrace {
+    /// `allow`, `deny` or `ask`.
+    pub decision: &'static str,
+    /// The rule behind a decision other than `allow`.
+    pub rule: Option<String>,
+    /// The policy's message for the agent.
+    pub message: Option<String>,
+    /// All steps, in the order of evaluation.
+    pub steps: Vec<CallTraceStep>,
+}
+
+/// One step of an evaluation.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct CallTraceStep {
+    /// The policy's field, such as `require`.
+    pub step: &'static str,
+    /// Whether it stops the call, or would if no earlier step did.
+    pub denies: bool,
+    /// Whether it is the first that does.
+    pub decides: bool,
+    /// Each condition and limit, with its result.
+    pub details: Vec<String>,
+}

@@ -1,0 +1,57 @@
+//! A grant's entry in the configuration of each known MCP client.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use http::header::USER_AGENT;
+use http::{HeaderMap, StatusCode};
+
+use tollbook_clients::{Client, GateLink, System, snippet, variable};
+
+use super::api::{ClientLines, Grant};
+use super::operations::grants::find;
+use super::problem::AdminRefusal;
+use super::{Plane, grants, respond};
+
+pub(super) async fn show(
+    State(plane): State<Arc<Plane>>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, AdminRefusal> {
+    let grant = plane
+        .replica
+        .read(|state| find(state, &name).map(|it| grants::shown(&plane, state, it)))?;
+    respond::object(StatusCode::OK, &lines(&grant, system(&headers)), None)
+}
+
+/// The operating system of the browser that asks.
+pub(super) fn system(headers: &HeaderMap) -> System {
+    let agent = headers
+        .get(USER_AGENT)
+        .and_then(|agent| agent.to_str().ok());
+    let mut known = [("Windows", System::Windows), ("Mac", System::Mac)].into_iter();
+    let found = known.find(|(name, _)| agent.is_some_and(|agent| agent.contains(name)));
+    found.map_or(System::Linux, |(_, system)| system)
+}
+
+pub(super) fn lines(grant: &Grant, system: System) -> Vec<ClientLines> {
+    let (server, endpoint) = grant.client_entry();
+    let token = grant.token_name(endpoint);
+    let link = GateLink {
+        endpoint: endpoint.to_owned(),
+        variable: variable(token),
+        program: "tollbook".to_owned(),
+        token_file: format!("/path/to/{token}.token"),
+    };
+    let clients = Client::ALL.map(|client| {
+        let lines = snippet(client, server, &link, system);
+        ClientLines {
+            client: client.title().to_owned(),
+            text: lines.text,
+            place: lines.place,
+            token: lines.token,
+        }
+    });
+    clients.into()
+}

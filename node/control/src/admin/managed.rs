@@ -1,0 +1,36 @@
+//! `/api/v1/configuration/managed`: the objects that come from configuration files.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::problem::AdminRefusal;
+use super::respond::Queried;
+use super::{Plane, respond};
+
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ManagedWanted {
+    /// The beginning of `KIND/NAME`, such as `server/`.
+    prefix: String,
+}
+
+pub(super) async fn list(
+    State(plane): State<Arc<Plane>>,
+    Queried(asked): Queried<ManagedWanted>,
+) -> Result<Response, AdminRefusal> {
+    let found: BTreeMap<String, String> = plane.replica.read(|state| {
+        let wanted = state
+            .managed()
+            .filter(|(object, _)| object.starts_with(&asked.prefix));
+        wanted
+            .map(|(object, source)| (object.clone(), source.clone()))
+            .collect()
+    });
+    respond::object(StatusCode::OK, &found, None)
+}

@@ -1,0 +1,9 @@
+//! Random text for states, nonces and session secrets.
+
+use oauth2::CsrfToken;
+
+/// 192 random bits, as text that fits an address and the name of a cookie.
+#[must_use]
+pub fn random_text() -> String {
+    CsrfToken::new_random_len(24).into_secret()
+}
