@@ -51,6 +51,12 @@ impl ToolsFile {
             return Err(ToolsFileError::Large);
         }
         let text = text.trim_start_matches('\u{feff}');
+        // Many servers respond with an event stream, whose last event is the result.
+        let event = text
+            .lines()
+            .rev()
+            .find_map(|line| line.strip_prefix("data:"));
+        let text = event.unwrap_or(text);
         let mut at: Value = serde_json::from_str(text).map_err(ToolsFileError::Json)?;
         let mut is_partial = false;
         for key in ["result", "tools"] {
@@ -102,7 +108,9 @@ impl DescribedTool {
         places.filter_map(|place| self.definition.pointer(place)?.as_str())
     }
 
-    pub(crate) fn schema(&self) -> &Value {
+    /// Its `inputSchema`; null if it has none.
+    #[must_use]
+    pub fn schema(&self) -> &Value {
         self.definition.get("inputSchema").unwrap_or(&Value::Null)
     }
 

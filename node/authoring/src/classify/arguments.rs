@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::ToolClass::{Destroy, Execute, Money, Secret, Send, Write};
+use super::vocabulary::WordList;
 use super::words::{self, SplitWords};
 use super::{ClassifiedTool, vocabulary as known};
 
@@ -81,6 +82,14 @@ impl<'s> ToolArguments<'s> {
         near.filter(move |one| names.split(' ').any(|name| name == one.name))
     }
 
+    /// The first top-level argument whose last word, or whole name, is in the list.
+    fn ending(&self, list: &WordList) -> Option<String> {
+        let mut names = self.words.iter().map(|name| (name, name.0.concat()));
+        names.find_map(|(name, whole)| {
+            (list.has(&whole) || list.has(name.iter().next_back()?)).then_some(whole)
+        })
+    }
+
     /// Finds arguments that choose an operation or hold a program, whatever the name says.
     pub(super) fn operations(
         &self,
@@ -115,6 +124,13 @@ impl<'s> ToolArguments<'s> {
         if let Some(argument) = self.named(places).find(|it| it.depth == 0) {
             found.add(Write, &format!("it can save a file at `{}`", argument.name));
         }
+        let saves = name
+            .iter()
+            .any(|it| matches!(it, "download" | "screenshot"));
+        let place = self.ending(known::PLACE_ARGUMENTS);
+        if let Some(argument) = place.filter(|_| saves) {
+            found.add(Write, &format!("it can save a file at `{argument}`"));
+        }
         if let Some(argument) = self.named("markseen markread markasread").next() {
             found.add(Write, &takes(argument));
         }
@@ -139,11 +155,15 @@ impl<'s> ToolArguments<'s> {
         let is_query = name
             .iter()
             .any(|word| matches!(word, "query" | "sql" | "statement"));
-        for argument in self.named("sql query statement").filter(|_| !only_reads) {
+        for argument in self
+            .named("sql sqlquery sqlstatement query queries statement statements")
+            .filter(|_| !only_reads)
+        {
             let own = described(argument.schema);
             let language = words::find(&own, known::QUERY_LANGUAGES);
             let language = language.or_else(|| words::find(texts, known::QUERY_LANGUAGES));
-            if (argument.name == "sql" || language.is_some()) && (is_query || found.is(Write)) {
+            let is_sql = argument.name.contains("sql");
+            if (is_sql || language.is_some()) && (is_query || found.is(Write)) {
                 let language = language.unwrap_or("sql");
                 found.add(Execute, &format!("it runs the caller's {language}"));
             }
@@ -196,16 +216,8 @@ impl<'s> ToolArguments<'s> {
         {
             found.add(Destroy, &takes(argument));
         }
-        let is_program = |name: &&SplitWords| {
-            matches!(name.iter().next_back(), Some("script" | "command" | "cmd"))
-        };
-        if let Some(argument) = self
-            .words
-            .iter()
-            .filter(|name| name.0.len() > 1)
-            .find(is_program)
-        {
-            found.add(Execute, &format!("it takes `{}`", argument.0.concat()));
+        if let Some(argument) = self.ending(known::PROGRAM_ARGUMENTS) {
+            found.add(Execute, &format!("it takes `{argument}`"));
         }
         for argument in self
             .all
@@ -214,14 +226,15 @@ impl<'s> ToolArguments<'s> {
         {
             if choices(argument.schema)
                 .iter()
+                .chain(&described(argument.schema))
                 .any(|it| it.find_verb(known::DESTROY).is_some())
             {
                 found.add(Destroy, &format!("its `{}` can delete", argument.name));
             }
         }
         for argument in self
-            .named("code function expression source")
-            .filter(|it| it.depth == 0)
+            .named("code function expression source sourcecode functioncode")
+            .filter(|it| it.depth == 0 || it.name.ends_with("code"))
         {
             let is_code = words::find(&described(argument.schema), known::CODE).is_some();
             let has_language = self.named("language lang runtime").next().is_some();
@@ -250,10 +263,12 @@ impl<'s> ToolArguments<'s> {
             .chain(texts)
             .flat_map(SplitWords::iter)
             .find(|it| is_finance(it));
-        if let Some(word) = context.filter(|_| self.named("amount").next().is_some()) {
+        let is_amount = |name: &SplitWords| name.iter().any(|word| word == "amount");
+        let has_amount = self.named("amount").next().is_some() || self.words.iter().any(is_amount);
+        if let Some(word) = context.filter(|_| has_amount) {
             found.add(
                 Money,
-                &format!("it takes `amount`, and its definition has `{word}`"),
+                &format!("it takes an amount, and its definition has `{word}`"),
             );
         }
     }

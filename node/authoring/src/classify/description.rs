@@ -2,6 +2,7 @@
 //! class.
 
 use super::ToolClass::{Destroy, Execute, Money, Send, Write};
+use super::vocabulary::WordList;
 use super::words::SplitWords;
 use super::{ClassifiedTool, vocabulary as known};
 
@@ -42,6 +43,8 @@ fn predicate(sentence: &SplitWords) -> Option<(&str, impl Iterator<Item = &str>)
 /// Finds a sentence that says that the tool changes something.
 pub(super) fn verbs(sentences: &[SplitWords], found: &mut ClassifiedTool) {
     for (verb, rest) in sentences.iter().filter_map(predicate) {
+        let mut rest = rest.peekable();
+        let has_object = matches!(rest.peek(), Some(&("a" | "an")));
         let is_code = |word: &&str| known::EXECUTE.has_noun(word) || *word == "code";
         // A tool that reads may say which command it runs for that, as in "runs the SHOW command".
         let object = rest
@@ -52,7 +55,9 @@ pub(super) fn verbs(sentences: &[SplitWords], found: &mut ClassifiedTool) {
             found.add(Destroy, &says(verb));
         } else if is_among(verb, "refund buy sell withdraw") {
             found.add(Money, &says(verb));
-        } else if is_among(verb, CHANGES) {
+        } else if is_among(verb, CHANGES)
+            || (has_object && known::CHANGES_WITH_OBJECT.has_noun(verb))
+        {
             found.add(Write, &says(verb));
         } else if let Some(code) = code.filter(|_| is_among(verb, "execute run evaluate")) {
             found.add(Execute, &says(&format!("{verb} … {code}")));
@@ -68,14 +73,11 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
     let verb = name.find_verb(known::WRITE_VERBS);
     let is_unspecific = verb.is_none_or(|verb| matches!(verb, "manage" | "mutate" | "modify"));
     for sentence in sentences {
-        match predicate(sentence) {
-            Some((verb, _)) if known::DESTROY.has_noun(verb) => found.add(Destroy, &says(verb)),
-            Some(_) if sentence.iter().any(|word| word == "keystrokes") => {
-                found.add(Execute, &says("keystrokes"));
-            }
-            Some((verb, _)) if is_among(verb, "send") => found.add(Send, &says(verb)),
-            Some((verb, _)) if is_among(verb, "charge pay") => found.add(Money, &says(verb)),
-            Some(_) | None => {}
+        if let Some((verb, rest)) = predicate(sentence) {
+            effects_of_verb(verb, &Vec::from_iter(rest.take(4)), found);
+        }
+        if sentence.iter().any(|word| word == "keystrokes") {
+            found.add(Execute, &says("keystrokes"));
         }
         // What follows a negation is not something that the tool does.
         let is_negation = |word: &str| matches!(word, "not" | "never" | "without" | "t" | "no");
@@ -86,7 +88,10 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
             if is_listed || is_among(word, "overwrite overwriting irreversible destructive") {
                 found.add(Destroy, &says(word));
             }
-            if is_among(word, "billed billable incur") {
+            if before == "be" && known::LOSSES.has(word) {
+                found.add(Destroy, &says(&format!("{before} {word}")));
+            }
+            if is_among(word, "billed billable incur") || (before, word) == ("be", "charged") {
                 found.add(Money, &says(word));
             }
             if before == "arbitrary" && (known::EXECUTE.has_noun(word) || word == "code") {
@@ -101,5 +106,25 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
         {
             found.add(Destroy, &says("cannot be undone"));
         }
+    }
+}
+
+/// Finds the effects of a sentence's verb. `object` is the words that follow it.
+fn effects_of_verb(verb: &str, object: &[&str], found: &mut ClassifiedTool) {
+    let mut add_if = |class, verbs, nouns: &WordList| {
+        let noun = object.iter().find(|word| nouns.has_noun(word));
+        if let Some(noun) = noun.filter(|_| is_among(verb, verbs)) {
+            found.add(class, &says(&format!("{verb} … {noun}")));
+        }
+    };
+    add_if(Destroy, "abort cancel end stop", known::STOPPABLE);
+    add_if(Execute, "execute invoke run", known::RUNNABLE);
+    add_if(Money, "place send swap transfer", known::FINANCE);
+    if known::DESTROY.has_noun(verb) || is_among(verb, "reset") {
+        found.add(Destroy, &says(verb));
+    } else if is_among(verb, "send") {
+        found.add(Send, &says(verb));
+    } else if is_among(verb, "charge pay purchase") {
+        found.add(Money, &says(verb));
     }
 }

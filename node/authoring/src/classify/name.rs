@@ -21,11 +21,12 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
         .skip_while(|word| reads.is_some() && !is_link(word));
     // So is the middle one in `get_project_update_by_id`.
     let got = name.iter().position(|word| word == "get");
-    let got = got
-        .filter(|_| !name.iter().any(is_link))
-        .unwrap_or(usize::MAX);
-    let is_noun =
-        |at, word| at > got && matches!(word, "update" | "create" | "store" | "install" | "patch");
+    // `list` can be a noun too, as in `list_item_update`.
+    let lists = name.iter().next() == Some("list");
+    let is_noun = |at: usize, word| {
+        let follows = got.is_some_and(|got| at > got) || (lists && at + 1 < name.0.len());
+        follows && known::NOUNS_AFTER_GET.has(word) && !name.iter().any(is_link)
+    };
     let mut words = name
         .iter()
         .enumerate()
@@ -37,6 +38,7 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     let is_plain = name.iter().all(str::is_ascii);
     let last = name.iter().next_back();
     let noun = last.filter(|word| known::READ_NOUNS.has_noun(word));
+    let noun = noun.or_else(|| name.find_verb(known::READ_ADJECTIVES));
     match (writes, reads.or(noun).filter(|_| is_plain)) {
         (Some(verb), _) => found.add(Write, &has(verb)),
         (None, Some(word)) => found.add(Read, &has(word)),
@@ -73,7 +75,14 @@ pub(super) fn objects(name: &SplitWords, texts: [&[SplitWords]; 2], found: &mut 
     if let Some(word) = name.find(known::EXECUTE) {
         found.add(Execute, &has(word));
     }
-    if let Some((verb, noun)) = name.find_verb(known::RUN).zip(name.find(known::RUNNABLE)) {
+    // In `delete_pipeline_run` the last word is a noun.
+    let changes =
+        |word: &&str| known::DESTROY.has(word) || matches!(*word, "cancel" | "set" | "update");
+    let runs = name
+        .iter()
+        .take_while(|word| !changes(word))
+        .find(|word| known::RUN.has(word));
+    if let Some((verb, noun)) = runs.zip(name.find(known::RUNNABLE)) {
         found.add(Execute, &format!("its name has `{verb}` and `{noun}`"));
     }
     let creates = name

@@ -44,41 +44,48 @@ macro_rules! list {
 list!(
     /// Verbs that only read.
     READ_VERBS,
-    "aggregate analyse analyze ask assert blame browse calculate cat check compare compute \
-     count crawl dbsize describe detect diagnose diff discover download estimate exists explain \
-     explore extract fetch filter find geocode get glob grep hexists hget hgetall hkeys hlen \
-     hmget hscan hvals identify inspect is lindex lint list llen look lookup lrange ls measure \
-     mget peek ping preview query read recommend render reports rerank retrieve scan scard \
-     scrape search show simulate sismember smembers sscan stat strlen suggest summarise \
-     summarize tail think trace translate troubleshoot ttl validate view wait whoami xinfo xlen \
+    "aggregate analyse analyze ask assert autocomplete blame browse calculate cat check compare \
+     compute count crawl dbsize decode describe detect diagnose diff discover download \
+     enumerate estimate exists explain explore extract fetch filter find gather geocode get \
+     glob grep hexists hget hgetall hkeys hlen hmget hscan hvals identify inspect introspect is \
+     lindex lint list llen locate look lookup lrange ls measure mget peek ping poll preview \
+     query read recommend render reports rerank retrieve sample scan scard scrape search show \
+     simulate sismember smembers sscan stat strlen suggest summarise summarize tail think trace \
+     translate troubleshoot ttl validate view visualise visualize wait whoami whois xinfo xlen \
      xrange zcard zrange zrank zscan zscore"
 );
 list!(
     /// Nouns that name a read if a name has no verb.
     READ_NOUNS,
-    "analysis analytics audit balance changelog content context detail diagnostic direction \
-     discussions distance doc documentation echo elevation fees forecast guidance guide health \
-     help helper history info information insight instruction log map mapping matrix messages \
-     metadata metric overview profile quote reader reflog requests research researcher rule \
-     schema screenshot sequentialthinking snapshot stat statistic status summarizer summary \
-     thinking timeline top transactions tree trend usage version weather"
+    "about activity analysis analytics audit balance breakdown capability changelog content \
+     context coverage definition dependency detail diagnostic direction discussions distance \
+     distribution doc documentation earnings echo elevation explanation fees forecast guidance \
+     guide health healthcheck help helper history info information insight instruction \
+     leaderboard lineage log map mapping matrix messages metadata metric overview performance \
+     price profile progress quote ranking reader recommendation reflog requests research \
+     researcher result rule schema score screenshot sentiment sequentialthinking size snapshot \
+     stat statistic status suggestion summarizer summary thinking timeline top transactions \
+     tree trend uptime usage utilisation utilization version weather"
 );
 list!(
     /// Verbs that change something, wherever they stand in a name.
     WRITE_VERBS,
-    "accept acknowledge activate add adjust adopt allocate alter append apply approve assign \
-     attach authenticate authorize ban change chmod chown click compose configure connect \
-     consume copy cp create ddl deactivate decline decr decrement demote dequeue detach disable \
-     disconnect dml drag drain duplicate edit emulate enable enqueue enroll exercise expire \
-     fill finalize generate grant hmset hover hset import incr increment ingest init initialize \
-     inject insert install invite join kick login logout lpush make manage mark migrate mkdir \
-     modify move mset mutate mutation mute mv navigate notify patch pause prepend press promote \
-     provision publish put rebase reboot rebuild receive recycle redeploy refresh regenerate \
-     register reject reload remember rename renew reopen reorder replace rerun resize restart \
-     restore resume retry revert rollback rotate rpush sadd save scale send setex start stop \
-     store submit subscribe suspend sync toggle transform transition unapprove unarchive \
-     unassign unban undo unfollow unlink unlock unmute unpin unpublish unregister unresolve \
-     unstage unstar unsubscribe update upgrade upload upsert write xack xadd zadd"
+    "abandon accept acknowledge activate add adjust adopt allocate alter amend append apply \
+     approve assign associate attach authenticate authorize ban boot change chmod chown click \
+     compose configure connect consume copy cordon cp create ddl deactivate decline decr \
+     decrement delegate demote dequeue detach disable disassociate disconnect dismiss dml drag \
+     drain duplicate edit elevate emulate enable enqueue enroll escalate exercise expire \
+     failover fill finalize generate grant hmset hover hset ignore impersonate import incr \
+     increment ingest init initialize initiate inject insert install invite join kick login \
+     logout lpush make manage mark migrate mkdir modify move mset mutate mutation mute mv \
+     navigate notify patch pause persist prepend press promote provision publish put rebase \
+     reboot rebuild receive recycle redeploy redrive refresh regenerate register reindex reject \
+     reload remediate remember rename renew reopen reorder repair replace republish rerun \
+     reschedule resend resize restart restore resume retry revert revise rewrite rollback \
+     rotate rpush sadd save scale send setex snooze start stop store submit subscribe suspend \
+     sync toggle transform transition unapprove unarchive unassign unban uncordon undo unfollow \
+     unlink unlock unmute unpause unpin unpublish unregister unresolve unshare unstage unstar \
+     unsubscribe update upgrade upload upsert write xack xadd zadd"
 );
 list!(
     /// Verbs that change something, but are nouns after a verb that reads.
@@ -93,50 +100,55 @@ list!(
 list!(
     /// Verbs that delete, overwrite or end something.
     DESTROY,
-    "cleanup clear decommission del delete deprovision deregister destroy discard drop erase \
-     evict expunge flush flushall flushdb forget getdel hdel kill liquidate lpop lrem ltrim \
-     nuke overwrite prune purge remove revoke rm rmdir rpop shutdown spop srem teardown \
-     terminate trash truncate uninstall unset void wipe xdel xtrim zrem"
+    "annul anonymise anonymize cleanup clear decommission del delete deletion deprovision \
+     deregister destroy disband discard dispose drop erase evict expunge flush flushall flushdb \
+     forget getdel hdel kill liquidate lpop lrem ltrim nuke obliterate overwrite poweroff prune \
+     purge reimage reinstall removal remove revoke rm rmdir rpop shred shutdown spop srem \
+     teardown terminate trash truncate uninstall unset void wipe xdel xtrim zrem"
 );
 list!(
     /// Verbs that destroy in a tool that changes something.
     DESTROY_UNLESS_READ,
-    "abort ban burn cancel clean drain empty expire force rebuild recycle replace reset restore \
-     rollback"
+    "abandon abort ban burn cancel clean deallocate drain empty expire failover force halt \
+     invalidate pop rebuild recreate recycle redact reinitialize replace reset restore retire \
+     rewind rollback scrub"
 );
 list!(
     /// Two words that destroy.
     DESTROY_PAIRS,
-    "close_account close_all close_position close_session put_object"
+    "close_account close_all close_position close_session power_off put_object shut_down \
+     tear_down"
 );
 list!(
     /// Words for running what the caller writes.
     EXECUTE,
-    "apex applescript bash cli cmd command cypher eval evaluate exec execute generic graphql \
-     interpreter invoke javascript js migration osascript powershell python repl script sh \
-     shell spawn sql sudo terminal zsh"
+    "apex applescript bash cli cmd command cql cypher ddl dml eval evaluate exec execute \
+     generic graphql gremlin groovy interpreter invoke javascript js ksql lua migration \
+     mutation osascript passthrough powershell python repl script sh shell spawn sql sudo \
+     terminal zsh"
 );
 list!(
     /// Verbs that run something.
     RUN,
-    "call deploy dispatch interact launch make rerun run start trigger"
+    "call deploy dispatch interact launch make rebuild rerun run start submit trigger"
 );
 list!(
     /// What such a verb runs.
     RUNNABLE,
-    "api build cell code container function job lambda notebook pipeline process program query \
-     statement task test tool worker workflow"
+    "action actor api automation build cell code container dag endpoint flow function job \
+     lambda macro method notebook operation pipeline playbook procedure process program query \
+     rpc runbook shortcut statement task test tool worker workflow"
 );
 list!(
     /// Words that show that an argument is source code.
     CODE,
-    "bash cypher evaluate execute executed javascript program python run script shell snippet \
-     source sql typescript"
+    "bash cypher evaluate execute executed go groovy java javascript js lua php program python \
+     ruby run script shell snippet source sql typescript"
 );
 list!(
     /// Languages whose queries can change data.
     QUERY_LANGUAGES,
-    "cypher graphql gremlin sparql sql"
+    "aql cql cypher graphql gremlin ksql n1ql sparql sql surrealql"
 );
 list!(
     /// Verbs that send data to others.
@@ -152,33 +164,38 @@ list!(
 list!(
     /// Words that always mean money.
     MONEY,
-    "bill billing buy charge deposit dispute donate donation invoice liquidate pay payment \
-     payout payroll purchase refund reimburse reimbursement remittance sell topup wire withdraw \
-     withdrawal"
+    "bill billing borrow buy cashout charge chargeback deposit disburse disbursement dispute \
+     donate donation invoice lend liquidate pay payment payout payroll purchase redeem refund \
+     reimburse reimbursement remit remittance repay repayment sell topup unstake wager wire \
+     withdraw withdrawal"
 );
 list!(
     /// Words that mean money in a text about finance.
     MONEY_IN_CONTEXT,
-    "booking bridge capture checkout cost coupon credit exercise expense fund journal mint \
-     order position stake subscription swap token trade transaction transfer"
+    "bet bid booking bridge budget capture checkout collateral cost coupon credit exercise \
+     expense fund journal leverage liquidity loan margin mint order position renew renewal \
+     reversal settle settlement stake subscription swap token trade transaction transfer"
 );
 list!(
     /// Words of a text about finance.
     FINANCE,
-    "accounting amount bank billed billing btc cent charge contract cost crypto currency \
-     customer debit eth fee invoice ledger money nft payment price pricing purchase qty \
-     quantity refund share sol stock symbol ticker trade trading usd wallet"
+    "accounting amount bank billed billing blockchain btc cent charge contract cost crypto \
+     currency customer debit eth ethereum eur fee gas invoice ledger merchant money nft paid \
+     payment price pricing purchase qty quantity refund share sol solana stock symbol ticker \
+     trade trading usd wallet"
 );
 list!(
     /// Words for credentials.
     SECRET,
-    "apikey cookie credential env keychain kubeconfig mnemonic passphrase password secret totp"
+    "apikey cookie credential dsn env jwt keychain kubeconfig mnemonic otp passphrase password \
+     presigned secret totp"
 );
 list!(
     /// Two words for credentials.
     SECRET_PAIRS,
-    "access_key access_token api_key api_token auth_token connection_string deploy_token \
-     environment_variable private_key publishable_key refresh_token secret_key service_variable \
+    "access_key access_token api_key api_token auth_token client_key connection_string \
+     connection_uri deploy_token environment_variable oauth_token private_key publishable_key \
+     recovery_code refresh_token sas_token secret_key seed_phrase service_variable signed_url \
      signing_key ssh_key vault_get vault_read vault_set vault_write"
 );
 list!(
@@ -209,12 +226,46 @@ list!(
 list!(
     /// What loses its work when it is stopped.
     STOPPABLE,
-    "build cluster container database deployment execution instance job pipeline process run \
-     server service session task vm workflow"
+    "app application build cluster container database deployment droplet execution instance job \
+     machine node pipeline pod process query run sandbox server service session stack task vm \
+     warehouse workflow"
 );
 list!(
     /// Verbs that change something if they come before a word that reads, as in `cancel_query`.
     LEADING_VERBS,
     "abort archive block cancel clean close follow forward lock pin reset share star trigger \
      watch"
+);
+list!(
+    /// Adjectives that name a read if a name has no verb.
+    READ_ADJECTIVES,
+    "available current historical latest recent trending"
+);
+list!(
+    /// Verbs that are nouns after `get`, as in `get_import_errors`.
+    NOUNS_AFTER_GET,
+    "change create grant import install invite patch restore store sync transition update \
+     upgrade upload"
+);
+list!(
+    /// Verbs that change something if a description goes on with "a" or "an".
+    CHANGES_WITH_OBJECT,
+    "assign cancel disable enable initiate launch mark register restart schedule set start \
+     trigger"
+);
+list!(
+    /// How the name of an argument ends that holds something to run.
+    PROGRAM_ARGUMENTS,
+    "cloudinit cmd command commands dockerfile entrypoint manifest playbook script sql userdata \
+     yaml"
+);
+list!(
+    /// What happens to data, as in "will be deleted".
+    LOSSES,
+    "deleted destroyed dropped erased overwritten purged replaced terminated wiped"
+);
+list!(
+    /// How the name of an argument ends that says where to save a download.
+    PLACE_ARGUMENTS,
+    "dest destination dir directory folder output"
 );

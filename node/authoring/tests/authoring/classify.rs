@@ -100,6 +100,18 @@ fn names_and_definitions_give_these_classes() {
         ),
         (json!({"name": "getWorkflowRun"}), "read"),
         (json!({"name": "list_refunds"}), "read"),
+        (json!({"name": "list_change_requests"}), "read"),
+        (json!({"name": "list_item_update"}), "write"),
+        (json!({"name": "delete_pipeline_run"}), "write,destroy"),
+        (
+            json!({"name": "scan", "description": "Starts a scan."}),
+            "write",
+        ),
+        (
+            json!({"name": "put_a", "description": "The old one will be overwritten."}),
+            "write,destroy",
+        ),
+        (takes("build_image", "dockerfile"), "write,execute"),
         (json!({"name": "find_and_merge"}), "write"),
         (json!({"name": "cancel_query"}), "write,destroy"),
         (json!({"name": "create_refund"}), "write,money"),
@@ -135,6 +147,9 @@ fn a_file_that_is_no_tool_list_is_refused_with_its_place() {
         let error = ToolsFile::parse(text).unwrap_err().to_string();
         assert!(error.contains(wanted), "{error}");
     }
+    let stream =
+        ToolsFile::parse("event: message\r\ndata: {\"tools\": [{\"name\": \"a\"}]}\r\n\r\n");
+    assert_eq!(stream.unwrap().tools.len(), 1);
     let page = ToolsFile::parse(r#"{"result": {"tools": [], "nextCursor": "a"}}"#);
     assert!(page.unwrap().is_partial);
 }

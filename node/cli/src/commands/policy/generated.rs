@@ -34,5 +34,12 @@ pub(super) fn read_tools(path: &Path) -> Result<Vec<DescribedTool>, Failure> {
             path.display()
         ));
     }
+    if !list.tools.is_empty() && list.tools.iter().all(|tool| tool.schema().is_null()) {
+        warn(&format!(
+            "no tool in `{}` has an `inputSchema`, so dangerous tools can be missed; use the \
+             server's own `tools/list` result",
+            path.display()
+        ));
+    }
     Ok(list.tools)
 }

@@ -258,10 +258,11 @@ fn unguarded<'d>(
         .filter(|one| !matches!(one.test, Predicate::Exists(false)))
         .map(|one| &one.path)
         .collect();
-    // One that denies what is absent is a guard too.
+    // A rule that denies a call without the argument, or asks for approval, is a guard too.
     let denied: Vec<&Path> = entry
         .deny_if
         .iter()
+        .chain(&entry.deferred)
         .filter(|rule| rule.read.conditions.len() == 1)
         .flat_map(|rule| &rule.read.conditions)
         .filter(|one| matches!(one.test, Predicate::Exists(false)))
