@@ -2,7 +2,6 @@
 
 use crate::address::EntryUrl;
 use crate::classify::ADDRESSES;
-use crate::entry::{Does, ServerEntry, SkipReason};
 use crate::import::Import;
 use crate::launch::{Launch, Package};
 use crate::sensitive::detected;
@@ -137,7 +136,7 @@ impl Import<'_> {
                 );
             }
             if is_enabled(node) {
-                server_risks(entry, node, context, &mut add);
+                server_risks(node, context, &mut add);
             }
         }
         let in_comments = self
@@ -184,7 +183,6 @@ fn is_enabled(entry: &TreeNode<'_>) -> bool {
 }
 
 fn server_risks(
-    entry: &ServerEntry,
     node: &TreeNode<'_>,
     context: CheckContext<'_>,
     add: &mut dyn FnMut(ClientRisk, bool, String),
@@ -203,13 +201,13 @@ fn server_risks(
     let is_gateway = match context.gateways {
         [] => launch.is_tollbook() || (!urls.is_empty() && names_token(node)),
         // Other arguments do not count: any program can be given the gateway's URL.
-        hosts => urls.first().is_some_and(|url| url.is_one_of(hosts)),
+        hosts => !urls.is_empty() && urls.iter().all(|url| url.is_one_of(hosts)),
     };
-    let is_used = !matches!(entry.does, Does::List(SkipReason::Ignored)) || own.is_empty();
-    if !is_gateway && is_used {
+    // A client may start the command, whatever URL the entry has beside it.
+    let is_gateway = is_gateway && !launch.is_local_server();
+    if !is_gateway {
         let message = "its calls do not pass the gateway, so no policy applies and none is \
-            recorded; \
-                       move it with `tollbook client import` or `tollbook server add`";
+            recorded; move it with `tollbook client import` or `tollbook server add`";
         add(
             ClientRisk::Bypass,
             !context.gateways.is_empty(),

@@ -126,11 +126,12 @@ impl Client {
         }
     }
 
-    /// Whose file this is, by its name and the folder that it is in: give the whole path. None
+    /// Whose file this is, by its name and the folder that it is in. None
     /// where neither says so, and a person must. A file may also be called by the client, a dot,
     /// and the name that it has there, as `codex.config.toml`: so people keep copies. Any other
     /// `mcp.json` counts as Cursor's, whose form most others took over.
     pub fn of(file: &Path) -> Option<Self> {
+        let file = &std::path::absolute(file).ok()?;
         let name = file.file_name()?.to_str()?;
         let folder = file.parent().and_then(Path::file_name);
         let folder = folder

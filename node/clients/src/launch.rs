@@ -129,7 +129,14 @@ impl<'t> Launch<'t> {
             BRIDGES.contains(&program(word).split(['@', '=']).next().unwrap_or_default())
         };
         let mut after = self.words.iter().skip_while(|word| !is_bridge(word));
-        after.find(|word| word.contains("://")).copied()
+        // With this option a bridge serves a program of its own.
+        let serves = self.words.iter().any(|word| word.starts_with("--stdio"));
+        after.find(|word| word.contains("://") && !serves).copied()
+    }
+
+    /// Whether it starts a program that is not a bridge to a URL.
+    pub(crate) fn is_local_server(&self) -> bool {
+        !self.words.is_empty() && !self.is_tollbook() && self.remote().is_none()
     }
 
     /// What the package runners and container engines in it download.

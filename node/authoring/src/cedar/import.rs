@@ -239,7 +239,12 @@ impl<'a> RequestScope<'a> {
                     self.is_among(variable, one, true)
                         .filter(|_| !matches!(one.form, ExprForm::Set(_)))
                 });
-                Some(each.collect::<Option<Vec<_>>>()?.contains(&true))
+                let each = Vec::from_iter(each);
+                let are_actions = all
+                    .iter()
+                    .all(|one| matches!(&one.form, ExprForm::Entity(kind, _) if kind == ACTION));
+                let is_found = each.contains(&Some(true));
+                ((is_found && are_actions) || !each.contains(&None)).then_some(is_found)
             }
             ExprForm::Entity(kind, id) if kind == GATEWAY && variable.is_variable("resource") => {
                 Some(self.gateway == Some(id))
@@ -247,9 +252,9 @@ impl<'a> RequestScope<'a> {
             ExprForm::Entity(kind, id) if kind == ACTION && variable.is_variable("action") => {
                 let is_parent = ALL_TOOLS.contains(&&**id) || self.target == Some(id);
                 // Such a name may be a group that is defined elsewhere.
-                let is_open =
-                    is_group && !is_parent && !id.contains(SEPARATOR) && self.target.is_some();
-                (!is_open).then_some(self.action == Some(id) || (is_group && is_parent))
+                let is_open = is_group && !is_parent && !id.contains(SEPARATOR);
+                let is_among = self.action == Some(id) || (is_group && is_parent);
+                (is_among || !is_open).then_some(is_among)
             }
             _ => None,
         }

@@ -116,6 +116,37 @@ fn what_a_policy_cannot_express_is_named_and_denied() {
 }
 
 #[test]
+fn a_name_without_a_target_may_be_a_group_of_any_tools() {
+    let group = r#"AgentCore::Action::"Shop""#;
+    let all = "permit(principal, action, resource);";
+    for (text, wanted) in [
+        (
+            format!("{all} forbid(principal, action in {group}, resource);"),
+            ["deny"; 2],
+        ),
+        (
+            format!("{all} forbid(principal, action in [{group}], resource);"),
+            ["deny"; 2],
+        ),
+        (
+            format!("{all} forbid(principal, action == {group}, resource);"),
+            ["deny", "allow"],
+        ),
+        (
+            format!("permit(principal, action in [{group}], resource);"),
+            ["allow", "deny"],
+        ),
+    ] {
+        let found = import(&text, ImportOptions::default()).unwrap();
+        let policy = check(&found.policy).unwrap();
+        let decided =
+            ["Shop", "other"].map(|tool| decision(&policy, &mut Counters::new(), tool, "{}"));
+        assert_eq!(decided, wanted, "{text}");
+        assert_eq!(found.notes.is_empty(), text.contains("=="), "{text}");
+    }
+}
+
+#[test]
 fn text_that_is_not_cedar_is_refused_with_its_place() {
     let deep = |open: &str| permit("t", &format!("when {{ {} true }}", open.repeat(100_000)));
     let two_targets = permit("t", "") + &permit("t", "").replace("Shop", "Bank");

@@ -151,3 +151,34 @@ fn the_exit_code_says_whether_a_finding_is_severe() {
     assert_eq!((exit, codes(&findings)), (4, ["unreadable"].into()));
     assert_eq!(findings[0]["line"], 2);
 }
+
+#[test]
+fn a_bypass_is_found_whatever_the_name_of_the_file_and_the_other_fields() {
+    let folder = tempfile::tempdir().unwrap();
+    let (direct, gateway) = (
+        json!({"x": {"url": "https://a.example/"}}),
+        "https://gateway.example/mcp/",
+    );
+    let one = |entry| json!({"mcpServers": {"x": entry}});
+    for file in [
+        json!({"servers": direct}),
+        json!({"context_servers": direct}),
+        json!({"projects": {"/p": {"mcpServers": direct}}}),
+        one(json!({"type": "ws", "url": "wss://a.example/"})),
+        one(json!({"command": "server", "url": gateway})),
+        one(
+            json!({"command": "supergateway", "args": ["--baseUrl", gateway, "--stdio", "server"]}),
+        ),
+    ] {
+        let path = folder.path().join("mcp.json");
+        fs::write(&path, file.to_string()).unwrap();
+        let done = run(&[
+            "client",
+            "check",
+            path.to_str().unwrap(),
+            "--gateway",
+            gateway,
+        ]);
+        assert!(stdout(&done).contains("error[bypass]"), "{file}");
+    }
+}

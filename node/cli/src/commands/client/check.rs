@@ -76,11 +76,7 @@ pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Fai
     for path in &asked.paths {
         files.extend(match path.is_dir() {
             true => locate::below(path)?,
-            // Most clients and copies have Cursor's form.
-            false => vec![(
-                Client::of(path).unwrap_or_else(|| guess(path)),
-                path.clone(),
-            )],
+            false => vec![(guess(path), path.clone())],
         });
     }
     let gateways = Vec::from_iter(asked.gateway.iter().map(String::as_str));
@@ -121,10 +117,21 @@ pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Fai
 
 fn guess(path: &Path) -> Client {
     let is_toml = path.extension().is_some_and(|ending| ending == "toml");
-    if is_toml {
+    let usual = if is_toml {
         Client::Codex
     } else {
         Client::Cursor
+    };
+    Client::of(path).unwrap_or(usual)
+}
+
+/// A file of unknown origin is read as Cursor's, unless it has Claude Code's servers for projects.
+fn by_content(named: Client, text: &str) -> Client {
+    let entries = |client| read(client, text, &[]).map_or(0, |it| it.entries().len());
+    if named == Client::Cursor && entries(Client::ClaudeCode) > entries(named) {
+        Client::ClaudeCode
+    } else {
+        named
     }
 }
 
@@ -146,6 +153,10 @@ fn line(row: &ClientCheckRow) -> String {
 }
 
 fn check(client: Client, path: &Path, gateways: &[&str]) -> Vec<ClientCheckRow> {
+    let text = text_of(path).map_err(|error| (1, error.to_string()));
+    let client = text
+        .as_ref()
+        .map_or(client, |text| by_content(client, text));
     let row = |code, is_severe, line, entry: Option<String>, message| ClientCheckRow {
         file: path.to_string_lossy().into_owned(),
         client: client.name(),
@@ -163,7 +174,6 @@ fn check(client: Client, path: &Path, gateways: &[&str]) -> Vec<ClientCheckRow> 
         gateways,
         dangerous_tools: &dangerous_tools,
     };
-    let text = text_of(path).map_err(|error| (1, error.to_string()));
     let found = text.and_then(|text| match read(client, &text, gateways) {
         Ok(file) => Ok(file.check(context)),
         Err(error) => Err((error.line, error.cause.to_string())),
