@@ -1,7 +1,8 @@
 // Clients of npm that are given an address and no token. Each signs in, lists, calls, and prints.
 //   node signing_client.mjs legacy|modern|dpop URL CALLBACK then again after a refresh
 //   node signing_client.mjs stdio COMMAND...                a bridge does the signing in
-import { execFileSync } from "node:child_process";
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
 
 const [kind, ...rest] = process.argv.slice(2);
 const old = (part) => import(`@modelcontextprotocol/sdk/client/${part}.js`);
@@ -37,7 +38,8 @@ async function signIn(url, redirectUrl) {
   const transport = () => new sdk.StreamableHTTPClientTransport(new URL(url), { authProvider });
   const first = transport();
   await call(first).catch((error) => { if (!kept.address) throw error; });
-  const back = new URL(execFileSync(process.env.BROWSER, [kept.address])).searchParams;
+  const browser = await promisify(execFile)(process.env.BROWSER, [kept.address]);
+  const back = new URL(browser.stdout).searchParams;
   await first.finishAuth(kind === "legacy" ? back.get("code") : back);
   await call(transport());
   kept.tokens.access_token = "lost";

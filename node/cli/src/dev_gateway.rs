@@ -147,18 +147,26 @@ impl Trial {
         let known = self.running.node.cluster.read(|state| {
             state
                 .server_by_name(name)
-                .map(|server| (server.id, server.revision))
+                .map(|server| (server.id, server.revision, Some(server.upstream.clone())))
         });
-        let (server, expected) =
-            known.unwrap_or_else(|| (ServerId(Uuid::now_v7().into_bytes()), 0));
+        let (server, expected, mut old) =
+            known.unwrap_or_else(|| (ServerId(Uuid::now_v7().into_bytes()), 0, None));
+        // Options that somebody has set, such as signed requests, stay.
+        let upstream = match &mut old {
+            Some(Upstream::Extended { url: own, .. }) => {
+                own.clone_from(&url);
+                old
+            }
+            Some(_) | None => None,
+        };
         let put = ServerPut {
             actor: ACTOR.to_owned(),
             server,
             name: name.to_owned(),
-            upstream: Upstream::Http {
+            upstream: upstream.unwrap_or(Upstream::Http {
                 url,
                 headers: Vec::new(),
-            },
+            }),
             expected,
         };
         self.put("server", wrap(put)).await?;

@@ -149,7 +149,7 @@ async function shadow({ policy: { name, revision, shadow: digest }, me, warning 
     );
   const route = path("policies", name, "shadow");
   /** @type {Api["Shadow"]} */
-  const { text, differences, applied, author } = await api(route);
+  const { text, differences, applied, author, outdated } = await api(route);
   const enforce = dialogButton("Enforce", "primary", () =>
     applyDialog({ name, text, revision, me, warning }),
   );
@@ -165,6 +165,7 @@ async function shadow({ policy: { name, revision, shadow: digest }, me, warning 
       "Shadow policy",
       may(me, "administrator") && [enforce, stop],
       line("Started by ", foreign(author), " at ", time(applied), "."),
+      outdated && line("The active policy has changed since. Enforcing the shadow may undo that."),
       differenceList(differences),
     ),
     section(

@@ -135,6 +135,10 @@ const RECORD_COLUMNS = [
   ],
 ];
 
+/** @type {(text: string) => Child} */
+const fieldValue = (text) =>
+  /^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(text) && Date.parse(text) ? time(text) : foreign(text);
+
 /** @type {(record: Fields) => Child} */
 function changedFields(record) {
   /** @type {string[][]} */
@@ -144,8 +148,8 @@ function changedFields(record) {
   );
   return changed.map(([name, before, after], at) => [
     span("faint", `${at ? ", " : ""}${name.replaceAll("_", " ")} `),
-    before && [foreign(before), " → "],
-    foreign(after) ?? "not set",
+    before && [fieldValue(before), " → "],
+    fieldValue(after) ?? "not set",
   ]);
 }
 

@@ -213,7 +213,7 @@ const reviews = ({ server, tools, hash }, mayDecide, warning) =>
           ),
       }));
       const difference = [
-        tool.findings.map((finding) => notice("unsure", finding)),
+        tool.findings.map((finding) => notice("unsure", prose(finding))),
         toolDifference(tool.accepted, tool.offered),
       ];
       return card(

@@ -11,7 +11,7 @@ use tollbook_upstream::clock::Clock;
 
 use self::warnings::Notices;
 use crate::inbound::OwnNames;
-pub use crate::tls::{Tls, TlsError};
+pub use crate::tls::{Tls, TlsError, certificate_validity};
 
 /// See the module.
 #[derive(Debug)]

@@ -142,7 +142,7 @@ impl Tls {
             }
             Err(_) => return Err(unreadable()),
         }
-        let (not_before, not_after) = validity(&leaf);
+        let (not_before, not_after) = certificate_validity(&leaf);
         let certified = SingleCertAndKey::from(CertifiedKey::new(chain, signer));
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -308,7 +308,8 @@ pub(crate) fn certificate_fault(error: &std::io::Error) -> Option<SenderFault> {
 }
 
 /// webpki has no accessor for the dates, but names them in its errors for a time outside of them.
-fn validity(certificate: &CertificateDer<'_>) -> (u64, u64) {
+#[must_use]
+pub fn certificate_validity(certificate: &CertificateDer<'_>) -> (u64, u64) {
     let error_at = |seconds| {
         let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
         let leaf = EndEntityCert::try_from(certificate).ok()?;

@@ -174,7 +174,15 @@ impl State {
             entry.touch(self.senders.insert(StoredSender::Binding(id, binding)));
         }
         grant.revision = revision.saturating_add(1);
-        Ok(self.grant_change_from(entry, (actor, "grant_put"), old, grant))
+        let parts = self.parts_of(&grant).map(|(_, part)| part);
+        let parts = Vec::from_iter(parts.filter(|part| part.is_part()).cloned());
+        let result = self.grant_change_from(entry, (actor, "grant_put"), old, grant);
+        // A new revision makes the calls stale that were checked against the old binding.
+        for mut part in parts {
+            part.revision = part.revision.saturating_add(1);
+            self.grant_change(entry, actor, "grant_put", part);
+        }
+        Ok(result)
     }
 
     pub(crate) fn binding_fields(&self, grant: &GrantId) -> Vec<(&'static str, String)> {

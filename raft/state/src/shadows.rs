@@ -82,11 +82,11 @@ impl State {
         let name = &*shadow.name;
         within("actor", shadow.author.len(), limits::NAME_BYTES)?;
         within("text", shadow.text.len(), limits::POLICY_BYTES)?;
-        self.policy(name).ok_or(CommandResult::NotFound)?;
-        if self
-            .shadow(name)
-            .is_some_and(|old| old.digest == shadow.digest)
-        {
+        let active = self.policy(name).ok_or(CommandResult::NotFound)?;
+        // The same text starts a new comparison if the active policy has changed since.
+        let is_same =
+            |old: &ShadowPolicy| old.digest == shadow.digest && old.applied >= active.applied;
+        if self.shadow(name).is_some_and(is_same) {
             return Ok(UNCHANGED);
         }
         let old = self.shadow_fields(name);

@@ -148,3 +148,24 @@ fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enfo
     office.run("policy shadow s", 6);
     office.run("audit verify", 0);
 }
+
+#[test]
+fn a_shadow_does_not_undo_a_later_change_of_the_active_policy() {
+    let office = Office::of(1, "");
+    office.server("s", &[json!([tool("a", "")])]);
+    let agent = office.agent("s", &json!({}));
+    let draft = office.file("draft.json", &json!({"version": "1", "tools": {"a": {}}}));
+    office.run(&format!("policy apply s {draft} --shadow"), 0);
+    let strict = office.file(
+        "strict.json",
+        &json!({"version": "1", "tools": {"a": {"deny": "no"}}}),
+    );
+    office.run(&format!("policy apply s {strict}"), 0);
+    assert_has(
+        &office.run("policy shadow s --enforce", 1),
+        "has changed since",
+    );
+    assert_has(&agent.call("a", &json!({})), "[POLICY DENIED]");
+    office.run(&format!("policy apply s {draft} --shadow"), 0);
+    office.run("policy shadow s --enforce", 0);
+}

@@ -107,7 +107,8 @@ fn every_node_signs_the_exact_request_with_a_key_that_all_nodes_publish() {
 fn a_node_that_cannot_sign_forwards_nothing_unsigned() {
     let mut office = Office::of(1, "");
     let server = office.server("s --sign-requests", &[json!([tool("a", "")])]);
-    let agent = office.agent("s", &json!({"a": {"capture": "none"}}));
+    let agent = office.agent("s", &json!({}));
+    office.run("audit capture none --retention 1d --yes", 0);
     assert_has(&agent.send("POST", CALL), "ran");
     office.nodes[0].kill();
     std::fs::remove_file(office.nodes[0].dir.join("keys/seal.key")).unwrap();
@@ -124,7 +125,7 @@ fn a_bound_token_works_only_from_its_networks_at_every_node_and_endpoint() {
     office.server("s", &[json!([tool("a", "")])]);
     office.server("t", &[json!([tool("a", "")])]);
     office.apply("p", &json!({}));
-    let agent = office.granted("g --server s --server t --policy p --network 192.0.2.9/24");
+    let agent = office.granted("g --server s --server t --policy p --network 192.0.2.0/24");
     for node in &office.nodes {
         for (path, name) in [("mcp/s/", "a"), ("mcp/t/", "a"), ("mcp/", "t_a")] {
             let call = |header| agent.at(node).to(path).with(header).call(name, &json!({}));
@@ -241,15 +242,8 @@ fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
         &check(&response.replace(token, &forged), request, "partial", 3),
         "is forged",
     );
-    assert_has(
-        &check(
-            &response.replace(token, token.split_at(token.len() - 2).0),
-            request,
-            "backup",
-            3,
-        ),
-        "signature",
-    );
+    let shortened = response.replace(token, &token[..token.len() - 2]);
+    assert_has(&check(&shortened, request, "backup", 3), "signature");
     server.lock().answer = whole(&ran);
     assert_has(
         &check(&agent.send("POST", CALL), CALL, "partial", 4),

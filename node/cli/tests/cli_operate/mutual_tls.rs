@@ -189,6 +189,10 @@ fn the_listener_can_require_a_certificate_and_the_gateways_own_can_be_replaced()
         &set(ca.pem() + &own).stderr,
         "does not belong to the first certificate",
     );
+    assert_has(
+        &set(ca.issue_client("old", -1)).stderr,
+        "give a current certificate",
+    );
     assert_eq!(set(Ca::new("foreign").issue_client("gateway", 90)).code, 0);
     assert!(!call(&machine, &ca, Some(&own), &token).contains("inputSchema"));
     assert_has(

@@ -8,12 +8,13 @@ use http::StatusCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use tollbook_state::Server;
+use tollbook_gate::ingress::certificate_validity;
 use tollbook_state::command::{Command, VAULT, VaultCommand};
 use tollbook_state::{CommandResult, Credential, SHARED, State as ClusterState};
+use tollbook_state::{Micros, Server};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{Reference, SecretError, SecretValue};
-use tollbook_upstream::tls::ClientIdentity;
+use tollbook_upstream::tls::{ClientIdentity, TlsFileFault};
 
 use super::api::{self, CredentialSet, CredentialValue};
 use super::guard::Actor;
@@ -118,7 +119,21 @@ pub(super) async fn set(
     Err(AdminRefusal::Conflict { revision: 0 })
 }
 
-/// A server's client certificate is not replaced by a value that is none.
+/// Checks that a value is a certificate with its key, and is valid now.
+fn current_identity(value: &SecretValue, now: Micros) -> Result<(), TlsFileFault> {
+    let identity = ClientIdentity::parse(value.as_bytes())?;
+    let (start, end) = identity
+        .certificate()
+        .map(certificate_validity)
+        .unwrap_or_default();
+    if (start..=end).contains(&(now.0 / 1_000_000)) {
+        return Ok(());
+    }
+    let date = |seconds: u64| times::time(Micros(seconds.saturating_mul(1_000_000)));
+    Err(TlsFileFault::Dates(date(start), date(end)))
+}
+
+/// A server's client certificate is not replaced by a value that cannot work.
 fn check_certificate(
     plane: &Plane,
     reference: &Reference,
@@ -129,7 +144,7 @@ fn check_certificate(
         text.is_some_and(|text| Reference::parse(text).is_ok_and(|used| used == *reference))
     };
     if plane.replica.read(|state| state.servers().any(uses))
-        && let Err(fault) = ClientIdentity::parse(value.as_bytes())
+        && let Err(fault) = current_identity(value, respond::now(plane))
     {
         let error = SecretError::Certificate(reference.name().to_owned(), fault);
         return Err(AdminRefusal::CredentialValue(error));

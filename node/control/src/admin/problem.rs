@@ -141,7 +141,11 @@ pub(super) enum AdminRefusal {
          RFC2253 -in FILE` prints the subject"
     )]
     BindingCertificate(String),
-    #[error("`{0}` is not a network; give an address, or CIDR notation such as `10.0.0.0/8`")]
+    #[error(
+        "`{0}` is not a network; give an address, or a network's first address and its prefix \
+         length, \
+         such as `10.0.0.0/8`"
+    )]
     BindingNetwork(String),
     #[error("the arguments cannot be read: {0}; give a JSON object")]
     Arguments(String),

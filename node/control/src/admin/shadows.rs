@@ -15,6 +15,8 @@ use tollbook_state::command::{SHADOWS, ShadowCommand};
 use super::api::Shadow;
 use super::guard::Actor;
 use super::named_change::NamedChange;
+use tollbook_state::Policy;
+
 use super::operations::policies::{self as operations, findings, unknown};
 use super::problem::AdminRefusal;
 use super::respond::Queried;
@@ -40,7 +42,12 @@ async fn stored(plane: &Plane, name: &str) -> Result<ShadowPolicy, AdminRefusal>
 async fn shown(plane: &Plane, name: &str) -> Result<Shadow, AdminRefusal> {
     let shadow = stored(plane, name).await?;
     let active = plane.replica.read(|state| operations::active(state, name));
+    let is_newer = |policy: &Policy| policy.applied > shadow.applied;
+    let outdated = plane
+        .replica
+        .read(|state| state.policy(name).is_some_and(is_newer));
     respond::blocking(move || Shadow {
+        outdated,
         differences: operations::compare(active, &shadow.text).0,
         name: shadow.name,
         digest: hex(&shadow.digest.0),

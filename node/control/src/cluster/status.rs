@@ -374,7 +374,7 @@ mod tests {
     #[test]
     fn shared_settings_keep_the_names_that_other_versions_send() {
         let shared = shared_settings(&Config::default());
-        assert_eq!(shared.len(), 21);
+        assert_eq!(shared.len(), 26);
         for key in [
             "deadlines.call",
             "people.listen",

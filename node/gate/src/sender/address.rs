@@ -5,16 +5,21 @@ use std::net::{IpAddr, SocketAddr};
 use http::HeaderMap;
 use ipnet::IpNet;
 
-/// Reads a network such as `10.0.0.0/8`, or a single address.
+/// Reads a network such as `10.0.0.0/8`, or a single address. None for `10.0.0.1/8`, which may mean
+/// either.
 #[must_use]
 pub fn parse_network(text: &str) -> Option<IpNet> {
-    let single = || {
-        Some(IpNet::from(
-            text.trim().parse::<IpAddr>().ok()?.to_canonical(),
-        ))
-    };
-    let network = text.trim().parse::<IpNet>().ok().or_else(single);
-    network.map(|network| network.trunc())
+    let single = || Some(IpNet::from(text.trim().parse::<IpAddr>().ok()?));
+    let network = text.trim().parse::<IpNet>().ok().or_else(single)?;
+    // Addresses such as `::ffff:10.0.0.1` are compared as IPv4.
+    let address = network.addr().to_canonical();
+    let host_bits = network.max_prefix_len() - network.prefix_len();
+    let length = IpNet::from(address)
+        .max_prefix_len()
+        .checked_sub(host_bits)?;
+    IpNet::new(address, length)
+        .ok()
+        .filter(|network| network.trunc() == *network)
 }
 
 /// The last address that is no trusted proxy's, going back from the connection through
@@ -46,6 +51,20 @@ pub(crate) fn client_address(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_network_is_never_wider_than_it_looks() {
+        for (text, wanted) in [
+            (" 10.0.0.0/8", Some("10.0.0.0/8")),
+            ("::ffff:10.0.0.1", Some("10.0.0.1/32")),
+            ("::ffff:10.0.0.0/104", Some("10.0.0.0/8")),
+            ("::ffff:10.0.0.0/8", None),
+            ("127.0.0.1/0", None),
+        ] {
+            let found = parse_network(text).map(|network| network.to_string());
+            assert_eq!(found.as_deref(), wanted, "{text}");
+        }
+    }
 
     #[test]
     fn only_what_trusted_proxies_wrote_counts() {

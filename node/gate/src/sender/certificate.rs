@@ -77,7 +77,12 @@ pub fn canonical_identity(text: &str) -> Option<String> {
         is_escaped = c == '\\' && !is_escaped;
         is_separator
     });
-    let parts = parts.map(|part| {
+    let mut parts = Vec::from_iter(parts);
+    // Without `-nameopt RFC2253`, OpenSSL prints the parts in reverse order, with spaces.
+    if text.starts_with("subject=") && parts.get(1).is_some_and(|part| part.starts_with(' ')) {
+        parts.reverse();
+    }
+    let parts = parts.into_iter().map(|part| {
         let (kind, value) = part.split_once('=')?;
         let value = if value.ends_with("\\ ") {
             value.trim_start()
@@ -98,6 +103,8 @@ mod tests {
     fn an_identity_is_read_as_people_paste_it() {
         for (text, wanted) in [
             ("subject=CN=ci-bot,O=Acme\n", Some("CN=ci-bot,O=Acme")),
+            ("subject=O = Acme, CN = ci-bot", Some("CN=ci-bot,O=Acme")),
+            ("subject=O=Acme, CN=ci-bot", Some("CN=ci-bot,O=Acme")),
             ("cn = ci-bot, o = Acme Ltd", Some("CN=ci-bot,O=Acme Ltd")),
             (r"CN=a\, O=b,O=Z\C3\BCrich", Some(r"CN=a\, O=b,O=Zürich")),
             ("spiffe://acme.example/ci", Some("spiffe://acme.example/ci")),

@@ -27,8 +27,8 @@ pub(super) fn explained(refusal: &Refusal) -> String {
         );
     }
     if *refusal == Refusal::NoCredential {
-        return "a credential that it needs is not stored, or cannot be decrypted; see `tollbook \
-                credential list`"
+        return "a credential that it needs is not stored, cannot be decrypted, or is a client \
+                certificate without its key; see `tollbook credential list`"
             .to_owned();
     }
     let asker = Asker {

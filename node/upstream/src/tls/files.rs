@@ -38,6 +38,9 @@ pub enum TlsFileFault {
     /// No content.
     #[error("it is empty; give a PEM file")]
     Empty,
+    /// It has expired, or is not valid yet.
+    #[error("it is valid only from {0} to {1}; give a current certificate")]
+    Dates(String, String),
     /// A `.pfx` or `.p12` file.
     #[error(
         "it is a PKCS #12 archive (.pfx, .p12), and PEM is needed; convert it with `openssl pkcs12 \

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 use rustls::client::Resumption;
+use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::files::{self, TlsFileError, TlsFileFault};
@@ -39,6 +40,12 @@ impl ClientIdentity {
             digest: blake3::hash(chain.as_bytes()),
             certified: Arc::new(certified.map_err(|_| TlsFileFault::KeyMismatch)?),
         })
+    }
+
+    /// The first certificate of the chain.
+    #[must_use]
+    pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
+        self.certified.cert.first()
     }
 
     /// A copy of `config` that presents this identity.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use tollbook_state::command::{
-    AdminCommand, CHANGE_SETS, ChangeKind, ChangeSet, Command, ConsoleCommand, GrantId, GrantPut,
-    Micros, PlanOrigin, PolicyDigest, ProposedChange, ScopedRole, SecondPerson, Staff, StaffRole,
-    Ticket, TicketHolder, TokenHash, ToolCommand,
+    ANNOTATIONS, AdminCommand, CHANGE_SETS, ChangeKind, ChangeSet, Command, ConsoleCommand,
+    GrantId, GrantPut, Micros, PlanOrigin, PolicyDigest, ProposedChange, ScopedRole, SecondPerson,
+    Staff, StaffRole, Ticket, TicketHolder, TokenHash, ToolCommand,
 };
 use tollbook_state::{CommandResult, Rejection};
 
@@ -153,6 +153,17 @@ pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     ]
     .map(|(letter, name)| (name, row(letter).expect(name)))
     .into()
+}
+
+/// The row that names the objects of applied files.
+pub(crate) fn annotation_rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
+    let mut world = World::of_version(ANNOTATIONS);
+    let basis = world.state.configuration_digest();
+    world.one(propose("a", set("ann", Some(basis), &[new_grant(1)])));
+    let managed = Vec::from_iter(world.state.managed().map(|(name, of)| [&**name, &**of]));
+    assert_eq!(managed, [["grant/new-1", "4f2a9c1"]]);
+    let rows = world.rows.into_iter().filter(|(key, _)| key[0] == b'2');
+    ["annotations"].into_iter().zip(rows)
 }
 
 #[test]

@@ -635,6 +635,7 @@ fn every_row_is_read_as_it_was_written() {
         .chain(crate::parts::rows())
         .chain(crate::shadows::rows())
         .chain(crate::senders::rows())
+        .chain(crate::change_sets::annotation_rows())
     {
         let length = u8::try_from(key.len()).unwrap();
         let bytes = bytes_of(&golden(

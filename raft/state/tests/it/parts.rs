@@ -76,7 +76,11 @@ fn rotate(grant: GrantId, token: u8) -> Command {
 
 /// The grant of [`World::hourly`], and three more servers.
 fn world() -> World {
-    let mut world = World::of_version(GRANT_PARTS);
+    world_of(GRANT_PARTS)
+}
+
+fn world_of(version: u16) -> World {
+    let mut world = World::of_version(version);
     for number in 1..=3 {
         let (server, name) = (server(number), format!("s{number}"));
         world.one(Command::ServerPut(ServerPut {
@@ -194,8 +198,9 @@ fn a_call_that_was_evaluated_before_a_change_of_the_whole_grant_is_not_admitted(
         remove(1),
         rotate(GRANT, 3),
         Command::GrantPut(expiring),
+        crate::senders::bind(&["10.0.0.0/8"]),
     ] {
-        let (mut world, id) = (world(), part(1, 1).id);
+        let (mut world, id) = (world_of(change.version().max(GRANT_PARTS)), part(1, 1).id);
         world.one(add(part(1, 1), "mail"));
         let [first, late] = [1, 2].map(|number| call(&world, id, number));
         assert!(passes(&mut world, first));

@@ -10,7 +10,7 @@ use tollbook_state::{CommandResult, Micros};
 
 use crate::world::{GRANT, World, allow, intent};
 
-fn bind(networks: &[&str]) -> Command {
+pub(crate) fn bind(networks: &[&str]) -> Command {
     let binding = SenderBinding {
         certificate: None,
         networks: networks.iter().map(|it| (*it).to_owned()).collect(),

@@ -1,13 +1,13 @@
 //! The record encoder: golden bytes per kind, hostile strings, the longest records, and the strict
 //! reader over all of it.
 
-use tollbook_audit::limits::{FIELD_BYTES_MAX, ID_BYTES_MAX, INTEGER_MAX, RECORD_BYTES_MAX};
+use tollbook_audit::limits::{INTEGER_MAX, RECORD_BYTES_MAX};
 use tollbook_audit::read::{IntentDecision, RecordError, RecordKind, RecordView};
 use tollbook_audit::record::{
     Access, AdminRecord, CensusRecord, ClockRecord, ConfigRecord, DenyAuth, EraseRecord,
     GenesisRecord, IntentRecord, KeyRecord, ListRecord, Manifest, Member, NodeRecord,
-    OutcomeRecord, PolicyRef, PruneRecord, RecordVersion, RefusedRecord, Reservation, SealRecord,
-    StateRecord, Verdict,
+    OutcomeRecord, PayloadRef, PolicyRef, PruneRecord, RecordVersion, RecordedPayload,
+    RecordedSender, RefusedRecord, Reservation, SealRecord, ShadowVerdict, StateRecord, Verdict,
 };
 use tollbook_audit::{Common, Micros, Record};
 
@@ -326,13 +326,6 @@ fn records_of_version_2_say_so_and_where_a_call_came_from() {
     );
     let end = format!(r#","from":"192.0.2.7","resumes":"{CALL}","sign_in":"S1gn1n000001"}}"#);
     assert!(text.ends_with(&end), "{text}");
-    // The longest record has room for all three, a shadow policy's decision, and the sender.
-    let [longest, ..] = longest_lists(&"\n".repeat(5_000));
-    let all = 3 * ID_BYTES_MAX + r#","from":"","resumes":"","sign_in":"""#.len();
-    let all = all + FIELD_BYTES_MAX + r#","shadow":"unknown","shadow_rule":"""#.len();
-    let sender = r#","sender":"","certificate":"","dpop_key":"","receipt_key":"""#;
-    let all = all + sender.len() + FIELD_BYTES_MAX + 3 * ID_BYTES_MAX;
-    assert!(longest.len() + all <= RECORD_BYTES_MAX, "{}", longest.len());
 }
 
 #[test]
@@ -642,9 +635,49 @@ fn the_longest_records_stay_under_the_limit_and_are_read_back() {
     }
 }
 
+fn encode_longest(call: &str, record: &Record<'_>) -> String {
+    let common = Common {
+        version: RecordVersion::Two,
+        call: Some(call),
+        t: Micros(u64::MAX),
+        node: u32::MAX,
+    };
+    let mut out = Vec::new();
+    record.encode(&common, &mut out);
+    String::from_utf8(out).expect("JSON is UTF-8")
+}
+
+/// An intent whose fields of version 2 are all too long.
+fn longest_context(long: &str) -> IntentRecord<'_> {
+    let some = Some(long);
+    IntentRecord {
+        from: some,
+        resumes: some,
+        sign_in: some,
+        request: some,
+        payload: Some(RecordedPayload::Stored(PayloadRef {
+            file: u64::MAX,
+            at: u64::MAX,
+            bytes: u32::MAX,
+            hash: [0; 16],
+        })),
+        shadow: Some(ShadowVerdict {
+            decision: long,
+            rule: some,
+        }),
+        sender: Some(RecordedSender {
+            checks: some,
+            certificate: some,
+            dpop_key: some,
+            receipt_key: some,
+        }),
+        ..short_intent()
+    }
+}
+
 /// The records that hold lists or many texts, all too long.
 #[expect(clippy::too_many_lines, reason = "it sets every field")]
-fn longest_lists(long: &str) -> [String; 4] {
+fn longest_lists(long: &str) -> [String; 5] {
     let reservation = Reservation {
         counter: long,
         window: long,
@@ -653,11 +686,7 @@ fn longest_lists(long: &str) -> [String; 4] {
         amount: u64::MAX,
     };
     let (reservations, some) = (vec![reservation; 1_000], Some(long));
-    let intent = Record::Intent(IntentRecord {
-        request: None,
-        payload: None,
-        shadow: None,
-        sender: None,
+    let denied = IntentRecord {
         gs: u64::MAX,
         grant: long,
         label: long,
@@ -682,16 +711,20 @@ fn longest_lists(long: &str) -> [String; 4] {
         }),
         grant_revision: u64::MAX,
         server_revision: u64::MAX,
-        reservations: &reservations,
+        // A denied call reserves nothing.
+        reservations: &[],
         argument_keys: &vec![long; 1_000],
         argument_keys_more: u32::MAX,
         commitments: &vec![(long, long); 1_000],
         clear: &vec![(long, long); 1_000],
         traceparent: some,
         rpc_id: some,
-        from: None,
-        resumes: None,
-        sign_in: None,
+        ..longest_context(long)
+    };
+    let allowed = Record::Intent(IntentRecord {
+        verdict: Verdict::Allow,
+        reservations: &reservations,
+        ..denied
     });
     let outcome = Record::Outcome(OutcomeRecord {
         inspection: Default::default(),
@@ -716,7 +749,7 @@ fn longest_lists(long: &str) -> [String; 4] {
     });
     let (grants, unused) = (&vec![(long, u64::MAX); 1_000], &[]);
     let census = Record::Census(CensusRecord { grants, unused });
-    [intent, outcome, genesis, census].map(|record| encode(some, &record))
+    [Record::Intent(denied), allowed, outcome, genesis, census].map(|it| encode_longest(long, &it))
 }
 
 /// The others, all too long.

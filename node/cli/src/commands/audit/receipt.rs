@@ -134,7 +134,7 @@ fn read_receipt(path: &Path) -> Result<SelfSigned<ReceiptClaims>, ReceiptError> 
     let text = String::from_utf8_lossy(&text_files::plain(&bytes)).into_owned();
     let token = text.split(['\r', '\n']).find_map(|line| {
         let words: Vec<&str> = line
-            .split([':', ' ', '\t'])
+            .split([':', ' ', '\t', '<'])
             .filter(|it| !it.is_empty())
             .take(3)
             .collect();

@@ -5,7 +5,7 @@ use http::Method;
 use serde::Serialize;
 
 use tollbook_audit::Micros;
-use tollbook_control::admin::api::{PolicyApplied, Shadow, ShadowReport};
+use tollbook_control::admin::api::{Policy, PolicyApplied, Shadow, ShadowReport};
 use tollbook_control::times::time;
 
 use super::replay::period;
@@ -61,9 +61,26 @@ pub(super) fn run(asked: ShadowArgs, output: Output) -> Result<Exit, Failure> {
     if asked.remove {
         return print(&client.delete(&path)?, "removed the shadow of", output);
     }
+    let active: Policy = client.get(&["policies", name])?;
     let shadow: Shadow = client.get(&path)?;
+    if shadow.outdated {
+        let advice = format!(
+            "policy `{name}` has changed since its shadow was applied, so enforcing the shadow may \
+             undo that change; compare them, and apply the shadow again with `tollbook policy \
+             apply --shadow`"
+        );
+        if asked.enforce {
+            return Err(Failure::Node {
+                code: "TB-ADMIN-CONFLICT",
+                exit: Exit::Failed,
+                source: advice.into(),
+            });
+        }
+        warn(&advice);
+    }
     if asked.enforce {
-        let applied: PolicyApplied = client.put_text(&["policies", name], None, shadow.text)?;
+        let expected = Some(active.revision);
+        let applied: PolicyApplied = client.put_text(&["policies", name], expected, shadow.text)?;
         if !applied.changed && applied.request.is_none() {
             client.delete::<Shadow>(&path)?;
         }

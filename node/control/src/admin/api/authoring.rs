@@ -30,6 +30,8 @@ pub struct Shadow {
     pub author: String,
     /// When.
     pub applied: String,
+    /// Whether the active policy has changed since. The shadow may then lack that change.
+    pub outdated: bool,
     /// The document as it was applied.
     pub text: String,
     /// How it differs from the active revision.

@@ -10,11 +10,17 @@ use tollbook_state::command::SenderBinding;
 #[serde(default, deny_unknown_fields)]
 pub struct GrantBinding {
     /// The subject of its client certificate, such as `CN=ci-bot,O=Acme`, or its SPIFFE ID.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "not_null")]
+    #[schemars(with = "String")]
     pub certificate: Option<String>,
     /// Networks that its address must be in, such as `10.0.0.0/8`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<String>,
+}
+
+/// A template's unset variable leaves a field without a value, which must not mean "unbound".
+fn not_null<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    String::deserialize(from).map(Some)
 }
 
 impl From<&SenderBinding> for GrantBinding {
