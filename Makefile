@@ -115,6 +115,8 @@ bench: gateways ## All benchmarks, with charts: other gateways, etcd and the pre
 	$(PROGRAMS)/allocations
 	$(PROGRAMS)/calls
 	$(PROGRAMS)/recheck
+	$(PROGRAMS)/learn
+	$(PROGRAMS)/signing
 	$(PROGRAMS)/book
 
 # Cedar has a target folder of its own: it builds some of the same crates with other features.

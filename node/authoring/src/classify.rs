@@ -129,7 +129,7 @@ pub fn classify(tool: &DescribedTool) -> ClassifiedTool {
     let arguments = ToolArguments::of(tool.schema());
     name::verbs(&name, &mut found);
     annotations(tool, &mut found);
-    description::verbs(&sentences, &mut found);
+    description::verbs(&name, &sentences, &mut found);
     // Each of these may find that the tool changes something, which the next ones depend on.
     arguments.operations(&name, &sentences, &mut found);
     name::objects(&name, [&sentences, arguments.words()], &mut found);

@@ -90,6 +90,25 @@ impl<'s> ToolArguments<'s> {
         })
     }
 
+    /// The argument that says where a file is written, if there is one.
+    fn place_to_save(&self, name: &SplitWords) -> Option<String> {
+        let places =
+            "localpath savepath saveto targetpath outputpath outputfile outputdir downloadsdir";
+        let is_saved_at = |it: &&ToolArgument<'_>| {
+            let mut endings = "dir directory file filename folder path".split(' ');
+            endings.any(|ending| it.name.ends_with(ending))
+                && words::find(&described(it.schema), known::SAVING).is_some()
+        };
+        let mut all = self
+            .named(places)
+            .chain(self.all.iter().filter(is_saved_at));
+        let found = all.find(|it| it.depth == 0).map(|it| it.name.clone());
+        let saves = name
+            .iter()
+            .any(|it| matches!(it, "download" | "screenshot"));
+        found.or_else(|| self.ending(known::PLACE_ARGUMENTS).filter(|_| saves))
+    }
+
     /// Finds arguments that choose an operation or hold a program, whatever the name says.
     pub(super) fn operations(
         &self,
@@ -119,19 +138,10 @@ impl<'s> ToolArguments<'s> {
         {
             found.add(Execute, &takes(argument));
         }
-        let places =
-            "localpath savepath saveto targetpath outputpath outputfile outputdir downloadsdir";
-        if let Some(argument) = self.named(places).find(|it| it.depth == 0) {
-            found.add(Write, &format!("it can save a file at `{}`", argument.name));
-        }
-        let saves = name
-            .iter()
-            .any(|it| matches!(it, "download" | "screenshot"));
-        let place = self.ending(known::PLACE_ARGUMENTS);
-        if let Some(argument) = place.filter(|_| saves) {
+        if let Some(argument) = self.place_to_save(name) {
             found.add(Write, &format!("it can save a file at `{argument}`"));
         }
-        if let Some(argument) = self.named("markseen markread markasread").next() {
+        if let Some(argument) = self.named("markseen markread markasread overwrite").next() {
             found.add(Write, &takes(argument));
         }
         let mut methods = self.named("method httpmethod").filter(|it| it.depth == 0);
@@ -177,7 +187,19 @@ impl<'s> ToolArguments<'s> {
         texts: &[SplitWords],
         found: &mut ClassifiedTool,
     ) {
-        if let Some(url) = self.url() {
+        let is_number = |it: &ToolArgument<'_>| {
+            matches!(
+                it.schema.get("type").and_then(Value::as_str),
+                Some("integer" | "number")
+            )
+        };
+        let near = self
+            .all
+            .iter()
+            .filter(|it| it.depth <= 1 && !is_number(it))
+            .map(|it| &*it.name);
+        let mut urls = near.filter(|name| name.ends_with("url") || name.ends_with("urls"));
+        if let Some(url) = self.url().or_else(|| urls.next()) {
             found.add(
                 Send,
                 &format!("it takes `{url}`, which can carry data to any host"),
@@ -210,11 +232,12 @@ impl<'s> ToolArguments<'s> {
         texts: &[SplitWords],
         found: &mut ClassifiedTool,
     ) {
-        if let Some(argument) = self
-            .named("delete overwrite force purge prune hard permanent")
-            .next()
-        {
+        if let Some(argument) = self.named("overwrite force prune hard permanent").next() {
             found.add(Destroy, &takes(argument));
+        }
+        let deletes = |name: &&SplitWords| matches!(name.iter().next(), Some("delete" | "purge"));
+        if let Some(argument) = self.words.iter().find(deletes) {
+            found.add(Destroy, &format!("it takes `{}`", argument.0.concat()));
         }
         if let Some(argument) = self.ending(known::PROGRAM_ARGUMENTS) {
             found.add(Execute, &format!("it takes `{argument}`"));
@@ -236,7 +259,11 @@ impl<'s> ToolArguments<'s> {
             .named("code function expression source sourcecode functioncode")
             .filter(|it| it.depth == 0 || it.name.ends_with("code"))
         {
-            let is_code = words::find(&described(argument.schema), known::CODE).is_some();
+            let own = described(argument.schema);
+            let is_code = words::find(&own, known::CODE).is_some()
+                || own
+                    .iter()
+                    .any(|it| it.0.windows(2).any(|two| two == ["source", "code"]));
             let has_language = self.named("language lang runtime").next().is_some();
             if is_code || (argument.name == "code" && has_language) {
                 found.add(Execute, &takes(argument));

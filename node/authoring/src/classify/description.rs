@@ -1,7 +1,7 @@
 //! The rules that read a tool's description. All sentences count alike, so adding one removes no
 //! class.
 
-use super::ToolClass::{Destroy, Execute, Money, Send, Write};
+use super::ToolClass::{Destroy, Execute, Money, Secret, Send, Write};
 use super::vocabulary::WordList;
 use super::words::SplitWords;
 use super::{ClassifiedTool, vocabulary as known};
@@ -41,13 +41,27 @@ fn predicate(sentence: &SplitWords) -> Option<(&str, impl Iterator<Item = &str>)
 }
 
 /// Finds a sentence that says that the tool changes something.
-pub(super) fn verbs(sentences: &[SplitWords], found: &mut ClassifiedTool) {
+pub(super) fn verbs(name: &SplitWords, sentences: &[SplitWords], found: &mut ClassifiedTool) {
+    // In `untrust_a_list`, only the description shows that the first word is the verb.
+    let first = name
+        .iter()
+        .next()
+        .filter(|word| !known::READ_VERBS.has(word) && !known::READ_NOUNS.has_noun(word));
     for (verb, rest) in sentences.iter().filter_map(predicate) {
-        let mut rest = rest.peekable();
-        let has_object = matches!(rest.peek(), Some(&("a" | "an")));
+        let rest = Vec::from_iter(rest.take(6));
+        let has_object = matches!(rest.first(), Some(&("a" | "an")));
+        let is_first = first.is_some_and(|first| verb.strip_suffix('s') == Some(first));
+        let secret = rest.iter().find(|word| known::SECRET.has_noun(word));
+        if let Some(secret) = secret.filter(|_| is_among(verb, "get retrieve return reveal")) {
+            found.add(Secret, &says(&format!("{verb} … {secret}")));
+        }
+        if is_among(verb, "download") && rest.iter().any(|word| matches!(*word, "disk" | "saves")) {
+            found.add(Write, &says("download … save"));
+        }
         let is_code = |word: &&str| known::EXECUTE.has_noun(word) || *word == "code";
         // A tool that reads may say which command it runs for that, as in "runs the SHOW command".
         let object = rest
+            .into_iter()
             .take(4)
             .take_while(|word| *word != "the" || found.is(Write));
         let code = object.into_iter().find(is_code);
@@ -55,7 +69,8 @@ pub(super) fn verbs(sentences: &[SplitWords], found: &mut ClassifiedTool) {
             found.add(Destroy, &says(verb));
         } else if is_among(verb, "refund buy sell withdraw") {
             found.add(Money, &says(verb));
-        } else if is_among(verb, CHANGES)
+        } else if is_first
+            || is_among(verb, CHANGES)
             || (has_object && known::CHANGES_WITH_OBJECT.has_noun(verb))
         {
             found.add(Write, &says(verb));
@@ -78,6 +93,14 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
         }
         if sentence.iter().any(|word| word == "keystrokes") {
             found.add(Execute, &says("keystrokes"));
+        }
+        let types = predicate(sentence).is_some_and(|(verb, _)| is_among(verb, "send type"));
+        let types = types
+            && sentence
+                .iter()
+                .any(|word| is_among(word, "character key text"));
+        if let Some(place) = sentence.find(known::TERMINALS).filter(|_| types) {
+            found.add(Execute, &format!("it types into a {place}"));
         }
         // What follows a negation is not something that the tool does.
         let is_negation = |word: &str| matches!(word, "not" | "never" | "without" | "t" | "no");
@@ -118,6 +141,7 @@ fn effects_of_verb(verb: &str, object: &[&str], found: &mut ClassifiedTool) {
         }
     };
     add_if(Destroy, "abort cancel end stop", known::STOPPABLE);
+    add_if(Destroy, "replace", known::WHOLES);
     add_if(Execute, "execute invoke run", known::RUNNABLE);
     add_if(Money, "place send swap transfer", known::FINANCE);
     if known::DESTROY.has_noun(verb) || is_among(verb, "reset") {

@@ -51,7 +51,7 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
 pub(super) fn objects(name: &SplitWords, texts: [&[SplitWords]; 2], found: &mut ClassifiedTool) {
     let secret = name.find(known::SECRET).map(str::to_owned);
     let last = name.iter().next_back();
-    let token = last.filter(|word| matches!(*word, "token" | "tokens"));
+    let token = last.filter(|word| known::SECRET_IF_LAST.has(word));
     let secret = secret.or_else(|| name.find_pair(known::SECRET_PAIRS));
     if let Some(word) = secret.as_deref().or(token) {
         found.add(Secret, &has(word));

@@ -110,14 +110,14 @@ list!(
     /// Verbs that destroy in a tool that changes something.
     DESTROY_UNLESS_READ,
     "abandon abort ban burn cancel clean deallocate drain empty expire failover force halt \
-     invalidate pop rebuild recreate recycle redact reinitialize replace reset restore retire \
+     invalidate rebuild recreate recycle redact reinitialize replace reset restore retire \
      rewind rollback scrub"
 );
 list!(
     /// Two words that destroy.
     DESTROY_PAIRS,
-    "close_account close_all close_position close_session power_off put_object shut_down \
-     tear_down"
+    "close_account close_all close_position close_session logout_all logout_session logout_user \
+     power_off put_object shut_down tear_down"
 );
 list!(
     /// Words for running what the caller writes.
@@ -142,8 +142,8 @@ list!(
 list!(
     /// Words that show that an argument is source code.
     CODE,
-    "bash cypher evaluate execute executed go groovy java javascript js lua php program python \
-     ruby run script shell snippet source sql typescript"
+    "bash cypher evaluate execute executed groovy java javascript js lua php program python \
+     ruby run script shell snippet sql typescript"
 );
 list!(
     /// Languages whose queries can change data.
@@ -226,9 +226,9 @@ list!(
 list!(
     /// What loses its work when it is stopped.
     STOPPABLE,
-    "app application build cluster container database deployment droplet execution instance job \
-     machine node pipeline pod process query run sandbox server service session stack task vm \
-     warehouse workflow"
+    "app application build cluster container database deployment droplet execution guest \
+     instance job machine node pipeline pod process query run sandbox server service session \
+     stack task vm warehouse workflow"
 );
 list!(
     /// Verbs that change something if they come before a word that reads, as in `cancel_query`.
@@ -244,8 +244,8 @@ list!(
 list!(
     /// Verbs that are nouns after `get`, as in `get_import_errors`.
     NOUNS_AFTER_GET,
-    "change create grant import install invite patch restore store sync transition update \
-     upgrade upload"
+    "change create delegate duplicate grant import install invite patch restore store sync \
+     transition update upgrade upload"
 );
 list!(
     /// Verbs that change something if a description goes on with "a" or "an".
@@ -268,4 +268,24 @@ list!(
     /// How the name of an argument ends that says where to save a download.
     PLACE_ARGUMENTS,
     "dest destination dir directory folder output"
+);
+list!(
+    /// Words that show that a file is written at a path.
+    SAVING,
+    "save saved written"
+);
+list!(
+    /// Words that show that nothing stays of what is replaced.
+    WHOLES,
+    "all content entire existing whole"
+);
+list!(
+    /// Where typed text is run.
+    TERMINALS,
+    "console pane shell terminal tty"
+);
+list!(
+    /// Words for credentials, or for what holds them, at the end of a name.
+    SECRET_IF_LAST,
+    "environment token tokens variable variables"
 );

@@ -111,6 +111,12 @@ fn names_and_definitions_give_these_classes() {
             json!({"name": "put_a", "description": "The old one will be overwritten."}),
             "write,destroy",
         ),
+        (
+            json!({"name": "untrust_a_list", "description": "Untrusts the payees."}),
+            "write",
+        ),
+        (takes("search", "image_url"), "read,send"),
+        (takes("extract_archive", "overwrite"), "write,destroy"),
         (takes("build_image", "dockerfile"), "write,execute"),
         (json!({"name": "find_and_merge"}), "write"),
         (json!({"name": "cancel_query"}), "write,destroy"),
