@@ -151,6 +151,9 @@ test("a grant is extended and its token rotated", async () => {
   await go(page, "grants?name=bot");
   await submit(page, "Extend", { Valid: "200d" });
   await sees(page, "Grant extended");
+  await submit(page, "Extend");
+  await sees(page, "That would shorten the grant");
+  await press(page, "Cancel");
   await submit(page, "Rotate token", { "The old token": "0s" });
   const token = await takeToken();
   assert.doesNotMatch(await call("create_refund", { amount: 7 }), /Done/);
@@ -196,6 +199,10 @@ test("settings are changed, and the last backup is shown", async () => {
   await sees(page, "None recorded");
   await submit(page, buttonAt(page, "Payload capture", "Change"), { Capture: "all" });
   await sees(page, "Setting saved");
+  await buttonAt(page, "Payload capture", "Change").click();
+  await page.getByLabel("Days to keep").fill("2");
+  await sees(page, "Permanently delete all payloads older than 2 days");
+  await press(page, "Cancel");
   await submit(page, "Add legal hold", { Name: "case-1", Reason: "Inquiry" });
   await sees(page, "Hold placed");
   await submit(page, buttonAt(page, "Records are kept", "Change"), { Keep: "365d" });
@@ -236,7 +243,7 @@ test("a user is offboarded in one step, a grant revoked, and the node drained", 
   await sees(page, "1 grant revoked");
   assert.doesNotMatch(await call("create_refund", { amount: 7 }), /Done/);
   await go(page, "grants");
-  await submit(page, "New grant", { "Grant name": "other" });
+  await submit(page, "New grant", { "Grant name": "other", Server: "shop", Policy: "small" });
   await takeToken();
   await follow(page, "other");
   await submit(page, "Revoke");

@@ -73,6 +73,7 @@ export async function submit(page, opener, values = {}) {
     const isList = await input.evaluate((one) => one instanceof HTMLSelectElement);
     await (isList ? input.selectOption(value) : input.fill(value));
   }
+  await dialog.getByLabel("Loading", { exact: true }).first().waitFor({ state: "detached" });
   for (const confirmation of await dialog.getByRole("checkbox").all()) await confirmation.check();
   await send.click();
 }

@@ -269,7 +269,12 @@ test("a proof, the report and the verifier are saved as files", async () => {
 test("a user collects a token and stores a key that no administrator sees", async () => {
   await company.command(`server add desk --url ${company.urls.shop} --header X-Key:own:desk`);
   await go(page, "grants");
-  await submit(page, "New grant", { "Grant name": "pat-laptop", User: "pat", Server: "desk" });
+  await submit(page, "New grant", {
+    "Grant name": "pat-laptop",
+    User: "pat",
+    Server: "desk",
+    Policy: "refunds",
+  });
   const address = await page.innerText("pre");
   const [own, late] = [await open(browser, address), await open(browser, address)];
   await press(own, "Collect my token");
@@ -328,9 +333,26 @@ test("a broken stream says so, and continues where it stopped", async () => {
 test("under two-person approval of everything, a new grant waits and shows its plan", async () => {
   await company.command("two-person everything");
   await go(page, "grants");
-  await submit(page, "New grant", { "Grant name": "waiting-bot" });
+  await submit(page, "New grant", {
+    "Grant name": "waiting-bot",
+    Server: "shop",
+    Policy: "refunds",
+  });
   await sees(page, "This change needs two-person approval");
   assert.match(await page.innerText("pre"), /\/me\//);
   await page.getByRole("link", { name: "View request" }).click();
   await sees(page, "add grant waiting-bot");
+});
+
+test("a new server's credential that waits for approval is requested only once", async () => {
+  await go(page, "add-server");
+  await page.getByLabel("Name", { exact: true }).fill("later");
+  await page.getByLabel("URL").fill(company.urls.shop);
+  await page.getByLabel("Authorization header").fill("Bearer key");
+  await press(page, "Add and test connection");
+  await sees(page, "the server is not saved yet");
+  await press(page, "Add and test connection");
+  await page.getByText("the server is not saved yet").waitFor({ state: "detached" });
+  await page.getByLabel("Waiting for the node").waitFor({ state: "detached" });
+  assert.equal((await company.command("approval list")).match(/later-authorization/g)?.length, 1);
 });

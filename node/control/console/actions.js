@@ -35,7 +35,7 @@ export const pending = (request) =>
  * @type {(...words: (string | false | null | undefined)[]) => HTMLElement} */
 export function command(...words) {
   const quoted = words
-    .flatMap((word) => word || [])
+    .flatMap((word, at) => word || (word === "" && words.slice(0, at).includes("--") ? [""] : []))
     .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`));
   return el("code", { className: "command" }, `tollbook ${quoted.join(" ")}`);
 }

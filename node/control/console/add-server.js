@@ -53,7 +53,7 @@ function connection() {
   const form = action({
     label: "Add and test connection",
     fields: [nameField, serverFields()],
-    words: (values) => serverWords("add", values),
+    words: (values) => serverWords(values, added),
     run: async (values) => {
       added = await saveServer(values, added);
       const { name, tools, warnings = [] } = added;
@@ -91,7 +91,7 @@ async function policyStep({ name, read_only }) {
   const apply = action({
     label: "Apply recommended policy",
     fields: field("Policy name", { name: "policy", value: name, required: true }),
-    words: () => ["policy", "recommend", name, read_only && "--read-only"],
+    words: ({ policy }) => ["policy", "apply", policy, `${policy}.json`],
     run: async ({ policy }) => {
       if (await api(path("policies", policy)).catch(ifMissing))
         throw new Error(`A policy named ${policy} exists already. Choose another name.`);

@@ -77,7 +77,8 @@ export const path = (...names) => names.map(encodeURIComponent).join("/");
 
 /** The node decides about rights; a page only leaves out what would be refused.
  * @type {(me: Viewer, role: "approver" | "administrator") => boolean} */
-export const may = (me, role) => (me.role === role && !me.isLimited) || me.role === "administrator";
+export const may = (me, role) =>
+  (me.role === role && !me.onlyServers) || me.role === "administrator";
 
 /** For `catch`: an object that does not exist is no error.
  * @type {(error: unknown) => undefined} */

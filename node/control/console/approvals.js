@@ -1,7 +1,7 @@
 // The Approvals page: pending calls and changes. A request is always shown in full.
 
-import { dialogButton, flags, leave } from "./actions.js";
-import { api, path } from "./api.js";
+import { dialogButton, flags, leave, refresh } from "./actions.js";
+import { api, may, path } from "./api.js";
 import { callTable, findCalls } from "./calls.js";
 import { differenceList } from "./differences.js";
 import {
@@ -105,7 +105,7 @@ function plan({ plan: items = [], differences = [], text }) {
 }
 
 /** @type {(asked: Api["AskedCallInFull"], me: Viewer) => Child} */
-function decision({ id, change, owner, is_action }, me) {
+function decision({ id, change, owner, is_action, approvers, people }, me) {
   if (!me.is_person)
     return notice(
       "neutral",
@@ -113,14 +113,17 @@ function decision({ id, change, owner, is_action }, me) {
     );
   const isOwn = owner?.toLowerCase() === me.name.toLowerCase();
   const approves = is_action ? "Approve action once" : "Approve and apply change";
+  const last = change ? approves : "Approve call once";
   // An approved call may have passed already, and then its request is gone.
   const approve = dialogButton("Approve", "primary", () => ({
-    label: change ? approves : "Approve call once",
+    label: approvers.length + 1 < people ? `Approve as one of ${people}` : last,
     fields: field("Comment (optional)", { name: "reason" }),
     words: (values) => ["approval", "approve", id, ...flags(values)],
     run: (body) =>
-      api(path("approvals", id, "give"), { body }).then(() =>
-        leave("Request approved.", "approvals"),
+      api(path("approvals", id, "give"), { body }).then(({ status }) =>
+        status === "waiting"
+          ? refresh("Your approval is recorded. The request still needs another.", "unsure")
+          : leave("Request approved.", "approvals"),
       ),
   }));
   const reject = dialogButton(isOwn ? "Withdraw" : "Reject", "danger", () => ({
@@ -137,13 +140,15 @@ function decision({ id, change, owner, is_action }, me) {
   }));
   return isOwn
     ? [line("You cannot approve your own request."), change && box("bar decision", reject)]
-    : box("bar decision", approve, reject);
+    : box("bar decision", !approvers.includes(me.name) && approve, reject);
 }
 
 /** @type {(all: Api["AskedCall"][], me: Viewer) => Child[]} */
 function list(all, me) {
   const waiting = all.filter(({ status }) => status === "waiting");
-  const decides = ["approver", "administrator"].includes(me.role);
+  /** @type {(asked: Api["AskedCall"]) => boolean | undefined} */
+  const decides = ({ change, server }) =>
+    may(me, "approver") || (!change && me.onlyServers?.includes(server));
   /** @type {(asked: Api["AskedCall"]) => string} */
   const what = ({ change, tool }) => change ?? tool;
   return [
@@ -159,7 +164,9 @@ function list(all, me) {
             "Request",
             what,
             (one) =>
-              decides ? link(foreign(what(one)), "approvals", { id: one.id }) : foreign(what(one)),
+              decides(one)
+                ? link(foreign(what(one)), "approvals", { id: one.id })
+                : foreign(what(one)),
           ],
           ["Type", ({ change }) => (change ? "Change" : "Call")],
           ["User", ({ owner, grant }) => owner ?? grant],

@@ -79,7 +79,13 @@ export const choice = (label, options, properties, texts) =>
     el(
       "select",
       properties,
-      options.map((value) => el("option", { value }, texts?.[value] ?? (value || "Any"))),
+      options.map((value) =>
+        el(
+          "option",
+          { value },
+          texts && Object.hasOwn(texts, value) ? texts[value] : value || "Any",
+        ),
+      ),
     ),
   );
 

@@ -4,12 +4,15 @@ import { dialogButton, flags, managed, refresh, shownOnce } from "./actions.js";
 import { api, may, path } from "./api.js";
 import { limitsUsed } from "./charts.js";
 import { clientConfiguration } from "./clients.js";
+import { differenceList, widens } from "./differences.js";
 import {
   address,
   box,
+  checkbox,
   choice,
   facts,
   field,
+  fill,
   foreign,
   line,
   link,
@@ -84,9 +87,31 @@ export async function page({ query, me }) {
   ];
 }
 
+/** When a duration from now ends, or the time of a date. NaN if the text is neither.
+ * @type {(text: string) => number} */
+function endOf(text) {
+  const [, count, unit] = text.trim().match(/^(\d+)([smhd])$/) ?? [];
+  const seconds = { s: 1, m: 60, h: 3600, d: 86_400 }[unit];
+  return seconds ? Date.now() + 1000 * seconds * +count : Date.parse(text);
+}
+
+/** How another policy differs from the grant's. It must be confirmed, unless it is only stricter.
+ * @type {(active: string | null | undefined, name: string) => Child} */
+function compared(active, name) {
+  const confirm = checkbox("I have reviewed the wider access", { required: true });
+  const differences = async () => {
+    if (!active) return line("The grant has no policy yet, so all of its calls are denied.");
+    const { text } = await api(path("policies", name));
+    const { differences } = await api(path("policies", active, "check"), { body: text });
+    if (!widens(differences)) confirm.remove();
+    return differenceList(differences);
+  };
+  return [later(differences()), confirm];
+}
+
 /** A grant that comes from SSO follows the SSO rules, so it can only be revoked.
  * @type {(grant: Api["Grant"], isOfSso: boolean, warning: () => Child) => Child} */
-function changeButtons({ id, name, policy, revision }, isOfSso, warning) {
+function changeButtons({ id, name, policy, revision, expires }, isOfSso, warning) {
   const revoke = dialogButton("Revoke", "danger", () => ({
     title: `Revoke ${name}?`,
     about: [warning(), line("Its token stops working immediately. This cannot be undone.")],
@@ -99,14 +124,22 @@ function changeButtons({ id, name, policy, revision }, isOfSso, warning) {
     dialogButton("Change policy", "", async () => {
       /** @type {Api["Policy"][]} */
       const policies = await api("policies");
+      const effect = box("stack");
+      /** @type {(event: Event) => void} */
+      const onchange = ({ target }) => {
+        if (target instanceof HTMLSelectElement) fill(effect, compared(policy, target.value));
+      };
       return {
         about: [warning(), line("The token stays the same. The new policy decides the next call.")],
         label: "Save policy",
-        fields: choice(
-          "Policy",
-          policies.map((one) => one.name),
-          { name: "policy", value: policy ?? "", required: true },
-        ),
+        fields: [
+          choice(
+            "Policy",
+            policies.map((one) => one.name),
+            { name: "policy", value: policy ?? "", required: true, onchange },
+          ),
+          effect,
+        ],
         words: (values) => ["grant", "set", name, ...flags(values)],
         run: (body) =>
           api(path("grants", id), { method: "PATCH", body, revision }).then(() =>
@@ -119,10 +152,14 @@ function changeButtons({ id, name, policy, revision }, isOfSso, warning) {
       label: "Extend grant",
       fields: field("Valid from now for", { name: "expires", value: "90d", required: true }),
       words: (values) => ["grant", "extend", name, ...flags(values)],
-      run: (body) =>
-        api(path("grants", id, "extend"), { body, revision }).then(() =>
-          refresh("Grant extended."),
-        ),
+      run: async (body) => {
+        if (expires && endOf(body.expires) < Date.parse(expires))
+          throw new Error(
+            `That would shorten the grant, which is valid until ${expires}. Enter a longer time.`,
+          );
+        await api(path("grants", id, "extend"), { body, revision });
+        return refresh("Grant extended.");
+      },
     })),
     dialogButton("Rotate token", "", () => ({
       label: "Create new token",

@@ -131,6 +131,16 @@ async function current({ find = "", after, attention }) {
   ];
 }
 
+/** Nothing is preselected among several, so that no grant gets a policy by accident.
+ * @type {(label: string, names: string[]) => HTMLElement} */
+const pick = (label, names) =>
+  choice(
+    label,
+    names.length > 1 ? ["", ...names] : names,
+    { name: label.toLowerCase(), required: true },
+    { "": "Choose…" },
+  );
+
 /** @type {() => Promise<import("./actions.js").Dialog>} */
 async function newGrant() {
   /** @type {{name: string}[][]} */
@@ -140,10 +150,7 @@ async function newGrant() {
     throw new Error("A grant needs a server and a policy. Add a server first.");
   return {
     label: "Create grant",
-    fields: grantFields(
-      choice("Server", servers, { name: "server" }),
-      choice("Policy", policies, { name: "policy" }),
-    ),
+    fields: grantFields(pick("Server", servers), pick("Policy", policies)),
     words: grantWords,
     run: issueGrant,
   };

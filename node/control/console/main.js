@@ -35,7 +35,9 @@ async function greet(signedIn) {
   if (me.role !== "approver") return;
   /** @type {Api["RoleHolder"][]} */
   const roles = await api("admins");
-  me.isLimited = roles.some(({ person, servers }) => person === me.name && servers?.length);
+  me.onlyServers = roles.find(
+    ({ person, servers }) => person === me.name && servers?.length,
+  )?.servers;
 }
 
 /** @type {(event?: Event) => Promise<void>} */

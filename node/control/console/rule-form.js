@@ -37,14 +37,15 @@ function conditions({ argument, op, value }) {
   if (!argument || !value) throw new Error("Enter an argument and a value.");
   const typed = op.endsWith("in")
     ? value.split(",").map(scalar)
-    : op.endsWith("regex")
+    : /regex$|contains$/.test(op)
       ? value
       : scalar(value);
   return [{ path: `args.${argument.replace(/^args\./, "")}`, op, value: typed }];
 }
 
-/** @type {(rules: import("./rules.js").ToolRules, values: Record<string, string>) => object} */
-function withRule({ deny, ...rules }, values) {
+/** @type {(rules: import("./rules.js").ToolRules, values: Record<string, string>,
+ *   draft: string) => object} */
+function withRule({ deny, ...rules }, values, draft) {
   const { kind, tool, max, window } = values;
   const on_deny = values.message || undefined;
   if (kind === "deny") return { deny: on_deny ?? "This tool is not allowed." };
@@ -61,9 +62,12 @@ function withRule({ deny, ...rules }, values) {
       ...rules,
       deny_if: [...(rules.deny_if ?? []), { conditions: conditions(values), ask: "4h", on_deny }],
     };
-  const counter = `${tool.replace(/\W/g, "_")}_per_${window}`;
-  const others = (rules.limits ?? []).filter((limit) => limit.counter !== counter);
-  return { ...rules, limits: [...others, { counter, window, scope: "grant", max: Number(max) }] };
+  // Tools share a counter by its name, so a new limit takes a name that the draft does not have.
+  const name = `${tool.replace(/\W/g, "_")}_per_${window}`;
+  let counter = name;
+  for (let number = 2; draft.includes(`"${counter}"`); number++) counter = `${name}_${number}`;
+  const limit = { counter, window, scope: "grant", max: Number(max) };
+  return { ...rules, limits: [...(rules.limits ?? []), limit] };
 }
 
 /** @type {(area: HTMLTextAreaElement) => Child} */
@@ -109,7 +113,7 @@ export const addRuleButton = (area) =>
       ],
       run: async (values) => {
         const rules = new Map(Object.entries(policy.tools ?? {})).get(values.tool) ?? {};
-        const tools = { ...policy.tools, [values.tool]: withRule(rules, values) };
+        const tools = { ...policy.tools, [values.tool]: withRule(rules, values, area.value) };
         area.value = `${JSON.stringify({ ...policy, tools }, null, 2)}\n`;
         area.dispatchEvent(new Event("input"));
         return null;

@@ -1,7 +1,7 @@
 // The fields of a server's connection, for adding and editing it.
 
 import { flags } from "./actions.js";
-import { api, ifMissing, path } from "./api.js";
+import { api, ifMissing, Pending, path } from "./api.js";
 import { box, choice, details, field, textField } from "./dom.js";
 
 const TRANSPORTS = {
@@ -97,15 +97,34 @@ export function serverFields(server) {
   ];
 }
 
-/** @type {(verb: string, values: Record<string, string>) => (string | undefined)[]} */
-export const serverWords = (verb, { name, transport, url, command }) => [
-  "server",
-  verb,
-  name || "NAME",
-  ...(transport === "stdio"
-    ? ["--stdio", "--", ...lines(command)]
-    : flags({ url, transport: transport === "sse" ? transport : "" })),
-];
+/** An argument can be empty or have spaces around it, so an unchanged command is kept as it is.
+ * @type {(text: string, server?: Api["Server"]) => string[]} */
+function commandOf(text, server) {
+  const before = server?.program?.command;
+  return before?.join("\n") === text.replaceAll("\r", "") ? before : lines(text);
+}
+
+/** @type {(values: Record<string, string>, server?: Api["Server"]) => (string | undefined)[]} */
+export function serverWords({ name, transport, url, secret, on_change, ...texts }, server) {
+  const isLocal = transport === "stdio";
+  const [flag, sign, text] = isLocal
+    ? ["env", "=", texts.environment]
+    : ["header", ":", texts.headers];
+  const all = references(text, sign).filter(
+    (one) => !secret || one.name.toLowerCase() !== "authorization",
+  );
+  if (secret && !isLocal) all.push({ name: "Authorization", from: "file:PATH" });
+  return [
+    "server",
+    server ? "set" : "add",
+    name || "NAME",
+    ...flags({ "on-change": on_change, without: server && !all.length ? flag : "" }),
+    ...all.map((one) => `--${flag}=${one.name}: ${one.from}`),
+    ...(isLocal
+      ? ["--stdio", "--", ...commandOf(texts.command, server)]
+      : flags({ url, transport })),
+  ];
+}
 
 /** The last secret, so that another attempt with the same form does not store it again.
  * @type {{server: string, value: string, reference: string} | undefined} */
@@ -118,9 +137,16 @@ async function storeSecret(server, value) {
   for (let attempt = 1; ; attempt++) {
     const name = `${server}-authorization${attempt > 1 ? `-${attempt}` : ""}`;
     if (await api(path("credentials", name)).catch(ifMissing)) continue;
-    await api(path("credentials", name), { method: "PUT", body: { value } });
-    stored = { server, value, reference: `stored:${name}` };
-    return stored.reference;
+    const reference = `stored:${name}`;
+    await api(path("credentials", name), { method: "PUT", body: { value } }).catch((error) => {
+      if (error instanceof Pending) {
+        stored = { server, value, reference };
+        error.message = `Storing the credential needs approval, and the server is not saved yet. Once it is approved, submit this form again, or enter Authorization:${reference} under Other headers.`;
+      }
+      throw error;
+    });
+    stored = { server, value, reference };
+    return reference;
   }
 }
 
@@ -129,10 +155,7 @@ async function storeSecret(server, value) {
 export async function saveServer({ name, transport, url, secret, on_change, ...texts }, server) {
   let connection;
   if (transport === "stdio") {
-    // An argument can be empty or have spaces around it, so an unchanged command is kept as it is.
-    const before = server?.program?.command;
-    const command =
-      before?.join("\n") === texts.command.replaceAll("\r", "") ? before : lines(texts.command);
+    const command = commandOf(texts.command, server);
     connection = {
       program: { ...server?.program, command, environment: references(texts.environment, "=") },
     };

@@ -141,7 +141,7 @@ function changeButtons(server, warning) {
       about: warning(),
       label: "Save server",
       fields: serverFields(server),
-      words: (values) => serverWords("set", { ...values, name }),
+      words: (values) => serverWords({ ...values, name }, server),
       run: async (values) => {
         const { warnings = [] } = await saveServer({ ...values, name }, server);
         return warnings.length

@@ -3,7 +3,19 @@
 import { command, dialogButton, flags, pending, refresh } from "./actions.js";
 import { api, may, path } from "./api.js";
 import { destinations } from "./destinations.js";
-import { box, choice, counted, facts, field, foreign, line, number, time } from "./dom.js";
+import {
+  box,
+  checkbox,
+  choice,
+  counted,
+  facts,
+  field,
+  fill,
+  foreign,
+  line,
+  number,
+  time,
+} from "./dom.js";
 import { badge, card, later, notice, title } from "./layout.js";
 import { dataTable } from "./table.js";
 
@@ -67,9 +79,15 @@ async function capture(mayChange) {
   /** @type {Api["CaptureStatus"]} */
   const { level, limit_bytes, retention_seconds } = await api("audit/capture");
   const days = `${+(retention_seconds / DAY_SECONDS).toFixed(3)}`;
+  const confirm = box("");
+  /** @type {(event: Event) => void} */
+  const oninput = ({ target }) => {
+    const typed = target instanceof HTMLInputElement ? target.value : days;
+    const text = `Permanently delete all payloads older than ${counted(+typed, "day")}`;
+    fill(confirm, +typed < +days && checkbox(text, { required: true }));
+  };
   const change = dialogButton("Change", "", () => ({
     title: "Payload capture",
-    about: notice("unsure", "A shorter period deletes older payloads for good."),
     label: "Save setting",
     fields: [
       choice("Capture", Object.keys(CAPTURE), { name: "level", value: level }, CAPTURE),
@@ -80,9 +98,17 @@ async function capture(mayChange) {
         step: "any",
         value: days,
         required: true,
+        oninput,
       }),
+      confirm,
     ],
-    words: (values) => ["audit", "capture", values.level, `--retention=${values.days}d`],
+    words: (values) => [
+      "audit",
+      "capture",
+      values.level,
+      `--retention=${values.days}d`,
+      +values.days < +days && "--yes",
+    ],
     run: (values) => {
       const body = {
         level: values.level,
@@ -157,6 +183,14 @@ async function retention(mayChange) {
         [
           ["Legal hold", ({ name }) => name],
           ["Users", ({ users }) => users?.join(", ") || "All"],
+          [
+            "Period",
+            ({ from_us }) => from_us,
+            ({ from_us, until_us }) =>
+              from_us || until_us
+                ? [time(from_us) ?? "The start", " to ", time(until_us) ?? "any time"]
+                : "All",
+          ],
           ["Reason", ({ reason }) => reason],
           ["", () => null, (hold) => mayChange && release(hold)],
         ],

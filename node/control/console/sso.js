@@ -39,8 +39,14 @@ export async function page({ me }) {
     label: "Apply rules",
     fields: textField("SSO rules", { name: "rules", value: text, rows: 18 }),
     words: () => ["sso", "apply", "sso.json"],
-    run: ({ rules }) =>
-      api("sign-in", { method: "PUT", body: rules }).then(() => refresh("SSO rules applied.")),
+    run: async ({ rules }) => {
+      if ((await api("sign-in").catch(ifMissing))?.revision !== active?.revision)
+        throw new Error(
+          "Someone has changed the rules since this page was loaded. Copy your edits, and reload the page.",
+        );
+      await api("sign-in", { method: "PUT", body: rules });
+      return refresh("SSO rules applied.");
+    },
   }));
   return [
     title(

@@ -3,8 +3,8 @@
 type Api = import("./openapi").components["schemas"];
 /** A string always becomes a text node. */
 type Child = Node | string | false | null | undefined | Child[];
-/** The signed-in user. `isLimited` marks an approver of only some servers' calls. */
-type Viewer = Api["Me"] & { isLimited?: boolean };
+/** The signed-in user. `onlyServers` is set for an approver of only some servers' calls. */
+type Viewer = Api["Me"] & { onlyServers?: string[] };
 /** The meaning of a colour. `allow` is green, and is only for what has succeeded. */
 type Tone = "allow" | "deny" | "error" | "unsure" | "neutral";
 /** A table column: its heading, the value to sort and filter by, and the cell if it differs. */

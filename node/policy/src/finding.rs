@@ -272,15 +272,21 @@ pub fn pointer_of(root: Value<'_>, offset: usize) -> String {
 /// What someone gave, short enough for a message and safe for a terminal.
 pub(crate) fn shortened(text: &str) -> String {
     const SHOWN: usize = 60;
+    let mut shown = escaped(&text.chars().take(SHOWN).collect::<String>());
+    if text.chars().nth(SHOWN).is_some() {
+        shown.push('…');
+    }
+    shown
+}
+
+/// The text with escapes for characters that a terminal would not show.
+pub(crate) fn escaped(text: &str) -> String {
     let mut shown = String::new();
-    for c in text.chars().take(SHOWN) {
+    for c in text.chars() {
         match c {
             '"' | '\'' | '\\' => shown.push(c),
             c => shown.extend(c.escape_debug()),
         }
-    }
-    if text.chars().nth(SHOWN).is_some() {
-        shown.push('…');
     }
     shown
 }

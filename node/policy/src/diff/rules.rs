@@ -11,6 +11,7 @@ use super::{Change, Direction};
 use crate::check::shortened;
 use crate::constant::number;
 use crate::digest::{DocumentPart, digest, digest_of};
+use crate::finding::escaped;
 use crate::json::{Kind, Value};
 use crate::number::NumberReading;
 
@@ -185,11 +186,7 @@ fn compare_rule(step: RuleStep, one: Value<'_>, two: Value<'_>) -> (Direction, S
     let mut told = Vec::new();
     for ((_, one), (_, two)) in &paired.pairs {
         direction = direction.and(compare_value(step, *one, *two));
-        told.push(format!(
-            "{} becomes {}",
-            condition_text(*one),
-            condition_text(*two)
-        ));
+        told.push(change_text(*one, *two));
     }
     // With one condition fewer, the others together are true more often.
     for (_, condition) in &paired.old {
@@ -378,6 +375,36 @@ fn limit_text(limit: Value<'_>) -> String {
 fn rule_text(rule: Value<'_>) -> String {
     let conditions: Vec<String> = conditions_of(rule).map(condition_text).collect();
     conditions.join(" and ") + rule.get("ask").map_or("", |_| ", unless approved")
+}
+
+/// A reviewer must see what changes, also in values that are too long to show as a whole.
+fn change_text(one: Value<'_>, two: Value<'_>) -> String {
+    let text = format!("{} becomes {}", condition_text(one), condition_text(two));
+    let values = one.get("value").zip(two.get("value"));
+    let Some((old, new)) = values.filter(|_| text.contains('…')) else {
+        return text;
+    };
+    let members = |value: Value<'_>| -> BTreeMap<[u8; 32], String> {
+        let single = (value.kind() != Kind::Array).then_some(value);
+        let all = value.elements().chain(single);
+        all.map(|it| (digest(it), format!("`{}`", escaped(it.raw()))))
+            .collect()
+    };
+    let (old, new) = (members(old), members(new));
+    let only = |these: &BTreeMap<[u8; 32], String>, others: &BTreeMap<[u8; 32], String>| {
+        let own = these.iter().filter(|(key, _)| !others.contains_key(*key));
+        let own = Vec::from_iter(own.map(|(_, text)| &**text)).join(", ");
+        if own.is_empty() {
+            "nothing".into()
+        } else {
+            own
+        }
+    };
+    format!(
+        "{text}, which adds {} and removes {}",
+        only(&new, &old),
+        only(&old, &new)
+    )
 }
 
 fn condition_text(condition: Value<'_>) -> String {

@@ -203,3 +203,22 @@ fn one_rule_fewer_is_one_change() {
     let wanted = "loosens /tools/t/deny_if/1 -: `deny_if` dropped: `args.x gt 2`";
     assert_eq!(shown(&old, &fewer), [wanted]);
 }
+
+#[test]
+fn a_change_at_the_end_of_a_long_value_is_named() {
+    let policy = |op: &str, value: Value| {
+        let condition = serde_json::json!({"path": "args.a", "op": op, "value": value});
+        let tools = serde_json::json!({"t": {"require": [{"conditions": [condition]}]}});
+        format!("{:#}", serde_json::json!({"version": "1", "tools": tools}))
+    };
+    let long = "x".repeat(100);
+    let list = |last: &str| policy("in", Value::from([&*long, last]));
+    let pattern = |end: &str| policy("regex", format!("{long}{end}").into());
+    for (old, new, wanted) in [
+        (list("a"), list("b"), r#"adds `"b"` and removes `"a"`"#),
+        (pattern("a"), pattern("|.*"), r#"x|.*"` and removes"#),
+    ] {
+        let text = &changes(&old, &new)[0].text;
+        assert!(text.contains(wanted), "{text}");
+    }
+}
