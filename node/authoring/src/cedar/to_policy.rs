@@ -11,6 +11,9 @@ use super::parse::{CedarExpr, ExprForm};
 use super::{INTEGER_MAX, decimal_text, patterns, ten_thousandths};
 use crate::document::field_path;
 
+/// The largest whole number that Cedar's decimals hold.
+const DECIMAL_MAX: i64 = 922_337_203_685_477;
+
 /// Under which conditions an expression surely has a result. Cedar skips a policy whose
 /// evaluation fails, so for a `forbid` it is enough that it is not true.
 #[derive(Clone, Debug)]
@@ -311,11 +314,19 @@ fn decimal_comparison(path: &str, op: &'static str, constant: &CedarExpr) -> Opt
         "gte" if bound <= 0 => ("gt", bound - 1),
         _ => (op, bound),
     };
-    Some(SureResults::comparison(
-        path,
-        op,
-        &serde_json::from_str(&decimal_text(bound)).ok()?,
-    ))
+    let bound = serde_json::from_str(&decimal_text(bound)).ok()?;
+    let results = SureResults::comparison(path, op, &bound);
+    // A number beyond Cedar's range is no decimal there, so the evaluation fails.
+    let mut ends = [("gte", -DECIMAL_MAX), ("lte", DECIMAL_MAX)];
+    if op.starts_with("gt") {
+        ends.reverse();
+    }
+    let [if_true, if_false] = ends.map(|(op, end)| Formula::holds(path, op, &end.into()));
+    Some(SureResults {
+        is_true: results.is_true.and(&if_true),
+        is_false: results.is_false.and(&if_false),
+        ..results
+    })
 }
 
 fn membership(name: &str, left: &CedarExpr, right: &CedarExpr) -> Option<SureResults> {

@@ -223,6 +223,18 @@ impl<'s> ToolArguments<'s> {
         }
         if found.is(Write) {
             self.effects_of_writing(name, texts, found);
+            self.recipients(name, texts, found);
+        }
+    }
+
+    fn recipients(&self, name: &SplitWords, texts: &[SplitWords], found: &mut ClassifiedTool) {
+        let is_mail = name
+            .find(known::SENT)
+            .or_else(|| words::find(texts, known::SENT))
+            .is_some();
+        let recipients = self.named("to cc bcc recipient recipients attendees");
+        if let Some(argument) = recipients.into_iter().find(|it| is_mail || it.name != "to") {
+            found.add(Send, &takes(argument));
         }
     }
 
@@ -235,7 +247,12 @@ impl<'s> ToolArguments<'s> {
         if let Some(argument) = self.named("overwrite force prune hard permanent").next() {
             found.add(Destroy, &takes(argument));
         }
-        let deletes = |name: &&SplitWords| matches!(name.iter().next(), Some("delete" | "purge"));
+        let batch = self.named("operations requests").find(|it| it.depth == 0);
+        if let Some(argument) = batch.filter(|_| name.iter().any(|word| word == "batch")) {
+            found.add(Execute, &takes(argument));
+        }
+        let deletes =
+            |name: &&SplitWords| matches!(name.iter().next(), Some("delete" | "drop" | "purge"));
         if let Some(argument) = self.words.iter().find(deletes) {
             found.add(Destroy, &format!("it takes `{}`", argument.0.concat()));
         }
@@ -268,14 +285,6 @@ impl<'s> ToolArguments<'s> {
             if is_code || (argument.name == "code" && has_language) {
                 found.add(Execute, &takes(argument));
             }
-        }
-        let is_mail = name
-            .find(known::SENT)
-            .or_else(|| words::find(texts, known::SENT))
-            .is_some();
-        let recipients = self.named("to cc bcc recipient recipients attendees");
-        if let Some(argument) = recipients.into_iter().find(|it| is_mail || it.name != "to") {
-            found.add(Send, &takes(argument));
         }
         if let Some(argument) = self
             .named("confirmcostid limitprice orderid privatekey paymentmethod paymentmethodid")

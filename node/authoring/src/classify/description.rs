@@ -47,10 +47,20 @@ pub(super) fn verbs(name: &SplitWords, sentences: &[SplitWords], found: &mut Cla
         .iter()
         .next()
         .filter(|word| !known::READ_VERBS.has(word) && !known::READ_NOUNS.has_noun(word));
+    // In `user_get` it is a noun.
+    let first = first.filter(|_| {
+        !name
+            .iter()
+            .next_back()
+            .is_some_and(|it| known::READ_VERBS.has(it) && it != "list")
+    });
     for (verb, rest) in sentences.iter().filter_map(predicate) {
         let rest = Vec::from_iter(rest.take(6));
         let has_object = matches!(rest.first(), Some(&("a" | "an")));
-        let is_first = first.is_some_and(|first| verb.strip_suffix('s') == Some(first));
+        let is_first = first.is_some_and(|first| {
+            verb.strip_suffix('s') == Some(first)
+                || (verb == first && known::WRITE_VERBS_OR_NOUNS.has(verb))
+        });
         let secret = rest.iter().find(|word| known::SECRET.has_noun(word));
         if let Some(secret) = secret.filter(|_| is_among(verb, "get retrieve return reveal")) {
             found.add(Secret, &says(&format!("{verb} … {secret}")));
@@ -98,7 +108,7 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
         let types = types
             && sentence
                 .iter()
-                .any(|word| is_among(word, "character key text"));
+                .any(|word| is_among(word, "character input key text"));
         if let Some(place) = sentence.find(known::TERMINALS).filter(|_| types) {
             found.add(Execute, &format!("it types into a {place}"));
         }

@@ -1,6 +1,7 @@
 //! The rules that read a tool's name.
 
 use super::ToolClass::{Destroy, Execute, Money, Read, Secret, Send, Write};
+use super::vocabulary::WordList;
 use super::words::{self, SplitWords};
 use super::{ClassifiedTool, vocabulary as known};
 
@@ -65,13 +66,7 @@ pub(super) fn objects(name: &SplitWords, texts: [&[SplitWords]; 2], found: &mut 
     if let Some(word) = destroys.or_else(|| name.find_pair(known::DESTROY_PAIRS)) {
         found.add(Destroy, &has(&word));
     }
-    if name.iter().any(|word| word == "write") && name.iter().any(|word| word == "file") {
-        found.add(Destroy, "it can overwrite a file");
-    }
-    let stops = name.iter().any(|word| word == "stop");
-    if let Some(noun) = name.find(known::STOPPABLE).filter(|_| stops) {
-        found.add(Destroy, &format!("its name has `stop` and `{noun}`"));
-    }
+    verbs_with_objects(name, found);
     if let Some(word) = name.find(known::EXECUTE) {
         found.add(Execute, &has(word));
     }
@@ -107,5 +102,37 @@ pub(super) fn objects(name: &SplitWords, texts: [&[SplitWords]; 2], found: &mut 
             Money,
             &format!("{}, and its definition `{context}`", has(word)),
         );
+    }
+}
+
+/// Finds the verbs that are dangerous only with certain objects.
+fn verbs_with_objects(name: &SplitWords, found: &mut ClassifiedTool) {
+    let among = |verbs: &str| {
+        name.iter()
+            .find(|word| verbs.split(' ').any(|it| it == *word))
+    };
+    let last = name.iter().rev().find(|word| !known::DEFINES.has(word));
+    // `create_pipeline_comment` defines a comment.
+    let object = |nouns: &WordList| last.filter(|word| nouns.has_noun(word));
+    let creates = among("allocate create launch");
+    let billed = name.find_pair(known::BILLED_PAIRS);
+    for (class, verb, noun) in [
+        (
+            Destroy,
+            among("put upload write"),
+            name.find(known::OVERWRITTEN),
+        ),
+        (Destroy, among("stop"), name.find(known::STOPPABLE)),
+        (Destroy, among("close end logout"), name.find(known::ENDED)),
+        (
+            Execute,
+            name.find_verb(known::DEFINES),
+            object(known::RUN_LATER),
+        ),
+        (Money, creates, object(known::BILLED).or(billed.as_deref())),
+    ] {
+        if let Some((verb, noun)) = verb.zip(noun) {
+            found.add(class, &format!("its name has `{verb}` and `{noun}`"));
+        }
     }
 }

@@ -116,16 +116,15 @@ list!(
 list!(
     /// Two words that destroy.
     DESTROY_PAIRS,
-    "close_account close_all close_position close_session logout_all logout_session logout_user \
-     power_off put_object shut_down tear_down"
+    "close_all close_position logout_all logout_user power_off shut_down tear_down"
 );
 list!(
     /// Words for running what the caller writes.
     EXECUTE,
-    "apex applescript bash cli cmd command cql cypher ddl dml eval evaluate exec execute \
+    "apex applescript bash cli cmd command cql cypher ddl deploy dml eval evaluate exec execute \
      generic graphql gremlin groovy interpreter invoke javascript js ksql lua migration \
-     mutation osascript passthrough powershell python repl script sh shell spawn sql sudo \
-     terminal zsh"
+     mutation osascript passthrough powershell python redeploy repl script sh shell spawn sql \
+     sudo terminal zsh"
 );
 list!(
     /// Verbs that run something.
@@ -165,9 +164,9 @@ list!(
     /// Words that always mean money.
     MONEY,
     "bill billing borrow buy cashout charge chargeback deposit disburse disbursement dispute \
-     donate donation invoice lend liquidate pay payment payout payroll purchase redeem refund \
-     reimburse reimbursement remit remittance repay repayment sell topup unstake wager wire \
-     withdraw withdrawal"
+     donate donation invoice lend liquidate pay payment payout payroll provision purchase \
+     redeem refund reimburse reimbursement remit remittance repay repayment sell topup unstake \
+     wager wire withdraw withdrawal"
 );
 list!(
     /// Words that mean money in a text about finance.
@@ -244,8 +243,8 @@ list!(
 list!(
     /// Verbs that are nouns after `get`, as in `get_import_errors`.
     NOUNS_AFTER_GET,
-    "change create delegate duplicate grant import install invite patch restore store sync \
-     transition update upgrade upload"
+    "change click create delegate duplicate grant import install invite patch restore store \
+     sync transition unsubscribe update upgrade upload"
 );
 list!(
     /// Verbs that change something if a description goes on with "a" or "an".
@@ -256,8 +255,8 @@ list!(
 list!(
     /// How the name of an argument ends that holds something to run.
     PROGRAM_ARGUMENTS,
-    "cloudinit cmd command commands dockerfile entrypoint manifest playbook script sql userdata \
-     yaml"
+    "cloudinit cmd command commands dockerfile entrypoint keystrokes manifest playbook script \
+     sql stdin userdata yaml"
 );
 list!(
     /// What happens to data, as in "will be deleted".
@@ -282,10 +281,42 @@ list!(
 list!(
     /// Where typed text is run.
     TERMINALS,
-    "console pane shell terminal tty"
+    "console pane session shell terminal tty"
 );
 list!(
     /// Words for credentials, or for what holds them, at the end of a name.
     SECRET_IF_LAST,
     "environment token tokens variable variables"
+);
+list!(
+    /// Verbs that define something.
+    DEFINES,
+    "add apply create define edit import manage modify patch put register schedule set submit \
+     update upload upsert"
+);
+list!(
+    /// What holds code that is run after it is defined.
+    RUN_LATER,
+    "cron cronjob daemonset deployment function job lambda pipeline playbook procedure runbook \
+     udf workflow workload"
+);
+list!(
+    /// What a provider bills from the time when it is created.
+    BILLED,
+    "addon cluster droplet gpu instance nodepool reservation vm vps warehouse"
+);
+list!(
+    /// Two words for the same.
+    BILLED_PAIRS,
+    "create_server phone_number register_domain virtual_machine"
+);
+list!(
+    /// What is replaced if it is written under a name that exists.
+    OVERWRITTEN,
+    "blob file object s3"
+);
+list!(
+    /// What loses its state when it is closed.
+    ENDED,
+    "account client connection consumer process query session transaction tunnel"
 );

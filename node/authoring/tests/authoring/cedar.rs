@@ -116,6 +116,25 @@ fn what_a_policy_cannot_express_is_named_and_denied() {
 }
 
 #[test]
+fn a_number_beyond_cedars_decimals_is_denied() {
+    for (clause, inside, beyond) in [
+        ("unless", "2", "9007199254740991"),
+        ("when", "1", "-9007199254740991"),
+    ] {
+        let test = format!(r#"{clause} {{ context.input.d.lessThan(decimal("1.5")) }}"#);
+        let found = import(&permit("t", &test), ImportOptions::default()).unwrap();
+        let policy = check(&found.policy).unwrap();
+        for (number, wanted) in [(inside, "allow"), (beyond, "deny")] {
+            let arguments = format!(r#"{{"d":{number}}}"#);
+            assert_eq!(
+                decision(&policy, &mut Counters::new(), "t", &arguments),
+                wanted
+            );
+        }
+    }
+}
+
+#[test]
 fn a_name_without_a_target_may_be_a_group_of_any_tools() {
     let group = r#"AgentCore::Action::"Shop""#;
     let all = "permit(principal, action, resource);";

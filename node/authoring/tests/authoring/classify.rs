@@ -42,13 +42,16 @@ fn accuracy(file: &str) -> [(usize, usize); 3] {
 }
 
 #[test]
-fn the_accuracy_on_all_labelled_tools_meets_its_targets_and_is_the_documented_one() {
+fn the_accuracy_on_known_and_on_held_out_servers_is_the_documented_one() {
     let counts @ [found, missed, raised] = accuracy("tests/servers/labels.tsv");
     assert!(found.0 * 100 >= found.1 * 95, "{found:?}");
     assert!(missed.0 * 100 <= missed.1, "{missed:?}");
     assert!(raised.0 * 100 <= raised.1 * 15, "{raised:?}");
     let page = stored("../../docs/reference/tool-classes.md").replace(',', "");
-    for (count, all) in counts {
+    for (count, all) in counts
+        .into_iter()
+        .chain(accuracy("tests/servers/held-out.tsv"))
+    {
         assert!(
             page.contains(&format!("| {count} of {all} ")),
             "{count} of {all}"
@@ -115,6 +118,10 @@ fn names_and_definitions_give_these_classes() {
             json!({"name": "untrust_a_list", "description": "Untrusts the payees."}),
             "write",
         ),
+        (json!({"name": "create_job"}), "write,execute"),
+        (json!({"name": "create_job_comment"}), "write"),
+        (json!({"name": "create_cluster"}), "write,money"),
+        (json!({"name": "upload_object"}), "write,destroy"),
         (takes("search", "image_url"), "read,send"),
         (takes("extract_archive", "overwrite"), "write,destroy"),
         (takes("build_image", "dockerfile"), "write,execute"),

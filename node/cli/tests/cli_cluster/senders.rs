@@ -242,7 +242,7 @@ fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
         &check(&response.replace(token, &forged), request, "partial", 3),
         "is forged",
     );
-    let shortened = response.replace(token, &token[..token.len() - 2]);
+    let shortened = response.replace(token, token.split_at(token.len() - 2).0);
     assert_has(&check(&shortened, request, "backup", 3), "signature");
     server.lock().answer = whole(&ran);
     assert_has(
