@@ -160,7 +160,7 @@ fn a_bound_token_works_only_from_its_networks_at_every_node_and_endpoint() {
         "binding of grant",
     );
     assert_has(&agent.call("a", &json!({})), "bound to other networks");
-    assert_has(&office.run("grant bind g --network 10/8", 2), "CIDR");
+    assert_has(&office.run("grant bind g --network 10/8", 2), "prefix");
     office.run("grant bind g", 2);
     office.run("audit verify", 0);
 }
