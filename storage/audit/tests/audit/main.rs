@@ -19,6 +19,8 @@ mod kept;
 #[cfg(test)]
 mod kinds;
 #[cfg(test)]
+mod longest_records;
+#[cfg(test)]
 mod mixed;
 #[cfg(test)]
 mod newer;
