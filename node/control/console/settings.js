@@ -74,11 +74,9 @@ async function twoPerson(mayChange) {
   );
 }
 
-/** @type {(mayChange: boolean) => Promise<Child>} */
-async function capture(mayChange) {
-  /** @type {Api["CaptureStatus"]} */
-  const { level, limit_bytes, retention_seconds } = await api("audit/capture");
-  const days = `${+(retention_seconds / DAY_SECONDS).toFixed(3)}`;
+/** A shorter period must be confirmed.
+ * @type {(days: string) => Child} */
+function daysField(days) {
   const confirm = box("");
   /** @type {(event: Event) => void} */
   const oninput = ({ target }) => {
@@ -86,21 +84,21 @@ async function capture(mayChange) {
     const text = `Permanently delete all payloads older than ${counted(+typed, "day")}`;
     fill(confirm, +typed < +days && checkbox(text, { required: true }));
   };
+  const properties = { name: "days", type: "number", min: "0", step: "any", required: true };
+  return [field("Days to keep payloads", { ...properties, value: days, oninput }), confirm];
+}
+
+/** @type {(mayChange: boolean) => Promise<Child>} */
+async function capture(mayChange) {
+  /** @type {Api["CaptureStatus"]} */
+  const { level, limit_bytes, retention_seconds } = await api("audit/capture");
+  const days = `${+(retention_seconds / DAY_SECONDS).toFixed(3)}`;
   const change = dialogButton("Change", "", () => ({
     title: "Payload capture",
     label: "Save setting",
     fields: [
       choice("Capture", Object.keys(CAPTURE), { name: "level", value: level }, CAPTURE),
-      field("Days to keep payloads", {
-        name: "days",
-        type: "number",
-        min: "0",
-        step: "any",
-        value: days,
-        required: true,
-        oninput,
-      }),
-      confirm,
+      daysField(days),
     ],
     words: (values) => [
       "audit",
