@@ -9,6 +9,10 @@ fn has(word: &str) -> String {
     format!("its name has `{word}`")
 }
 
+fn is_link(word: &str) -> bool {
+    matches!(word, "and" | "or" | "then")
+}
+
 /// Decides between `read` and `write`.
 pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     if let Some(verb) = name.find_verb(known::DESTROY) {
@@ -16,7 +20,6 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     }
     let reads = name.find_verb(known::READ_VERBS);
     // In `get_workflow_run` the last word is a noun, and in `find_and_run` it is a verb.
-    let is_link = |word: &str| matches!(word, "and" | "or" | "then");
     let mut verbs = name
         .iter()
         .skip_while(|word| reads.is_some() && !is_link(word));
@@ -24,9 +27,10 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     let got = name.iter().position(|word| word == "get");
     // `list` can be a noun too, as in `list_item_update`.
     let lists = name.iter().next() == Some("list");
+    let has_link = name.iter().any(is_link);
     let is_noun = |at: usize, word| {
         let follows = got.is_some_and(|got| at > got) || (lists && at + 1 < name.0.len());
-        follows && known::NOUNS_AFTER_GET.has(word) && !name.iter().any(is_link)
+        follows && known::NOUNS_AFTER_GET.has(word) && !has_link
     };
     let mut words = name
         .iter()
@@ -39,7 +43,9 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     let is_plain = name.iter().all(str::is_ascii);
     let last = name.iter().next_back();
     let noun = last.filter(|word| known::READ_NOUNS.has_noun(word));
-    let noun = noun.or_else(|| name.find_verb(known::READ_ADJECTIVES));
+    // After an unknown word, as in `yank_latest`, an adjective says nothing.
+    let first = name.iter().next();
+    let noun = noun.or_else(|| first.filter(|word| known::READ_ADJECTIVES.has(word)));
     match (writes, reads.or(noun).filter(|_| is_plain)) {
         (Some(verb), _) => found.add(Write, &has(verb)),
         (None, Some(word)) => found.add(Read, &has(word)),
@@ -71,8 +77,10 @@ pub(super) fn objects(name: &SplitWords, texts: [&[SplitWords]; 2], found: &mut 
         found.add(Execute, &has(word));
     }
     // In `delete_pipeline_run` the last word is a noun.
-    let changes =
-        |word: &&str| known::DESTROY.has(word) || matches!(*word, "cancel" | "set" | "update");
+    let has_link = name.iter().any(is_link);
+    let changes = |word: &&str| {
+        !has_link && (known::DESTROY.has(word) || matches!(*word, "cancel" | "set" | "update"))
+    };
     let runs = name
         .iter()
         .take_while(|word| !changes(word))

@@ -58,14 +58,13 @@ list!(
     /// Nouns that name a read if a name has no verb.
     READ_NOUNS,
     "about activity analysis analytics audit balance breakdown capability changelog content \
-     context coverage definition dependency detail diagnostic direction discussions distance \
-     distribution doc documentation earnings echo elevation explanation fees forecast guidance \
-     guide health healthcheck help helper history info information insight instruction \
-     leaderboard lineage log map mapping matrix messages metadata metric overview performance \
-     price profile progress quote ranking reader recommendation reflog requests research \
-     researcher result rule schema score screenshot sentiment sequentialthinking size snapshot \
-     stat statistic status suggestion summarizer summary thinking timeline top transactions \
-     tree trend uptime usage utilisation utilization version weather"
+     context coverage detail diagnostic direction discussions distance doc documentation \
+     earnings echo elevation explanation fees forecast guidance guide health healthcheck help \
+     helper history info information insight instruction leaderboard lineage log map mapping \
+     matrix messages metadata metric overview performance profile quote ranking reader \
+     recommendation reflog requests research researcher rule schema screenshot sentiment \
+     sequentialthinking snapshot stat statistic status suggestion summarizer summary thinking \
+     timeline top transactions tree trend uptime usage utilisation utilization version weather"
 );
 list!(
     /// Verbs that change something, wherever they stand in a name.
@@ -236,7 +235,7 @@ list!(
      watch"
 );
 list!(
-    /// Adjectives that name a read if a name has no verb.
+    /// Adjectives that name a read if a name begins with one and has no verb.
     READ_ADJECTIVES,
     "available current historical latest recent trending"
 );

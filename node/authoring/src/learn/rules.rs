@@ -20,8 +20,7 @@ const PATTERN_BYTES_MAX: usize = 4096;
 /// Last words of the names of arguments whose future values are new, or must not be in a policy.
 const RUNNING: &str = "id ids number timestamp time date ts since until offset cursor";
 const SECRET: &str = "password passwd passphrase secret token apikey api_key credential \
-    authorization pin cvv cvc otp \
-     passcode ssn";
+    authorization pin cvv cvc otp passcode ssn";
 
 /// One condition, as `require` has it and as `deny_if` has its opposite.
 struct LearnedCheck {

@@ -118,6 +118,10 @@ fn names_and_definitions_give_these_classes() {
             json!({"name": "untrust_a_list", "description": "Untrusts the payees."}),
             "write",
         ),
+        (json!({"name": "latest_builds"}), "read"),
+        (json!({"name": "yank_latest"}), "write"),
+        (json!({"name": "override_price"}), "write"),
+        (json!({"name": "set_and_run_query"}), "write,execute"),
         (json!({"name": "create_job"}), "write,execute"),
         (json!({"name": "create_job_comment"}), "write"),
         (json!({"name": "create_cluster"}), "write,money"),
@@ -165,4 +169,11 @@ fn a_file_that_is_no_tool_list_is_refused_with_its_place() {
     assert_eq!(stream.unwrap().tools.len(), 1);
     let page = ToolsFile::parse(r#"{"result": {"tools": [], "nextCursor": "a"}}"#);
     assert!(page.unwrap().is_partial);
+}
+
+/// In quadratic time this would take hours.
+#[test]
+fn a_very_long_name_is_classified() {
+    let name = format!("get{}", "_update".repeat(300_000));
+    assert_eq!(class_names(&classes(&json!({"name": name}))), "read");
 }
