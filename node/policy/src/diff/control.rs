@@ -5,10 +5,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
+use super::rules::in_full;
 use super::{Changes, Direction, member, pointer};
-use crate::check::{ask_seconds, shortened};
+use crate::check::ask_seconds;
 use crate::constant::number;
 use crate::digest::digest;
+use crate::finding::escaped;
 use crate::json::Value;
 
 impl Changes {
@@ -119,9 +121,9 @@ fn meaning(entry: Value<'_>) -> Vec<[u8; 32]> {
 
 fn entry_text(entry: Value<'_>) -> String {
     let words = parts(entry).map(|part| match part.as_str() {
-        Some(text) => shortened(&text),
-        None if part.is_empty() => shortened(part.raw()),
-        None => format!("except {}", shortened(part.raw())),
+        Some(text) => escaped(&text),
+        None if part.is_empty() => in_full(part),
+        None => format!("except {}", in_full(part)),
     });
     format!("`{}`", Vec::from_iter(words).join(" "))
 }

@@ -379,7 +379,8 @@ fn rule_text(rule: Value<'_>) -> String {
 
 /// A reviewer must see what changes, also in values that are too long to show as a whole.
 fn change_text(one: Value<'_>, two: Value<'_>) -> String {
-    let text = format!("{} becomes {}", condition_text(one), condition_text(two));
+    let [old, new] = [one, two].map(|it| condition_with(it, |value| shortened(value.raw())));
+    let text = format!("{old} becomes {new}");
     let values = one.get("value").zip(two.get("value"));
     let Some((old, new)) = values.filter(|_| text.contains('…')) else {
         return text;
@@ -408,15 +409,24 @@ fn change_text(one: Value<'_>, two: Value<'_>) -> String {
 }
 
 fn condition_text(condition: Value<'_>) -> String {
+    condition_with(condition, in_full)
+}
+
+/// A value on one line. A list that is written on several loses its line breaks.
+pub(super) fn in_full(value: Value<'_>) -> String {
+    escaped(&Vec::from_iter(value.raw().lines().map(str::trim)).join(" "))
+}
+
+fn condition_with(condition: Value<'_>, value_text: fn(Value<'_>) -> String) -> String {
     let text = |name| {
         condition
             .get(name)
             .and_then(Value::as_str)
             .unwrap_or_default()
     };
-    let asked = format!("{} {}", text("path"), text("op"));
+    let asked = escaped(&format!("{} {}", text("path"), text("op")));
     match condition.get("value") {
-        Some(value) => format!("`{} {}`", shortened(&asked), shortened(value.raw())),
-        None => format!("`{}`", shortened(&asked)),
+        Some(value) => format!("`{asked} {}`", value_text(value)),
+        None => format!("`{asked}`"),
     }
 }

@@ -222,3 +222,19 @@ fn a_change_at_the_end_of_a_long_value_is_named() {
         assert!(text.contains(wanted), "{text}");
     }
 }
+
+#[test]
+fn a_condition_that_comes_or_goes_is_shown_in_full() {
+    let policy = |conditions: Value| {
+        let tools = serde_json::json!({"t": {"deny_if": [{"conditions": conditions}]}});
+        format!("{:#}", serde_json::json!({"version": "1", "tools": tools}))
+    };
+    let kept = serde_json::json!({"path": "args.a", "op": "gt", "value": 1});
+    let value = ["x".repeat(100), "last".into()];
+    let long = serde_json::json!({"path": "args.b", "op": "in", "value": value});
+    let (one, two) = (policy([kept.clone()].into()), policy([kept, long].into()));
+    for (old, new) in [(&one, &two), (&two, &one)] {
+        let text = &changes(old, new)[0].text;
+        assert!(text.contains(r#"x", "last" ]`"#), "{text}");
+    }
+}
