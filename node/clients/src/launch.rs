@@ -28,6 +28,9 @@ const PYTHON_VALUES: &str = "--python -p --with --with-requirements --index --in
     --default-index \
                              --extra-index-url --directory --env-file --pip-args --constraints -c";
 const NODE_VALUES: &str = "--registry --cache --prefix --userconfig --node-options";
+/// Options of `mcp-proxy` that take one value.
+const PROXY_VALUES: &str = "--transport --client-id --client-secret --token-url --log-level \
+                            --port --host --sse-port --sse-host --allow-origin --cwd";
 const DOCKER_SWITCHES: &str =
     "--rm --interactive --tty --init --privileged --read-only --detach --quiet";
 
@@ -131,7 +134,16 @@ impl<'t> Launch<'t> {
         let mut after = self.words.iter().skip_while(|word| !is_bridge(word));
         // With this option a bridge serves a program of its own.
         let serves = self.words.iter().any(|word| word.starts_with("--stdio"));
-        after.find(|word| word.contains("://") && !serves).copied()
+        let url = if after
+            .clone()
+            .next()
+            .is_some_and(|it| it.contains("mcp-proxy"))
+        {
+            proxy_target(after.copied())
+        } else {
+            after.find(|word| word.contains("://")).copied()
+        };
+        url.filter(|url| url.contains("://") && !serves)
     }
 
     /// Whether it starts a program that is not a bridge to a URL.
@@ -165,6 +177,27 @@ impl<'t> Launch<'t> {
             found.extend(package);
         }
         found
+    }
+}
+
+/// What `mcp-proxy` connects to or starts: its first operand, which is a URL or a command.
+fn proxy_target<'t>(words: impl Iterator<Item = &'t str>) -> Option<&'t str> {
+    let mut words = words
+        .skip_while(|word| program(word).starts_with("mcp-proxy"))
+        .peekable();
+    loop {
+        let word = words.next()?;
+        if is_among(word, "-H --headers --verify-ssl") {
+            // These take any number of words.
+            let is_value = |it: &&str| !it.starts_with('-') && !it.contains("://");
+            while words.next_if(is_value).is_some() {}
+        } else if is_among(word, PROXY_VALUES) {
+            words.next();
+        } else if word.starts_with("--named-server") {
+            return None;
+        } else if !word.starts_with('-') {
+            return Some(word);
+        }
     }
 }
 

@@ -169,6 +169,9 @@ fn a_bypass_is_found_whatever_the_name_of_the_file_and_the_other_fields() {
         one(
             json!({"command": "supergateway", "args": ["--baseUrl", gateway, "--stdio", "server"]}),
         ),
+        one(json!({"command": "mcp-proxy", "args": ["server", "--api", gateway]})),
+        one(json!({"command": "mcp-proxy", "args": ["--allow-origin", gateway, "server"]})),
+        one(json!({"command": "mcp-proxy", "args": ["--named-server", "a", "server", gateway]})),
     ] {
         let path = folder.path().join("mcp.json");
         fs::write(&path, file.to_string()).unwrap();
@@ -180,5 +183,38 @@ fn a_bypass_is_found_whatever_the_name_of_the_file_and_the_other_fields() {
             gateway,
         ]);
         assert!(stdout(&done).contains("error[bypass]"), "{file}");
+    }
+}
+
+#[test]
+fn a_bridge_to_the_gateway_is_no_bypass() {
+    let folder = tempfile::tempdir().unwrap();
+    let (path, gateway) = (
+        folder.path().join("mcp.json"),
+        "https://gateway.example/mcp/",
+    );
+    for arguments in [
+        json!(["mcp-proxy==0.9.0", gateway, "--transport=streamablehttp"]),
+        json!(["mcp-proxy==0.9.0", "--transport", "streamablehttp", gateway]),
+        json!([
+            "--from",
+            "mcp-proxy==0.9.0",
+            "mcp-proxy",
+            "-H",
+            "X-Team",
+            "a b",
+            gateway
+        ]),
+    ] {
+        let file = json!({"mcpServers": {"x": {"command": "uvx", "args": arguments}}});
+        fs::write(&path, file.to_string()).unwrap();
+        let done = run(&[
+            "client",
+            "check",
+            path.to_str().unwrap(),
+            "--gateway",
+            gateway,
+        ]);
+        assert!(done.status.success(), "{file}: {}", stdout(&done));
     }
 }
