@@ -166,6 +166,13 @@ fn a_shadow_does_not_undo_a_later_change_of_the_active_policy() {
         "has changed since",
     );
     assert_has(&agent.call("a", &json!({})), "[POLICY DENIED]");
-    office.run(&format!("policy apply s {draft} --shadow"), 0);
-    office.run("policy shadow s --enforce", 0);
+    let applied = office.run(&format!("policy apply s {draft} --shadow"), 0);
+    let digest = applied.split("digest ").nth(1).unwrap();
+    let other = office.run("policy shadow s --enforce --digest 000000000000", 1);
+    assert_has(&other, "review it again");
+    assert_has(&agent.call("a", &json!({})), "[POLICY DENIED]");
+    office.run(
+        &format!("policy shadow s --enforce --digest {digest:.12}"),
+        0,
+    );
 }

@@ -31,6 +31,9 @@ pub(in crate::commands) struct ShadowArgs {
     /// Apply the shadow as the policy's next revision
     #[arg(long, group = "action")]
     enforce: bool,
+    /// Enforce it only if its digest begins with these 12 or more digits, as the report shows them
+    #[arg(long, requires = "enforce", conflicts_with_all = ["remove", "show"], value_parser = digest)]
+    digest: Option<String>,
     /// Remove the shadow
     #[arg(long, group = "action")]
     remove: bool,
@@ -49,6 +52,21 @@ struct ReportedShadow<'a> {
     report: &'a ShadowReport,
 }
 
+fn digest(text: &str) -> Result<String, &'static str> {
+    let is_valid = (12..=64).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_hexdigit());
+    is_valid
+        .then(|| text.to_ascii_lowercase())
+        .ok_or("give 12 to 64 hex digits, as `tollbook policy shadow NAME` prints them")
+}
+
+fn conflict(advice: String) -> Failure {
+    Failure::Node {
+        code: "TB-ADMIN-CONFLICT",
+        exit: Exit::Failed,
+        source: advice.into(),
+    }
+}
+
 pub(super) fn run(asked: ShadowArgs, output: Output) -> Result<Exit, Failure> {
     let ago = asked
         .since
@@ -63,6 +81,13 @@ pub(super) fn run(asked: ShadowArgs, output: Output) -> Result<Exit, Failure> {
     }
     let active: Policy = client.get(&["policies", name])?;
     let shadow: Shadow = client.get(&path)?;
+    if let Some(reviewed) = asked.digest.filter(|it| !shadow.digest.starts_with(it)) {
+        return Err(conflict(format!(
+            "the shadow of `{name}` has the digest {:.12}, not `{reviewed}`; it may have been \
+             replaced, so review it again with `tollbook policy shadow {name}`",
+            shadow.digest
+        )));
+    }
     if shadow.outdated {
         let advice = format!(
             "policy `{name}` has changed since its shadow was applied, so enforcing the shadow may \
@@ -70,11 +95,7 @@ pub(super) fn run(asked: ShadowArgs, output: Output) -> Result<Exit, Failure> {
              apply --shadow`"
         );
         if asked.enforce {
-            return Err(Failure::Node {
-                code: "TB-ADMIN-CONFLICT",
-                exit: Exit::Failed,
-                source: advice.into(),
-            });
+            return Err(conflict(advice));
         }
         warn(&advice);
     }
