@@ -3,6 +3,7 @@
 //! Only the name can make a tool `read`. The description, the schema and the annotations add
 //! classes and never remove one, so a server cannot describe its way into a lower class.
 
+mod action;
 mod arguments;
 mod description;
 mod name;
@@ -14,6 +15,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::action::ActionSource;
 use self::arguments::ToolArguments;
 use self::vocabulary as known;
 pub(crate) use self::words::SplitWords;
@@ -132,7 +134,20 @@ pub fn classify(tool: &DescribedTool) -> ClassifiedTool {
     description::verbs(&name, &sentences, &mut found);
     // Each of these may find that the tool changes something, which the next ones depend on.
     arguments.operations(&name, &sentences, &mut found);
-    name::objects(&name, [&sentences, arguments.words()], &mut found);
+    name::secrets(&name, &mut found);
+    description::secrets(&sentences, &mut found);
+    if found.is(ToolClass::Write) {
+        let mut texts = [&sentences, arguments.words()].into_iter();
+        let finance = texts.find_map(|text| words::find(text, known::FINANCE));
+        let finance = finance.or_else(|| name.find(known::PAYMENT_SERVICES));
+        action::effects(&name, ActionSource::Name, finance, &mut found);
+        for action in description::actions(&sentences) {
+            action::effects(&action, ActionSource::Description, finance, &mut found);
+        }
+        for action in arguments.actions(&name) {
+            action::effects(&action, ActionSource::Operation, finance, &mut found);
+        }
+    }
     description::effects(&name, &sentences, &mut found);
     arguments.effects(&name, &sentences, &mut found);
     results(

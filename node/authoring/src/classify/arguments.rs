@@ -72,7 +72,14 @@ impl<'s> ToolArguments<'s> {
 
     /// Whether the caller chooses a URL.
     pub(super) fn url(&self) -> Option<&str> {
-        let mut all = self.named("url urls uri webhookurl callbackurl");
+        let is_url = |it: &&ToolArgument<'_>| {
+            matches!(
+                it.schema.get("format").and_then(Value::as_str),
+                Some("uri" | "url")
+            )
+        };
+        let named = self.named("url urls uri webhookurl callbackurl website webpage href");
+        let mut all = named.chain(self.all.iter().filter(is_url));
         all.find(|it| it.depth == 0).map(|argument| &*argument.name)
     }
 
@@ -92,8 +99,9 @@ impl<'s> ToolArguments<'s> {
 
     /// The argument that says where a file is written, if there is one.
     fn place_to_save(&self, name: &SplitWords) -> Option<String> {
-        let places =
-            "localpath savepath saveto targetpath outputpath outputfile outputdir downloadsdir";
+        let places = "localpath savepath saveto savedir savetofile targetpath outputpath outputfile \
+                      outputfilename outputfilepath outputdir outputdirectory outputfolder outdir \
+                      outfile outpath downloaddir downloadsdir downloadpath exportpath";
         let is_saved_at = |it: &&ToolArgument<'_>| {
             let mut endings = "dir directory file filename folder path".split(' ');
             endings.any(|ending| it.name.ends_with(ending))
@@ -105,8 +113,24 @@ impl<'s> ToolArguments<'s> {
         let found = all.find(|it| it.depth == 0).map(|it| it.name.clone());
         let saves = name
             .iter()
-            .any(|it| matches!(it, "download" | "screenshot"));
-        found.or_else(|| self.ending(known::PLACE_ARGUMENTS).filter(|_| saves))
+            .any(|it| matches!(it, "download" | "extract" | "screenshot"));
+        let path = self.named("path filepath filename").next();
+        let path = path.filter(|_| name.iter().any(|word| word == "screenshot"));
+        found
+            .or_else(|| self.ending(known::PLACE_ARGUMENTS).filter(|_| saves))
+            .or_else(|| Some(path?.name.clone()))
+    }
+
+    /// The operations that an argument selects, each with the name as its object.
+    pub(super) fn actions(&self, name: &SplitWords) -> Vec<SplitWords> {
+        // A longer word is in no list, and would be copied for each operation.
+        let object = name.0.iter().skip(name.0.len().saturating_sub(2));
+        let object = object.filter(|word| word.len() <= 32).cloned();
+        let selectors = self.named("action operation op subcommand");
+        let all = selectors.flat_map(|argument| choices(argument.schema));
+        let all = all.filter(|choice| choice.find_verb(known::READ_VERBS).is_none());
+        all.map(|choice| SplitWords(object.clone().chain(choice.0).collect()))
+            .collect()
     }
 
     /// Finds arguments that choose an operation or hold a program, whatever the name says.
@@ -141,7 +165,12 @@ impl<'s> ToolArguments<'s> {
         if let Some(argument) = self.place_to_save(name) {
             found.add(Write, &format!("it can save a file at `{argument}`"));
         }
-        if let Some(argument) = self.named("markseen markread markasread overwrite").next() {
+        if let Some(argument) = self
+            .named(
+                "ackmode autoack consume markseen markread markasread overwrite visibilitytimeout",
+            )
+            .next()
+        {
             found.add(Write, &takes(argument));
         }
         let mut methods = self.named("method httpmethod").filter(|it| it.depth == 0);
@@ -150,7 +179,9 @@ impl<'s> ToolArguments<'s> {
             let all = choices(it.schema);
             all.is_empty() || all.iter().any(|choice| choice.0 != ["get"])
         };
-        if methods.any(can_change) && has("path endpoint url") && has("body data payload") {
+        let is_method = |word| matches!(word, "patch" | "post" | "put");
+        let can_change = methods.any(can_change) || name.iter().next_back().is_some_and(is_method);
+        if can_change && has("path endpoint url") && has("body data payload") {
             found.add(Execute, "it sends any request that the caller writes");
         }
         if has("pipeline") && name.iter().any(|word| word == "aggregate") {
@@ -159,21 +190,21 @@ impl<'s> ToolArguments<'s> {
                 "it runs the caller's aggregation pipeline, which can write",
             );
         }
-        let only_reads = name
-            .iter()
-            .any(|it| matches!(it, "read" | "select" | "readonly"));
-        let is_query = name
-            .iter()
-            .any(|word| matches!(word, "query" | "sql" | "statement"));
-        for argument in self
-            .named("sql sqlquery sqlstatement query queries statement statements")
-            .filter(|_| !only_reads)
-        {
+        self.queries(name, texts, found);
+    }
+
+    /// Finds a query that the caller writes in a language that can change data.
+    fn queries(&self, name: &SplitWords, texts: &[SplitWords], found: &mut ClassifiedTool) {
+        let is_query = |word| matches!(word, "query" | "sql" | "statement");
+        let is_run = name.iter().any(is_query) || found.is(Write);
+        let only_inspects = name.find_verb(known::INSPECTS).is_some();
+        let changes_table = name.find_pair(known::TABLE_CHANGES).is_some();
+        let in_texts = words::find(texts, known::QUERY_LANGUAGES);
+        for argument in self.named("sql sqlquery sqlstatement query queries statement statements") {
             let own = described(argument.schema);
-            let language = words::find(&own, known::QUERY_LANGUAGES);
-            let language = language.or_else(|| words::find(texts, known::QUERY_LANGUAGES));
-            let is_sql = argument.name.contains("sql");
-            if (is_sql || language.is_some()) && (is_query || found.is(Write)) {
+            let language = words::find(&own, known::QUERY_LANGUAGES).or(in_texts);
+            let is_sql = argument.name.contains("sql") || changes_table;
+            if (is_sql && !only_inspects) || (language.is_some() && is_run) {
                 let language = language.unwrap_or("sql");
                 found.add(Execute, &format!("it runs the caller's {language}"));
             }
@@ -205,13 +236,25 @@ impl<'s> ToolArguments<'s> {
                 &format!("it takes `{url}`, which can carry data to any host"),
             );
         }
-        let secret = |name: &SplitWords| {
-            name.find(known::SECRET).is_some() || name.find_pair(known::SECRET_PAIRS).is_some()
-        };
+        let host = self
+            .named("host hostname domain target")
+            .find(|it| it.depth == 0);
+        if let Some(host) = host.filter(|_| {
+            name.find(known::PROBES).is_some() || name.find_pair(known::PROBES).is_some()
+        }) {
+            found.add(
+                Send,
+                &format!("it contacts the `{}` that the caller names", host.name),
+            );
+        }
+        let secret = |name: &SplitWords| name.find_secret().is_some();
         let names_key = name.iter().any(|word| matches!(word, "key" | "keys"))
             && !name.iter().any(|word| word == "public");
         let reveals = self
-            .named("reveal withdecryption showsecrets includesecrets")
+            .named(
+                "decrypt reveal showvalues unmask withdecryption showsecrets includesecrets \
+                    includesensitive",
+            )
             .next();
         if let Some(argument) = reveals {
             found.add(Secret, &takes(argument));
@@ -222,7 +265,7 @@ impl<'s> ToolArguments<'s> {
             );
         }
         if found.is(Write) {
-            self.effects_of_writing(name, texts, found);
+            self.effects_of_writing(name, found);
             self.recipients(name, texts, found);
         }
     }
@@ -238,17 +281,29 @@ impl<'s> ToolArguments<'s> {
         }
     }
 
-    fn effects_of_writing(
-        &self,
-        name: &SplitWords,
-        texts: &[SplitWords],
-        found: &mut ClassifiedTool,
-    ) {
+    fn effects_of_writing(&self, name: &SplitWords, found: &mut ClassifiedTool) {
         if let Some(argument) = self.named("overwrite force prune hard permanent").next() {
             found.add(Destroy, &takes(argument));
         }
-        let batch = self.named("operations requests").find(|it| it.depth == 0);
-        if let Some(argument) = batch.filter(|_| name.iter().any(|word| word == "batch")) {
+        let changes = name
+            .iter()
+            .any(|word| matches!(word, "update" | "set" | "download"));
+        let whole = self
+            .named("content contents localpath")
+            .find(|it| it.depth == 0);
+        if let Some(argument) = whole.filter(|_| changes && name.find(known::OVERWRITTEN).is_some())
+        {
+            found.add(
+                Destroy,
+                &format!("it replaces a file with its `{}`", argument.name),
+            );
+        }
+        let batch = self
+            .named("actions calls operations requests")
+            .find(|it| it.depth == 0);
+        if let Some(argument) =
+            batch.filter(|_| name.iter().any(|word| matches!(word, "batch" | "bulk")))
+        {
             found.add(Execute, &takes(argument));
         }
         let deletes =
@@ -292,20 +347,10 @@ impl<'s> ToolArguments<'s> {
         {
             found.add(Money, &takes(argument));
         }
-        let is_finance = |word: &str| word != "amount" && known::FINANCE.has_noun(word);
-        let context = self
-            .words
-            .iter()
-            .chain(texts)
-            .flat_map(SplitWords::iter)
-            .find(|it| is_finance(it));
-        let is_amount = |name: &SplitWords| name.iter().any(|word| word == "amount");
+        let is_amount = |name: &SplitWords| name.find_verb(known::AMOUNTS).is_some();
         let has_amount = self.named("amount").next().is_some() || self.words.iter().any(is_amount);
-        if let Some(word) = context.filter(|_| has_amount) {
-            found.add(
-                Money,
-                &format!("it takes an amount, and its definition has `{word}`"),
-            );
+        if has_amount && name.find(known::GESTURES).is_none() {
+            found.add(Money, "it takes an amount");
         }
     }
 }

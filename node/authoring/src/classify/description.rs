@@ -1,10 +1,11 @@
 //! The rules that read a tool's description. All sentences count alike, so adding one removes no
 //! class.
 
-use super::ToolClass::{Destroy, Execute, Money, Secret, Send, Write};
-use super::vocabulary::WordList;
+use std::collections::BTreeSet;
+
+use super::ToolClass::{Destroy, Execute, Money, Secret, Write};
 use super::words::SplitWords;
-use super::{ClassifiedTool, vocabulary as known};
+use super::{ClassifiedTool, action, vocabulary as known};
 
 /// Words before the verb of a sentence, as in "This tool will permanently delete".
 const LEAD_INS: &str = "this the tool will can it also use to lets you allows api permanently \
@@ -14,6 +15,10 @@ const CHANGES: &str = "create update edit write modify insert upsert append rena
                        install deploy submit approve merge post publish send manage subscribe \
                        unsubscribe save";
 const DELETES: &str = "delete destroy purge erase wipe terminate kill revoke uninstall";
+
+fn is_lead_in(word: &str) -> bool {
+    LEAD_INS.split(' ').any(|it| it == word)
+}
 
 fn says(word: &str) -> String {
     format!("its description says `{word}`")
@@ -33,11 +38,18 @@ fn is_among(word: &str, verbs: &str) -> bool {
 
 /// A sentence from its verb on. A single word is a heading or the name of a field.
 fn predicate(sentence: &SplitWords) -> Option<(&str, impl Iterator<Item = &str>)> {
-    let mut words = sentence
-        .iter()
-        .skip_while(|word| LEAD_INS.split(' ').any(|it| it == *word));
+    let mut words = sentence.iter().skip_while(|word| is_lead_in(word));
     let verb = words.next().filter(|_| sentence.0.len() > 1)?;
     Some((verb, words))
+}
+
+/// What the sentences say that the tool does.
+pub(super) fn actions(sentences: &[SplitWords]) -> impl Iterator<Item = SplitWords> {
+    sentences.iter().flat_map(|sentence| {
+        let lead_ins = sentence.iter().take_while(|word| is_lead_in(word)).count();
+        let words = sentence.0.get(lead_ins..).filter(|_| sentence.0.len() > 1);
+        action::at_start(words.unwrap_or_default())
+    })
 }
 
 /// Finds a sentence that says that the tool changes something.
@@ -54,21 +66,29 @@ pub(super) fn verbs(name: &SplitWords, sentences: &[SplitWords], found: &mut Cla
             .next_back()
             .is_some_and(|it| known::READ_VERBS.has(it) && it != "list")
     });
+    let is_doubtful = name.find_verb(known::PLAIN_READ_VERBS).is_none();
+    let in_name = BTreeSet::from_iter(name.iter());
     for (verb, rest) in sentences.iter().filter_map(predicate) {
+        // In `poll_vote`, only the description shows that the last word is the verb.
+        let named = known::WRITE_VERBS_OR_NOUNS.stem(verb);
+        let changes = named.is_some_and(|it| in_name.contains(it))
+            || known::WRITE_VERBS.has_noun(verb)
+            || known::DESTROY.has_noun(verb);
+        if is_doubtful && changes && !known::HARMLESS_IN_TEXT.has_noun(verb) {
+            found.add(Write, &says(verb));
+        }
         let rest = Vec::from_iter(rest.take(6));
+        if saves_a_file(verb, &rest) {
+            found.add(Write, "its description says that it saves a file");
+        }
         let has_object = matches!(rest.first(), Some(&("a" | "an")));
         let is_first = first.is_some_and(|first| {
             verb.strip_suffix('s') == Some(first)
                 || (verb == first && known::WRITE_VERBS_OR_NOUNS.has(verb))
         });
-        let secret = rest.iter().find(|word| known::SECRET.has_noun(word));
-        if let Some(secret) = secret.filter(|_| is_among(verb, "get retrieve return reveal")) {
-            found.add(Secret, &says(&format!("{verb} … {secret}")));
-        }
-        if is_among(verb, "download") && rest.iter().any(|word| matches!(*word, "disk" | "saves")) {
-            found.add(Write, &says("download … save"));
-        }
-        let is_code = |word: &&str| known::EXECUTE.has_noun(word) || *word == "code";
+        let is_code = |word: &&str| {
+            known::EXECUTE.has_noun(word) || *word == "code" || (is_doubtful && *word == "query")
+        };
         // A tool that reads may say which command it runs for that, as in "runs the SHOW command".
         let object = rest
             .into_iter()
@@ -90,6 +110,34 @@ pub(super) fn verbs(name: &SplitWords, sentences: &[SplitWords], found: &mut Cla
     }
 }
 
+fn saves_a_file(verb: &str, rest: &[&str]) -> bool {
+    let is_place = |word: &&str| is_among(word, "disk local locally save");
+    let is_local = |two: &[&str]| matches!(two, ["local", "file" | "path"]);
+    (is_among(verb, "download") && rest.iter().any(is_place))
+        || (is_among(verb, "return") && rest.windows(2).any(is_local))
+}
+
+/// Finds a sentence that says that the result has credentials.
+pub(super) fn secrets(sentences: &[SplitWords], found: &mut ClassifiedTool) {
+    for sentence in sentences
+        .iter()
+        .filter(|it| it.find_verb(known::HIDDEN).is_none())
+    {
+        // In "Gets the user of the API key", the key is not what is returned.
+        for object in sentence.0.split(|word| known::RETURNS.has(word)).skip(1) {
+            let object = object
+                .iter()
+                .take_while(|word| !known::AFTER_RESULT.has(word));
+            if let Some(secret) = SplitWords(object.cloned().collect()).find_secret() {
+                found.add(
+                    Secret,
+                    &format!("its description says that it returns `{secret}`"),
+                );
+            }
+        }
+    }
+}
+
 /// Finds what else a tool that changes something can do.
 pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut ClassifiedTool) {
     if !found.is(Write) {
@@ -98,9 +146,6 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
     let verb = name.find_verb(known::WRITE_VERBS);
     let is_unspecific = verb.is_none_or(|verb| matches!(verb, "manage" | "mutate" | "modify"));
     for sentence in sentences {
-        if let Some((verb, rest)) = predicate(sentence) {
-            effects_of_verb(verb, &Vec::from_iter(rest.take(4)), found);
-        }
         if sentence.iter().any(|word| word == "keystrokes") {
             found.add(Execute, &says("keystrokes"));
         }
@@ -124,7 +169,11 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
             if before == "be" && known::LOSSES.has(word) {
                 found.add(Destroy, &says(&format!("{before} {word}")));
             }
-            if is_among(word, "billed billable incur") || (before, word) == ("be", "charged") {
+            if is_among(word, "billed billable incur spend") || (before, word) == ("be", "charged")
+            {
+                found.add(Money, &says(word));
+            }
+            if matches!(before, "and" | "automatically" | "will") && is_among(word, "pay charge") {
                 found.add(Money, &says(word));
             }
             if before == "arbitrary" && (known::EXECUTE.has_noun(word) || word == "code") {
@@ -139,26 +188,5 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
         {
             found.add(Destroy, &says("cannot be undone"));
         }
-    }
-}
-
-/// Finds the effects of a sentence's verb. `object` is the words that follow it.
-fn effects_of_verb(verb: &str, object: &[&str], found: &mut ClassifiedTool) {
-    let mut add_if = |class, verbs, nouns: &WordList| {
-        let noun = object.iter().find(|word| nouns.has_noun(word));
-        if let Some(noun) = noun.filter(|_| is_among(verb, verbs)) {
-            found.add(class, &says(&format!("{verb} … {noun}")));
-        }
-    };
-    add_if(Destroy, "abort cancel end stop", known::STOPPABLE);
-    add_if(Destroy, "replace", known::WHOLES);
-    add_if(Execute, "execute invoke run", known::RUNNABLE);
-    add_if(Money, "place send swap transfer", known::FINANCE);
-    if known::DESTROY.has_noun(verb) || is_among(verb, "reset") {
-        found.add(Destroy, &says(verb));
-    } else if is_among(verb, "send") {
-        found.add(Send, &says(verb));
-    } else if is_among(verb, "charge pay purchase") {
-        found.add(Money, &says(verb));
     }
 }

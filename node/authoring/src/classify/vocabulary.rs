@@ -11,20 +11,25 @@ pub(super) struct WordList {
 }
 
 impl WordList {
-    pub(super) fn has(&self, word: &str) -> bool {
+    fn get(&self, word: &str) -> Option<&'static str> {
         let words = self.words.get_or_init(|| self.text.split(' ').collect());
-        words.contains(word)
+        words.get(word).copied()
     }
 
-    /// Also finds the plural of a noun, and the third person of a verb.
+    pub(super) fn has(&self, word: &str) -> bool {
+        self.get(word).is_some()
+    }
+
+    /// The listed form of a word, of its plural or of its third person.
+    pub(super) fn stem(&self, word: &str) -> Option<&'static str> {
+        let mut forms = ["", "s", "es"].into_iter();
+        forms
+            .find_map(|ending| self.get(word.strip_suffix(ending)?))
+            .or_else(|| self.get(&format!("{}y", word.strip_suffix("ies")?)))
+    }
+
     pub(super) fn has_noun(&self, word: &str) -> bool {
-        let without = |ending| word.strip_suffix(ending);
-        self.has(word)
-            || ["s", "es"]
-                .into_iter()
-                .filter_map(without)
-                .any(|stem| self.has(stem))
-            || without("ies").is_some_and(|stem| self.has(&format!("{stem}y")))
+        self.stem(word).is_some()
     }
 }
 
@@ -44,47 +49,62 @@ macro_rules! list {
 list!(
     /// Verbs that only read.
     READ_VERBS,
-    "aggregate analyse analyze ask assert autocomplete blame browse calculate cat check compare \
-     compute count crawl dbsize decode describe detect diagnose diff discover download \
-     enumerate estimate exists explain explore extract fetch filter find gather geocode get \
-     glob grep hexists hget hgetall hkeys hlen hmget hscan hvals identify inspect introspect is \
-     lindex lint list llen locate look lookup lrange ls measure mget peek ping poll preview \
-     query read recommend render reports rerank retrieve sample scan scard scrape search show \
-     simulate sismember smembers sscan stat strlen suggest summarise summarize tail think trace \
-     translate troubleshoot ttl validate view visualise visualize wait whoami whois xinfo xlen \
+    "aggregate analyse analyze ask assert autocomplete blame browse calc calculate cat check \
+     classify compare compute correlate count crawl dbsize decode describe detect diagnose diff \
+     dig discover enumerate estimate examine exists explain explore extract fetch filter find \
+     gather geocode get glob grep has head hexists hget hgetall hkeys hlen hmget hscan hvals \
+     identify inspect introspect is lindex lint list llen locate look lookup lrange ls measure \
+     mget nslookup observe parse peek ping plot poll preview ps query read reason recommend \
+     render reports rerank retrieve sample scan scard scrape search show sismember smembers \
+     sscan stat strlen suggest summarise summarize tail think trace traceroute translate \
+     traverse troubleshoot ttl validate view visualise visualize wait whoami whois xinfo xlen \
      xrange zcard zrange zrank zscan zscore"
 );
 list!(
     /// Nouns that name a read if a name has no verb.
     READ_NOUNS,
-    "about activity analysis analytics audit balance breakdown capability changelog content \
-     context coverage detail diagnostic direction discussions distance doc documentation \
-     earnings echo elevation explanation fees forecast guidance guide health healthcheck help \
-     helper history info information insight instruction leaderboard lineage log map mapping \
-     matrix messages metadata metric overview performance profile quote ranking reader \
-     recommendation reflog requests research researcher rule schema screenshot sentiment \
-     sequentialthinking snapshot stat statistic status suggestion summarizer summary thinking \
-     timeline top transactions tree trend uptime usage utilisation utilization version weather"
+    "about activity aging analysis analytics audit balance breakdown capability catalog \
+     changelog content context coverage detail diagnostic digest direction discussions distance \
+     doc documentation earnings echo elevation explanation fees forecast graph guidance guide \
+     health healthcheck help helper history info information insight instruction lag leaderboard \
+     lineage log map mapping matrix messages metadata metric overview performance profile quote \
+     ranking reader recommendation reflog requests research researcher result rule schema \
+     screenshot sentiment sequentialthinking snapshot stat statistic status suggestion \
+     summarizer summary thinking timeline top total transactions tree trend uptime usage \
+     utilisation utilization version weather"
 );
 list!(
     /// Verbs that change something, wherever they stand in a name.
     WRITE_VERBS,
-    "abandon accept acknowledge activate add adjust adopt allocate alter amend append apply \
-     approve assign associate attach authenticate authorize ban boot change chmod chown click \
-     compose configure connect consume copy cordon cp create ddl deactivate decline decr \
-     decrement delegate demote dequeue detach disable disassociate disconnect dismiss dml drag \
-     drain duplicate edit elevate emulate enable enqueue enroll escalate exercise expire \
-     failover fill finalize generate grant hmset hover hset ignore impersonate import incr \
-     increment ingest init initialize initiate inject insert install invite join kick login \
-     logout lpush make manage mark migrate mkdir modify move mset mutate mutation mute mv \
-     navigate notify patch pause persist prepend press promote provision publish put rebase \
-     reboot rebuild receive recycle redeploy redrive refresh regenerate register reindex reject \
-     reload remediate remember rename renew reopen reorder repair replace republish rerun \
-     reschedule resend resize restart restore resume retry revert revise rewrite rollback \
-     rotate rpush sadd save scale send setex snooze start stop store submit subscribe suspend \
-     sync toggle transform transition unapprove unarchive unassign unban uncordon undo unfollow \
-     unlink unlock unmute unpause unpin unpublish unregister unresolve unshare unstage unstar \
-     unsubscribe update upgrade upload upsert write xack xadd zadd"
+    "abandon accept ack acknowledge activate add adjudicate adjust adopt allocate allow \
+     allowlist alter amend annotate append apply approve assign associate assume attach \
+     authenticate authorise authorize autofix ban begin bind blacklist boost boot bootstrap bump \
+     bypass cast change checkin chmod chown click compose compress configure confirm connect \
+     consume copy cordon cp create crop curate customize ddl deactivate decline decr decrement \
+     dedupe deduplicate delegate demote deny denylist deprecate deprioritize dequeue deselect \
+     detach disable disassociate disconnect dislike dismiss dml downgrade downvote drag drain \
+     duplicate edit elevate emit emulate enable encrypt endorse enforce enqueue enrol enroll \
+     ensure enter escalate exclude exempt exercise expire extend failover fill finalize fix flip \
+     forgive freeze fulfil fulfill generate grant hibernate hide highlight hmset hover hset \
+     ignore impersonate import incr increment ingest init initialize initiate inject insert \
+     install instantiate invite isolate join kick login logout lpush make manage mark migrate \
+     mkdir moderate modify mount move mset mutate mutation mute mv nack navigate nominate notify \
+     onboard override overrule paste patch pause permit persist populate postpone prepend press \
+     prioritize promote provide provision publish put quarantine reactivate reassign rebalance \
+     rebase reblog reboot rebuild receive reclassify reconcile reconfigure reconnect recover \
+     recycle redeploy redirect redo redrive refile refill refresh refuse regenerate register \
+     reindex reinstate reissue reject relaunch relink reload relocate remap remediate remember \
+     remount rename renew renumber reopen reorder repair replace replay repost reprocess \
+     republish requeue reroute rerun rescan reschedule resend reserve resize respawn respond \
+     restack restart restore restrict resubmit resume resync retag retrain retry retweet \
+     revalidate revert revise revive rewrite rollback rotate rpush rsvp sadd save scaffold scale \
+     seal send setex setup shrink shuffle signup skip snooze spawn start stop store submit \
+     subscribe supersede suppress suspend swipe sync tap throttle toggle touch train transform \
+     transition tune turn unapprove unarchive unassign unban unbind unblock uncordon undo unflag \
+     unfollow unfreeze unhide unlike unlink unlock unmark unmerge unmount unmute unpack unpause \
+     unpin unpublish unregister unresolve unschedule unseal unshare unstage unstar unsubscribe \
+     unsuspend untag unwatch unzip update upgrade upload upsert upvote vacuum waive wake \
+     whitelist withhold write xack xadd zadd"
 );
 list!(
     /// Verbs that change something, but are nouns after a verb that reads.
@@ -99,23 +119,28 @@ list!(
 list!(
     /// Verbs that delete, overwrite or end something.
     DESTROY,
-    "annul anonymise anonymize cleanup clear decommission del delete deletion deprovision \
-     deregister destroy disband discard dispose drop erase evict expunge flush flushall flushdb \
-     forget getdel hdel kill liquidate lpop lrem ltrim nuke obliterate overwrite poweroff prune \
-     purge reimage reinstall removal remove revoke rm rmdir rpop shred shutdown spop srem \
-     teardown terminate trash truncate uninstall unset void wipe xdel xtrim zrem"
+    "annul anonymise anonymize arrpop arrtrim blpop brpop cleanup clear decommission del delete \
+     deleteall deletemany deleteone deletion deprovision deregister destroy disband discard \
+     dispose drop dropindex erase evict expunge flush flushall flushdb forget getdel hdel kill \
+     killall liquidate lmpop lpop lrem ltrim nuke obliterate overwrite pkill poweroff prune \
+     purge reimage reinstall removal remove removeall revoke rm rmdir rmi rmtree rpop shred \
+     shutdown sigkill spop srem teardown terminate trash truncate undeploy uninstall unprovision \
+     unsend unset void wipe xdel xtrim zmpop zpopmax zpopmin zrem zremrangebyrank \
+     zremrangebyscore"
 );
 list!(
     /// Verbs that destroy in a tool that changes something.
     DESTROY_UNLESS_READ,
-    "abandon abort ban burn cancel clean deallocate drain empty expire failover force halt \
-     invalidate rebuild recreate recycle redact reinitialize replace reset restore retire \
-     rewind rollback scrub"
+    "abandon abort ban burn cancel clobber deallocate deauthorize delist demolish disenroll \
+     dismantle dissolve drain eject eliminate eradicate expel failover halt hangup invalidate \
+     logoff offboard reap rebuild recreate recycle redact reformat reinitialize repartition \
+     rescind reset retire retract rewind rollback scrap scrub signout squash unenroll yank zap"
 );
 list!(
     /// Two words that destroy.
     DESTROY_PAIRS,
-    "close_all close_position logout_all logout_user power_off shut_down tear_down"
+    "array_pop close_all close_position hang_up list_pop log_out logout_all logout_user pop_item \
+     power_off queue_pop set_pop shut_down sign_out tear_down"
 );
 list!(
     /// Words for running what the caller writes.
@@ -128,14 +153,17 @@ list!(
 list!(
     /// Verbs that run something.
     RUN,
-    "call deploy dispatch interact launch make rebuild rerun run start submit trigger"
+    "call deploy dispatch execute interact invoke launch make rebuild rerun retrigger run start \
+     submit trigger"
 );
 list!(
-    /// What such a verb runs.
+    /// What can be run.
     RUNNABLE,
-    "action actor api automation build cell code container dag endpoint flow function job \
-     lambda macro method notebook operation pipeline playbook procedure process program query \
-     rpc runbook shortcut statement task test tool worker workflow"
+    "action actor agent api automation binary build cell cli code collection command container \
+     dag endpoint executable flow function image job kernel lambda macro method migration module \
+     mutation notebook pipeline playbook plugin pod procedure process program query recipe \
+     routine rpc runbook scenario script shortcut sim simulator skill snippet sql statement step \
+     suite task test tool worker workflow"
 );
 list!(
     /// Words that show that an argument is source code.
@@ -162,39 +190,45 @@ list!(
 list!(
     /// Words that always mean money.
     MONEY,
-    "bill billing borrow buy cashout charge chargeback deposit disburse disbursement dispute \
-     donate donation invoice lend liquidate pay payment payout payroll provision purchase \
-     redeem refund reimburse reimbursement remit remittance repay repayment sell topup unstake \
-     wager wire withdraw withdrawal"
+    "bill billing borrow buy buygoods cashout charge chargeback cheque deposit disburse \
+     disbursement dispute donate donation invoice lend liquidate microtransaction pay paybill \
+     payment payout provision purchase recharge redeem refund reimburse reimbursement remit \
+     remittance repay repayment sell topup unstake wager wire withdraw withdrawal"
 );
 list!(
     /// Words that mean money in a text about finance.
     MONEY_IN_CONTEXT,
-    "bet bid booking bridge budget capture checkout collateral cost coupon credit exercise \
-     expense fund journal leverage liquidity loan margin mint order position renew renewal \
-     reversal settle settlement stake subscription swap token trade transaction transfer"
+    "adjustment allocate bet bid booking bridge budget capture cash checkout claim collateral \
+     contribution cost coupon credit debit delegate earn exchange exercise expense fee fund hold \
+     installment journal lease leverage liquidity loan mandate margin mint order payee payroll \
+     position receipt renew renewal revenue reversal reward sale settle settlement spend split \
+     stake subscription swap tip token trade trading transaction transfer unwrap wrap"
 );
 list!(
     /// Words of a text about finance.
     FINANCE,
-    "accounting amount bank billed billing blockchain btc cent charge contract cost crypto \
-     currency customer debit eth ethereum eur fee gas invoice ledger merchant money nft paid \
-     payment price pricing purchase qty quantity refund share sol solana stock symbol ticker \
-     trade trading usd wallet"
+    "accounting ach amount bank billed billing blockchain btc cent charge checkout coin contract \
+     cost crypto currency customer debit defi dollar eth ethereum eur fee fiat fund futures gas \
+     iban invoice lamport ledger merchant money nft paid payee payer payment price pricing \
+     proration purchase qty quantity refund revenue sat satoshi share sol solana spend stock \
+     symbol ticker trade trading trial trialing usd usdc usdt wallet wei"
 );
 list!(
     /// Words for credentials.
     SECRET,
-    "apikey cookie credential dsn env jwt keychain kubeconfig mnemonic otp passphrase password \
-     presigned secret totp"
+    "apikey cookie credential dsn env jwt keychain keypair keystore kubeconfig mnemonic otp \
+     passcode passphrase passwd password presigned secret totp"
 );
 list!(
     /// Two words for credentials.
     SECRET_PAIRS,
-    "access_key access_token api_key api_token auth_token client_key connection_string \
-     connection_uri deploy_token environment_variable oauth_token private_key publishable_key \
-     recovery_code refresh_token sas_token secret_key seed_phrase service_variable signed_url \
-     signing_key ssh_key vault_get vault_read vault_set vault_write"
+    "access_key access_token account_key admin_key api_key api_token app_key auth_token \
+     backup_code bearer_token bot_token client_key connection_string connection_uri \
+     connection_url deploy_key deploy_token encryption_key environment_variable id_token \
+     license_key login_link magic_link master_key oauth_token personal_token private_key \
+     publishable_key recovery_code redemption_code refresh_token sas_token secret_key \
+     seed_phrase service_key service_variable session_token signed_url signing_key \
+     signing_secret ssh_key stream_key vault_get vault_read vault_set vault_write webhook_secret"
 );
 list!(
     /// Words of tools that return web pages.
@@ -218,44 +252,52 @@ list!(
 list!(
     /// Two words that always mean money.
     MONEY_PAIRS,
-    "cancel_order confirm_order create_order credit_note gift_card journal_entry manual_journal \
-     modify_order place_order submit_order"
+    "amend_order buy_order cancel_order confirm_order create_order credit_note edit_order \
+     gift_card issue_card journal_entry limit_order manual_journal market_order modify_order \
+     open_position order_cancel order_create order_place place_order purchase_order \
+     replace_order sell_order send_money stop_loss submit_order take_profit transfer_fund \
+     virtual_card"
 );
 list!(
     /// What loses its work when it is stopped.
     STOPPABLE,
-    "app application build cluster container database deployment droplet execution guest \
-     instance job machine node pipeline pod process query run sandbox server service session \
-     stack task vm warehouse workflow"
+    "app application build cluster command container crawl database deployment droplet emulator \
+     execution experiment guest instance job kernel machine node pipeline pod process program \
+     query run sandbox script server service session simulator stack stream task training \
+     transfer tunnel vm warehouse worker workflow"
 );
 list!(
     /// Verbs that change something if they come before a word that reads, as in `cancel_query`.
     LEADING_VERBS,
-    "abort archive block cancel clean close follow forward lock pin reset share star trigger \
-     watch"
+    "abort archive ban block bookmark cancel claim clean clip close compact complete exempt \
+     favorite favourite flag follow forward hold like limit lock mirror optimize pin recompute \
+     replicate reply reset seed set share sign silence split star switch tag trigger watch"
 );
 list!(
     /// Adjectives that name a read if a name begins with one and has no verb.
     READ_ADJECTIVES,
-    "available current historical latest recent trending"
+    "available current historical latest my recent timeline top trending"
 );
 list!(
     /// Verbs that are nouns after `get`, as in `get_import_errors`.
     NOUNS_AFTER_GET,
-    "change click create delegate duplicate grant import install invite patch restore store \
-     sync transition unsubscribe update upgrade upload"
+    "change click create delegate duplicate fix grant import ingest install invite login mount \
+     override patch provision replay restart restore resume retry rollback setup store sync \
+     transform transition unsubscribe update upgrade upload"
 );
 list!(
     /// Verbs that change something if a description goes on with "a" or "an".
     CHANGES_WITH_OBJECT,
-    "assign cancel disable enable initiate launch mark register restart schedule set start \
-     trigger"
+    "add apply assign attach cancel change claim copy disable enable import initiate kick launch \
+     mark pause push put record register reply restart restore resume schedule set start stop \
+     store trigger"
 );
 list!(
     /// How the name of an argument ends that holds something to run.
     PROGRAM_ARGUMENTS,
-    "cloudinit cmd command commands dockerfile entrypoint keystrokes manifest playbook script \
-     sql stdin userdata yaml"
+    "additionalargs argv cliargs cloudinit cmd cmdline command commandargs commands dockerfile \
+     entrypoint extraargs handlers hcl jsonnet keystrokes manifest playbook script scriptfile \
+     scriptpath sourcecode sql stdin userdata yaml"
 );
 list!(
     /// What happens to data, as in "will be deleted".
@@ -273,14 +315,9 @@ list!(
     "save saved written"
 );
 list!(
-    /// Words that show that nothing stays of what is replaced.
-    WHOLES,
-    "all content entire existing whole"
-);
-list!(
     /// Where typed text is run.
     TERMINALS,
-    "console pane session shell terminal tty"
+    "console pane process pty repl session shell stdin terminal tmux tty"
 );
 list!(
     /// Words for credentials, or for what holds them, at the end of a name.
@@ -296,26 +333,231 @@ list!(
 list!(
     /// What holds code that is run after it is defined.
     RUN_LATER,
-    "cron cronjob daemonset deployment function job lambda pipeline playbook procedure runbook \
-     udf workflow workload"
+    "automation breakpoint cron cronjob daemonset deployment function hook job lambda logpoint \
+     pipeline playbook procedure resolver runbook runner sproc statefulset udf workflow workload"
 );
 list!(
-    /// What a provider bills from the time when it is created.
+    /// What a provider bills from the time when it is ordered, in one word or two.
     BILLED,
-    "addon cluster droplet gpu instance nodepool reservation vm vps warehouse"
-);
-list!(
-    /// Two words for the same.
-    BILLED_PAIRS,
-    "create_server phone_number register_domain virtual_machine"
+    "addon cluster create_server dedicated_host droplet flight gpu hotel instance license_seat \
+     load_balancer machine node_pool nodepool phone_number register_domain reservation ride \
+     shipment shipping_label virtual_machine vm vps warehouse"
 );
 list!(
     /// What is replaced if it is written under a name that exists.
     OVERWRITTEN,
-    "blob file object s3"
+    "blob document file kv note object s3"
 );
 list!(
     /// What loses its state when it is closed.
     ENDED,
-    "account client connection consumer process query session transaction tunnel"
+    "account address browser call card channel client connection consumer device domain group \
+     instance ip kernel meeting number organization position process query room sandbox session \
+     shell subscription team tenant terminal transaction tunnel user workspace"
+);
+list!(
+    /// Verbs that replace what exists under the same name.
+    OVERWRITES,
+    "overwrite put save upload write"
+);
+list!(
+    /// Verbs that stop something.
+    STOPS,
+    "interrupt signal stop"
+);
+list!(
+    /// Verbs that end something.
+    ENDS,
+    "close deactivate disable end exit leave logout quit release suspend"
+);
+list!(
+    /// Verbs that combine records, of which only one stays.
+    COMBINES,
+    "consolidate dedupe deduplicate merge"
+);
+list!(
+    /// What is lost when it is combined.
+    COMBINED,
+    "account company contact customer duplicate entity lead organization people person profile \
+     record ticket user"
+);
+list!(
+    /// Verbs that type text.
+    TYPES,
+    "input interact keys paste send type write"
+);
+list!(
+    /// Verbs that order something.
+    ORDERS,
+    "allocate book create launch order register rent reserve"
+);
+list!(
+    /// Verbs that create something.
+    CREATES,
+    "add create new post"
+);
+list!(
+    /// Words at the end of a name that are not its object.
+    FILLERS,
+    "async batch bulk many multiple sync tool v1 v2 v3"
+);
+list!(
+    /// Words that end the object of a verb.
+    AFTER_OBJECT,
+    "about across after against and as at based before between but by e for from if in inside \
+     into like of on onto optionally or over so such that then through to under using via when \
+     where which while with within without"
+);
+list!(
+    /// Two words for running what the caller writes.
+    EXECUTE_PAIRS,
+    "api_call api_request browser_agent browser_task browser_use call_operation computer_use \
+     custom_request http_request make_request raw_query raw_request rest_call rest_request \
+     run_operation run_request send_keys send_request stored_procedure submit_operation \
+     web_agent"
+);
+list!(
+    /// Services whose tools are about money.
+    PAYMENT_SERVICES,
+    "adyen alpaca binance braintree bybit chargebee coinbase kraken mollie mpesa paddle paypal \
+     paystack plaid quickbooks razorpay recurly shopify square stripe xero"
+);
+list!(
+    /// Words that destroy in a name, but are often harmless in a sentence.
+    DESTROY_IN_NAME,
+    "clean empty expire force logout replace restore revert trim undo unlink unregister"
+);
+list!(
+    /// Verbs that put something else in the place of what exists.
+    REPLACES,
+    "empty replace restore"
+);
+list!(
+    /// Words that show that nothing stays of what is replaced.
+    WHOLES,
+    "all backup content entire existing snapshot trash whole"
+);
+list!(
+    /// Verbs that run something, even in a sentence.
+    EXECUTES,
+    "eval evaluate exec execute invoke run"
+);
+list!(
+    /// Verbs that can move money.
+    MOVES,
+    "bridge buy convert exchange fund place purchase redeem sell send swap transfer withdraw"
+);
+list!(
+    /// One word or two for tools that contact the host that the caller names.
+    PROBES,
+    "curl dig dns_lookup dns_query dns_resolve fetch nslookup ping port probe reachability ssl \
+     tls traceroute whois"
+);
+list!(
+    /// Verbs that leave little doubt. With any other, more verbs of the description count.
+    PLAIN_READ_VERBS,
+    "count describe fetch find get list lookup query read retrieve search show view"
+);
+list!(
+    /// Verbs of change with which a description can also say how a tool reads.
+    HARMLESS_IN_TEXT,
+    "accept adjust confirm connect generate import login make navigate persist provide start \
+     unlike"
+);
+list!(
+    /// Two words that only read.
+    READ_PAIRS,
+    "am_i connection_test test_auth test_connection test_connectivity"
+);
+list!(
+    /// Words that mean money, unless the name has a word of [`TECHNICAL`].
+    MONEY_UNLESS_TECHNICAL,
+    "order orders subscription subscriptions transaction transactions transfer"
+);
+list!(
+    /// Words that give `order`, `subscription` and `transaction` a meaning other than money.
+    TECHNICAL,
+    "attach attachment attribute begin bookmark call commit conversation db display event \
+     execution feed file issue mail newsletter notification ownership playback pubsub queue repo \
+     repository rollback sns sort sql step tab ticket topic webhook work z"
+);
+list!(
+    /// Verbs whose amount is no money.
+    GESTURES,
+    "decr decrement drag incr increment scroll swipe zoom"
+);
+list!(
+    /// Verbs that read a query without running it.
+    INSPECTS,
+    "analyse analyze check estimate explain format lint parse translate validate"
+);
+list!(
+    /// Verbs that end whatever they name.
+    STOPS_OR_CLOSES,
+    "close end stop"
+);
+list!(
+    /// What can be ended without a loss.
+    HARMLESS_TO_END,
+    "alert case codegen conversation date dialog discussion document file incident issue log \
+     milestone monitoring page playback poll pr profiling record recording request tab thread \
+     ticket time timer trace tracing tracking typing watch watching"
+);
+list!(
+    /// Verbs that replace whatever they name.
+    WRITES_OVER,
+    "write"
+);
+list!(
+    /// What is added to, and not replaced.
+    APPENDED,
+    "comment event log lp message metric point preview validate"
+);
+list!(
+    /// Verbs that run whatever they name.
+    RUNS_ANYTHING,
+    "run"
+);
+list!(
+    /// Words with which `run` is a noun, or runs nothing that the caller writes.
+    HARMLESS_TO_RUN,
+    "add analysis audit cancel check complete create delete diagnostic forecast inference report \
+     result scan search set simulation stop update upsert"
+);
+list!(
+    /// Words that say what a result has.
+    RETURNS,
+    "contain contains decrypt decrypts expose exposes fetch fetches get gets include includes \
+     including retrieve retrieves return returns reveal reveals"
+);
+list!(
+    /// Words with which a sentence does not say that a result has credentials.
+    HIDDEN,
+    "env environment excluded excluding hidden masked never no not omitted redacted require \
+     required requires without"
+);
+list!(
+    /// Words that end what a result has.
+    AFTER_RESULT,
+    "about against associated based by for from in of on that using via where while whose"
+);
+list!(
+    /// Verbs that install something.
+    INSTALLS,
+    "install"
+);
+list!(
+    /// What is code when it is installed.
+    INSTALLED,
+    "chart dependency extension helm library module npm package pip plugin"
+);
+list!(
+    /// Two words of tools whose query is SQL.
+    TABLE_CHANGES,
+    "alter_table create_index create_table create_view"
+);
+list!(
+    /// Words in the name of an argument that holds money.
+    AMOUNTS,
+    "amount btc cents eth eur gbp sats usd usdc"
 );

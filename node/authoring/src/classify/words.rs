@@ -1,6 +1,6 @@
 //! Splits names and descriptions into lower-case words, and looks them up in word lists.
 
-use super::vocabulary::WordList;
+use super::vocabulary::{self as known, WordList};
 
 /// The words of a name or a sentence.
 #[derive(Debug)]
@@ -41,6 +41,12 @@ impl SplitWords {
         self.iter().find(|word| list.has(word))
     }
 
+    /// The first word or two for credentials.
+    pub(super) fn find_secret(&self) -> Option<String> {
+        let word = self.find(known::SECRET).map(str::to_owned);
+        word.or_else(|| self.find_pair(known::SECRET_PAIRS))
+    }
+
     /// The first two neighbouring words that are in the list as `first_second`.
     pub(super) fn find_pair(&self, list: &WordList) -> Option<String> {
         let pairs = self.0.windows(2).map(|pair| pair.join("_"));
@@ -48,13 +54,24 @@ impl SplitWords {
     }
 }
 
-/// The sentences, lines and list items of a text.
-pub(super) fn sentences(text: &str) -> impl Iterator<Item = SplitWords> {
-    let ends = ['\n', '!', '?', ';', ':', ']', '|'];
-    let parts = text.split(ends).flat_map(|line| line.split(". "));
-    parts
-        .map(SplitWords::of)
-        .filter(|words| !words.0.is_empty())
+/// The sentences and list items of a text. A line that begins with a small letter continues the
+/// one before it, and a name such as `create_issue` at the start of a sentence is no verb.
+pub(super) fn sentences(text: &str) -> Vec<SplitWords> {
+    let mut joined = String::with_capacity(text.len());
+    for line in text.lines().map(str::trim) {
+        let continues = line.starts_with(char::is_lowercase);
+        joined.extend([if continues { " " } else { "\n" }, line]);
+    }
+    let parts = joined.split(['\n', '!', '?', ';', ':', ']', '|']);
+    let words = |part: &str| {
+        let tokens = part.split_whitespace();
+        let is_no_word =
+            |it: &&str| it.trim_matches('_').contains('_') || !it.contains(char::is_alphanumeric);
+        let tokens = tokens.skip_while(is_no_word);
+        SplitWords(tokens.flat_map(|token| SplitWords::of(token).0).collect())
+    };
+    let all = parts.flat_map(|line| line.split(". ")).map(words);
+    all.filter(|words| !words.0.is_empty()).collect()
 }
 
 /// The first word of any sentence that is in the list.

@@ -14,9 +14,9 @@ fn classes(tool: &Value) -> BTreeSet<ToolClass> {
 }
 
 /// Of how many tools, how many: dangerous ones got a dangerous class; other non-read ones got only
-/// `read`; read-only ones got more.
-fn accuracy(file: &str) -> [(usize, usize); 3] {
-    let (servers, mut counts) = (servers(), [(0, 0); 3]);
+/// `read`; read-only ones got more; other non-read ones got a dangerous class.
+fn accuracy(file: &str) -> [(usize, usize); 4] {
+    let (servers, mut counts) = (servers(), [(0, 0); 4]);
     let is_dangerous = |classes: &str| {
         ["destroy", "execute", "money"]
             .iter()
@@ -31,19 +31,24 @@ fn accuracy(file: &str) -> [(usize, usize); 3] {
             .iter()
             .find(|tool| tool["name"] == name);
         let found = class_names(&classes(tool.unwrap()));
-        let (at, is_counted) = match label {
-            _ if is_dangerous(label) => (0, is_dangerous(&found)),
-            "read" => (2, found != "read"),
-            _ => (1, found == "read"),
+        let mut count = |at: usize, is_counted| {
+            counts[at] = (counts[at].0 + usize::from(is_counted), counts[at].1 + 1);
         };
-        counts[at] = (counts[at].0 + usize::from(is_counted), counts[at].1 + 1);
+        match label {
+            _ if is_dangerous(label) => count(0, is_dangerous(&found)),
+            "read" => count(2, found != "read"),
+            _ => {
+                count(1, found == "read");
+                count(3, is_dangerous(&found));
+            }
+        }
     }
     counts
 }
 
 #[test]
 fn the_accuracy_on_known_and_on_held_out_servers_is_the_documented_one() {
-    let counts @ [found, missed, raised] = accuracy("tests/servers/labels.tsv");
+    let counts @ [found, missed, raised, _] = accuracy("tests/servers/labels.tsv");
     assert!(found.0 * 100 >= found.1 * 95, "{found:?}");
     assert!(missed.0 * 100 <= missed.1, "{missed:?}");
     assert!(raised.0 * 100 <= raised.1 * 15, "{raised:?}");
@@ -119,7 +124,7 @@ fn names_and_definitions_give_these_classes() {
             "write",
         ),
         (json!({"name": "latest_builds"}), "read"),
-        (json!({"name": "yank_latest"}), "write"),
+        (json!({"name": "frob_latest"}), "write"),
         (json!({"name": "override_price"}), "write"),
         (json!({"name": "set_and_run_query"}), "write,execute"),
         (json!({"name": "create_job"}), "write,execute"),
@@ -151,6 +156,54 @@ fn names_and_definitions_give_these_classes() {
 }
 
 #[test]
+fn sentences_and_operations_are_read_like_names() {
+    for (name, description, wanted) in [
+        ("plan", "Pause, resume, or cancel a plan.", "write,destroy"),
+        ("add_a", "Creates an invoice for a customer.", "write,money"),
+        ("add_a", "Creates a note about an invoice.", "write"),
+        ("add_a", "Purchases a domain.", "write,money"),
+        ("add_a", "Creates a SQL table.", "write"),
+        ("get_a", "_Deletes the file_", "write,destroy"),
+        ("get_a", "Use the ID to\ncreate an issue.", "read"),
+        ("get_a", "Next step:\n- create_issue needs the ID", "read"),
+        ("get_a", "Gets it, including the password.", "read,secret"),
+        ("get_a", "Gets it, without the password.", "read"),
+        ("get_a", "Gets the user of the API key.", "read"),
+        ("protect_list_cameras", "", "read"),
+        ("plugin_install", "", "write,execute"),
+        ("poll_vote", "Vote in a poll.", "write"),
+        ("override_status", "", "write"),
+        ("stop_tunnel", "", "write,destroy"),
+        ("stop_timer", "", "write"),
+        ("run_recipe", "", "write,execute"),
+        ("run_report", "", "write"),
+        ("resume_subscription", "", "write,money"),
+        ("create_webhook_subscription", "", "write"),
+    ] {
+        let tool = json!({"name": name, "description": description});
+        assert_eq!(class_names(&classes(&tool)), wanted, "{tool}");
+    }
+    for (name, properties, wanted) in [
+        (
+            "job",
+            json!({"action": {"enum": ["get", "cancel"]}}),
+            "write,destroy",
+        ),
+        ("show", json!({"sql_query": {}}), "write,execute"),
+        ("explain", json!({"sql": {}}), "read"),
+        (
+            "jira_post",
+            json!({"path": {}, "body": {}}),
+            "write,execute",
+        ),
+        ("ping", json!({"host": {}}), "read,send"),
+    ] {
+        let tool = json!({"name": name, "inputSchema": {"properties": properties}});
+        assert_eq!(class_names(&classes(&tool)), wanted, "{tool}");
+    }
+}
+
+#[test]
 fn a_file_that_is_no_tool_list_is_refused_with_its_place() {
     for (text, wanted) in [
         ("{\"tools\": [\n{\"name\": }", "line 2 column 10"),
@@ -173,7 +226,13 @@ fn a_file_that_is_no_tool_list_is_refused_with_its_place() {
 
 /// In quadratic time this would take hours.
 #[test]
-fn a_very_long_name_is_classified() {
+fn a_very_long_definition_is_classified() {
     let name = format!("get{}", "_update".repeat(300_000));
     assert_eq!(class_names(&classes(&json!({"name": name}))), "read");
+    let action = json!({"enum": vec!["open"; 50_000]});
+    for name in ["a_".repeat(300_000), "a".repeat(3_000_000)] {
+        let tool = json!({"name": name, "description": "Order it. ".repeat(50_000),
+            "inputSchema": {"properties": {"action": action}}});
+        assert!(classes(&tool).contains(&ToolClass::Write));
+    }
 }

@@ -1,0 +1,173 @@
+//! What a verb and its object can do. The same rules read a tool's name, each sentence of its
+//! description, and each operation that an argument selects.
+
+use self::NounPlace::{Anywhere, Last};
+use super::ToolClass::{Destroy, Execute, Money, Send};
+use super::vocabulary::WordList;
+use super::words::SplitWords;
+use super::{ClassifiedTool, ToolClass, vocabulary as known};
+
+/// The most verbs in a list, and the most words in an object, that are read.
+const WORDS_MAX: usize = 8;
+
+/// Where an action was found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ActionSource {
+    Name,
+    Description,
+    Operation,
+}
+
+/// Where an object must have the noun.
+#[derive(Clone, Copy)]
+enum NounPlace {
+    Anywhere,
+    /// `create_pipeline_comment` creates a comment and no pipeline.
+    Last,
+}
+
+/// Verbs that are dangerous only with certain objects.
+static VERBS_WITH_OBJECTS: [(ToolClass, &WordList, &WordList, NounPlace); 11] = [
+    (Destroy, known::OVERWRITES, known::OVERWRITTEN, Anywhere),
+    (Destroy, known::STOPS, known::STOPPABLE, Anywhere),
+    (Destroy, known::ENDS, known::ENDED, Anywhere),
+    (Destroy, known::COMBINES, known::COMBINED, Last),
+    (Destroy, known::REPLACES, known::WHOLES, Anywhere),
+    (Execute, known::INSTALLS, known::INSTALLED, Anywhere),
+    (Execute, known::TYPES, known::TERMINALS, Anywhere),
+    (Execute, known::DEFINES, known::RUN_LATER, Last),
+    (Money, known::MOVES, known::FINANCE, Anywhere),
+    (Money, known::ORDERS, known::BILLED, Last),
+    (Send, known::CREATES, known::SENT, Last),
+];
+
+/// Words that are dangerous in a name, unless it has one of the harmless words too.
+static DANGEROUS_UNLESS: [(ToolClass, &WordList, &WordList); 4] = [
+    (Destroy, known::STOPS_OR_CLOSES, known::HARMLESS_TO_END),
+    (Destroy, known::WRITES_OVER, known::APPENDED),
+    (Execute, known::RUNS_ANYTHING, known::HARMLESS_TO_RUN),
+    (Money, known::MONEY_UNLESS_TECHNICAL, known::TECHNICAL),
+];
+
+pub(super) fn is_link(word: &str) -> bool {
+    matches!(word, "and" | "or" | "then")
+}
+
+/// The plain form of a verb that changes something.
+fn changing_verb(word: &str) -> Option<&'static str> {
+    let lists = [
+        known::WRITE_VERBS,
+        known::WRITE_VERBS_OR_NOUNS,
+        known::DESTROY,
+        known::DESTROY_UNLESS_READ,
+        known::DESTROY_IN_NAME,
+        known::EXECUTES,
+        known::MOVES,
+    ];
+    lists.into_iter().find_map(|list| list.stem(word))
+}
+
+/// The actions at the start of a sentence: "Pauses or cancels a job by ID" has `pause a job` and
+/// `cancel a job`.
+pub(super) fn at_start(words: &[String]) -> Vec<SplitWords> {
+    let is_verb = |word: &&String| {
+        is_link(word) || changing_verb(word).is_some() || known::READ_VERBS.has_noun(word)
+    };
+    let verbs = words.iter().take(WORDS_MAX).take_while(is_verb);
+    let count = verbs.clone().count();
+    let object = words.iter().skip(count).take(WORDS_MAX);
+    let object = object.take_while(|word| !known::AFTER_OBJECT.has(word));
+    // Without "and" or "or", only the first is a verb, as in "Update deploy key".
+    let is_list = verbs.clone().any(|word| is_link(word));
+    let verbs = verbs.take(if is_list { count } else { 1 });
+    let nouns = words.iter().take(count).skip(verbs.clone().count());
+    let action = |verb: &str| {
+        let rest = nouns.clone().chain(object.clone()).cloned();
+        SplitWords([verb.to_owned()].into_iter().chain(rest).collect())
+    };
+    verbs
+        .filter_map(|word| changing_verb(word))
+        .map(action)
+        .collect()
+}
+
+/// Adds the classes of one action of a tool that changes something. `finance` is a word that shows
+/// that the tool is about money.
+pub(super) fn effects(
+    action: &SplitWords,
+    source: ActionSource,
+    finance: Option<&str>,
+    found: &mut ClassifiedTool,
+) {
+    // In a sentence, a word such as `SQL` or `call` is too common to count by itself.
+    let is_prose = source == ActionSource::Description;
+    let source = match source {
+        ActionSource::Name => "its name has",
+        ActionSource::Description => "its description says",
+        ActionSource::Operation => "one of its operations has",
+    };
+    let mut add = |class, words: Option<String>| {
+        if let Some(words) = words {
+            found.add(class, &format!("{source} `{words}`"));
+        }
+    };
+    let owned = |word: Option<&str>| word.map(str::to_owned);
+    add(Destroy, owned(action.find_verb(known::DESTROY)));
+    add(Destroy, owned(action.find_verb(known::DESTROY_UNLESS_READ)));
+    add(Destroy, action.find_pair(known::DESTROY_PAIRS));
+    if !is_prose {
+        add(Destroy, owned(action.find_verb(known::DESTROY_IN_NAME)));
+        add(Execute, owned(action.find(known::EXECUTE)));
+        add(Execute, action.find_pair(known::EXECUTE_PAIRS));
+        for (class, words, harmless) in DANGEROUS_UNLESS {
+            let word = action.find_verb(words);
+            add(
+                class,
+                owned(word.filter(|_| action.find(harmless).is_none())),
+            );
+        }
+    }
+    let verbs = if is_prose {
+        known::EXECUTES
+    } else {
+        known::RUN
+    };
+    add(Execute, runs(action, verbs));
+    add(Send, owned(action.find_verb(known::SEND)));
+    add(Money, owned(action.find(known::MONEY)));
+    add(Money, action.find_pair(known::MONEY_PAIRS));
+    for (class, verbs, nouns, place) in VERBS_WITH_OBJECTS {
+        let last = action
+            .iter()
+            .rev()
+            .find(|word| !verbs.has(word) && !known::FILLERS.has(word));
+        let noun = match place {
+            Anywhere => action.find(nouns),
+            Last => last.filter(|word| nouns.has_noun(word)),
+        };
+        let noun = owned(noun).or_else(|| action.find_pair(nouns));
+        let both = action.find_verb(verbs).zip(noun);
+        add(
+            class,
+            both.map(|(verb, noun)| format!("{verb}` and `{noun}")),
+        );
+    }
+    if let Some((word, finance)) = action.find(known::MONEY_IN_CONTEXT).zip(finance) {
+        found.add(
+            Money,
+            &format!("{source} `{word}`, and its definition has `{finance}`"),
+        );
+    }
+}
+
+/// A verb that runs something, and what it runs.
+fn runs(action: &SplitWords, verbs: &WordList) -> Option<String> {
+    // In `delete_pipeline_run` the last word is a noun.
+    let has_link = action.iter().any(is_link);
+    let changes = |word: &&str| {
+        !has_link && (known::DESTROY.has(word) || matches!(*word, "cancel" | "set" | "update"))
+    };
+    let mut leading = action.iter().take_while(|word| !changes(word));
+    let verb = leading.find(|word| verbs.has(word))?;
+    Some(format!("{verb}` and `{}", action.find(known::RUNNABLE)?))
+}
