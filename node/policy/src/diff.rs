@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use self::rules::{RuleStep, compare_limits, compare_rules};
 use crate::check::shortened;
 use crate::digest::{DocumentPart, digest_of};
-use crate::finding::{push_index, push_token};
+use crate::finding::{escaped, push_index, push_token};
 use crate::json::Value;
 
 mod capture;
@@ -403,4 +403,9 @@ fn pointer(tool: &str, rest: &str) -> String {
     let mut pointer = String::from("/tools");
     push_token(&mut pointer, tool);
     pointer + rest
+}
+
+/// A value on one line. A list that is written on several loses its line breaks.
+fn in_full(value: Value<'_>) -> String {
+    escaped(&Vec::from_iter(value.raw().lines().map(str::trim)).join(" "))
 }

@@ -99,9 +99,10 @@ impl<'s> ToolArguments<'s> {
 
     /// The argument that says where a file is written, if there is one.
     fn place_to_save(&self, name: &SplitWords) -> Option<String> {
-        let places = "localpath savepath saveto savedir savetofile targetpath outputpath outputfile \
-                      outputfilename outputfilepath outputdir outputdirectory outputfolder outdir \
-                      outfile outpath downloaddir downloadsdir downloadpath exportpath";
+        let places = "localpath savepath saveto savedir savetofile targetpath outputpath \
+                      outputfile outputfilename outputfilepath outputdir outputdirectory \
+                      outputfolder outdir outfile outpath downloaddir downloadsdir downloadpath \
+                      exportpath";
         let is_saved_at = |it: &&ToolArgument<'_>| {
             let mut endings = "dir directory file filename folder path".split(' ');
             endings.any(|ending| it.name.ends_with(ending))

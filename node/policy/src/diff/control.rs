@@ -5,8 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use super::rules::in_full;
-use super::{Changes, Direction, member, pointer};
+use super::{Changes, Direction, in_full, member, pointer};
 use crate::check::ask_seconds;
 use crate::constant::number;
 use crate::digest::digest;

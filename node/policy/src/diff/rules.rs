@@ -7,7 +7,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use super::{Change, Direction};
+use super::{Change, Direction, in_full};
 use crate::check::shortened;
 use crate::constant::number;
 use crate::digest::{DocumentPart, digest, digest_of};
@@ -410,11 +410,6 @@ fn change_text(one: Value<'_>, two: Value<'_>) -> String {
 
 fn condition_text(condition: Value<'_>) -> String {
     condition_with(condition, in_full)
-}
-
-/// A value on one line. A list that is written on several loses its line breaks.
-pub(super) fn in_full(value: Value<'_>) -> String {
-    escaped(&Vec::from_iter(value.raw().lines().map(str::trim)).join(" "))
 }
 
 fn condition_with(condition: Value<'_>, value_text: fn(Value<'_>) -> String) -> String {

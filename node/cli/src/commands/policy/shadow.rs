@@ -32,7 +32,8 @@ pub(in crate::commands) struct ShadowArgs {
     #[arg(long, group = "action")]
     enforce: bool,
     /// Enforce it only if its digest begins with these 12 or more digits, as the report shows them
-    #[arg(long, requires = "enforce", conflicts_with_all = ["remove", "show"], value_parser = digest)]
+    #[arg(long, requires = "enforce", value_parser = digest)]
+    #[arg(conflicts_with_all = ["remove", "show"])]
     digest: Option<String>,
     /// Remove the shadow
     #[arg(long, group = "action")]
