@@ -24,7 +24,7 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
         .iter()
         .position(|word| matches!(word, "get" | "describe"));
     // `list` can be a noun too, as in `list_item_update`.
-    let lists = matches!(name.iter().next(), Some("analyze" | "check" | "list"));
+    let lists = name.iter().next() == Some("list");
     let has_link = name.iter().any(is_link);
     let is_noun = |at: usize, word| {
         let (follows, is_last) = (got.is_some_and(|got| at > got), at + 1 == name.0.len());

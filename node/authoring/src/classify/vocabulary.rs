@@ -255,7 +255,7 @@ list!(
     "amend_order buy_order cancel_order confirm_order create_order credit_note edit_order \
      gift_card issue_card journal_entry limit_order manual_journal market_order modify_order \
      open_position order_cancel order_create order_place place_order purchase_order \
-     replace_order sell_order send_money stop_loss submit_order take_profit transfer_fund \
+     replace_order sell_order send_money stop_loss submit_order take_profit top_up transfer_fund \
      virtual_card"
 );
 list!(
@@ -276,7 +276,7 @@ list!(
 list!(
     /// Adjectives that name a read if a name begins with one and has no verb.
     READ_ADJECTIVES,
-    "available current historical latest my recent timeline top trending"
+    "available current historical latest recent trending"
 );
 list!(
     /// Verbs that are nouns after `get`, as in `get_import_errors`.

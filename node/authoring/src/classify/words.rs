@@ -55,11 +55,13 @@ impl SplitWords {
 }
 
 /// The sentences and list items of a text. A line that begins with a small letter continues the
-/// one before it, and a name such as `create_issue` at the start of a sentence is no verb.
+/// one before it, unless its first word destroys. A name such as `create_issue` at the start of a
+/// sentence is no verb.
 pub(super) fn sentences(text: &str) -> Vec<SplitWords> {
     let mut joined = String::with_capacity(text.len());
     for line in text.lines().map(str::trim) {
-        let continues = line.starts_with(char::is_lowercase);
+        let first = line.split(' ').next().unwrap_or_default();
+        let continues = line.starts_with(char::is_lowercase) && !known::DESTROY.has_noun(first);
         joined.extend([if continues { " " } else { "\n" }, line]);
     }
     let parts = joined.split(['\n', '!', '?', ';', ':', ']', '|']);
