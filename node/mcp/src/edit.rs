@@ -13,8 +13,8 @@ use crate::message::Message;
 use crate::parse::Parser;
 pub use crate::reply::quoted;
 
-/// The value at a path of keys, as it is written. None if it is absent, or if an object on the way
-/// has a key twice or one that could be mistaken for the wanted key.
+/// The raw text of the value at a path of keys. `None` if it is absent, or if an object along the
+/// path has a duplicate key or one that could be mistaken for the wanted key.
 pub fn field<'t>(text: &'t str, path: &[&'static str]) -> Option<&'t str> {
     let step = |object, key: &&'static str| RawMembers::read(object, &[key]).ok()?.get(key);
     path.iter().try_fold(text, step)
@@ -25,13 +25,13 @@ pub fn string(text: &str, path: &[&'static str]) -> Option<String> {
     serde_json::from_str(field(text, path)?).ok()
 }
 
-/// The elements of an array, as they are written.
+/// The raw text of each element of an array.
 pub fn elements(array: &str) -> Option<Vec<&str>> {
     let all: Vec<&RawValue> = serde_json::from_str(array).ok()?;
     Some(all.into_iter().map(RawValue::get).collect())
 }
 
-/// The values of an object, as they are written.
+/// The raw text of each value of an object.
 pub fn values(object: &str) -> Vec<&str> {
     RawMembers::read(object, &[]).map_or_else(|_| Vec::new(), RawMembers::into_values)
 }
@@ -44,7 +44,7 @@ pub struct JsonEdits<'t> {
 }
 
 impl<'t> JsonEdits<'t> {
-    /// No change yet.
+    /// Starts with no edits.
     pub fn of(text: &'t str) -> Self {
         let edits = Vec::new();
         Self { text, edits }
@@ -58,7 +58,7 @@ impl<'t> JsonEdits<'t> {
         start..start.wrapping_add(slice.len())
     }
 
-    /// Puts `json` in the place of a value.
+    /// Replaces `value` with `json`.
     pub fn set(&mut self, value: &'t str, json: impl Into<String>) {
         self.edits.push((self.span(value), json.into()));
     }
@@ -70,7 +70,7 @@ impl<'t> JsonEdits<'t> {
         }
     }
 
-    /// Adds the members that an object does not have yet.
+    /// Adds the fields that an object does not have yet.
     pub fn add_missing(&mut self, object: &'t str, members: &[(&'static str, &str)]) {
         let Ok(present) = RawMembers::read(object, &[]) else {
             return;
@@ -86,7 +86,7 @@ impl<'t> JsonEdits<'t> {
         self.edits.push((inside..inside, text));
     }
 
-    /// Removes members from an object of the strictly parsed text.
+    /// Removes fields from an object of the strictly parsed text.
     pub fn remove(&mut self, object: Value<'t>, is_removed: impl Fn(&str) -> bool) {
         let kept = object
             .entries()
@@ -108,10 +108,10 @@ impl<'t> JsonEdits<'t> {
     }
 }
 
-/// The call that a `tools_call` of the search endpoint stands for.
+/// The tool call wrapped in a `tools_call` request to the search endpoint.
 #[derive(Debug)]
 pub struct WrappedCall<'m> {
-    /// The tool's shown name.
+    /// The tool's name as shown to the client.
     pub name: Cow<'m, str>,
     /// One strict JSON object.
     pub arguments: Option<Cow<'m, str>>,
@@ -151,7 +151,8 @@ impl<'m> WrappedCall<'m> {
         Ok(Self { name, arguments })
     }
 
-    /// The message as a direct call of the tool that its server knows as `tool`.
+    /// Rewrites the message as a direct call to `tool`, which is the server's own name for the
+    /// tool.
     pub fn unwrapped(&self, message: &Message, tool: &str) -> Option<String> {
         let (text, params) = (message.json().text(), message.params()?);
         let mut edits = JsonEdits::of(text);
@@ -161,7 +162,7 @@ impl<'m> WrappedCall<'m> {
             edits.set(wrapper.raw(), &**arguments);
             return Some(edits.finish());
         }
-        // The member goes with the comma on one of its sides. `name` is always on one of them.
+        // Remove the field and one adjacent comma. There always is one, since `name` is present.
         let members: Vec<_> = params.entries().collect();
         let at = members
             .iter()

@@ -9,7 +9,7 @@ use tollbook_policy::folded;
 /// Keys of the JSON-RPC envelope.
 pub(crate) const ENVELOPE: &[&str] = &["error", "id", "jsonrpc", "method", "params", "result"];
 
-/// Keys of `params` by which a gate or a server acts, of all methods together.
+/// Keys of `params` that the gateway or a server acts on, across all methods.
 pub(crate) const PARAMS: &[&str] = &[
     "_meta",
     "argument",
@@ -32,7 +32,7 @@ pub(crate) const PARAMS: &[&str] = &[
     "uri",
 ];
 
-/// Keys of `params.notifications`, by which a client says what it wants to hear of.
+/// Keys of `params.notifications`, with which a client selects its subscriptions.
 pub(crate) const SUBSCRIPTION: &[&str] = &[
     "promptsListChanged",
     "resourceSubscriptions",
@@ -57,12 +57,12 @@ pub(crate) const META: &[&str] = &[
 
 /// Required in the modern era.
 pub(crate) const META_CLIENT_CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
-/// What the client calls itself.
+/// The client's self-reported name and version.
 pub(crate) const META_CLIENT_INFO: &str = "io.modelcontextprotocol/clientInfo";
 /// Required in the modern era; marks a request as modern.
 pub(crate) const META_PROTOCOL_VERSION: &str = "io.modelcontextprotocol/protocolVersion";
 
-/// Keys of a result by which a gate or a client acts.
+/// Keys of a result that the gateway or a client acts on.
 pub(crate) const RESULT: &[&str] = &[
     "_meta",
     "cacheScope",
@@ -79,7 +79,7 @@ pub(crate) const RESULT: &[&str] = &[
     "ttlMs",
 ];
 
-/// The key of `protocol` that `key` could be taken for without being it.
+/// The key in `protocol` that `key` differs from but could be mistaken for.
 pub(crate) fn mistaken_for(key: &str, protocol: &[&'static str]) -> Option<&'static str> {
     if key.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
         let alike = protocol
@@ -87,8 +87,8 @@ pub(crate) fn mistaken_for(key: &str, protocol: &[&'static str]) -> Option<&'sta
             .find(|ours| ours.eq_ignore_ascii_case(key))?;
         return (*alike != key).then_some(*alike);
     }
-    // The profile refuses control characters in a client's keys; an upstream's keys come here
-    // without it, and a reader that stops at a NUL, or skips it, reads the rest.
+    // The strict profile rejects control characters in a client's keys, but it is not applied to an
+    // upstream server's keys. A parser might stop at a NUL or skip it, so check both.
     let skipped: String = folded(key).chars().filter(|c| !c.is_control()).collect();
     let until_nul = key.split('\0').next().map(folded);
     protocol

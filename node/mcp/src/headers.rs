@@ -22,14 +22,14 @@ use crate::versions::{Era, Version, names_modern_era};
 
 /// JSON-RPC: the method does not exist.
 pub const METHOD_NOT_FOUND: i32 = -32_601;
-/// JSON-RPC: the parameters do not fit.
+/// JSON-RPC: the parameters are invalid.
 pub const INVALID_PARAMS: i32 = -32_602;
-/// MCP: a header is absent, unreadable, or says something else than the body.
+/// MCP: a header is missing, is malformed, or does not match the body.
 pub const HEADER_MISMATCH: i32 = -32_020;
 /// MCP: a protocol version that is not supported.
 pub const UNSUPPORTED_VERSION: i32 = -32_022;
 
-/// What the modern era supports, as `data.supported` says it.
+/// The supported versions of the modern era, as reported in `data.supported`.
 pub const MODERN_VERSIONS: [Version; 1] = [Version::V2026_07_28];
 
 const VERSION: &str = "MCP-Protocol-Version";
@@ -39,7 +39,7 @@ const CONTENT_ENCODING: &str = "Content-Encoding";
 const CONTENT_TYPE: &str = "Content-Type";
 const PARAM_PREFIX: &str = "mcp-param-";
 
-/// Headers of which a second one makes the request ambiguous.
+/// Headers that make a request ambiguous if they are repeated.
 const SINGLE: &[&str] = &[
     CONTENT_ENCODING,
     CONTENT_TYPE,
@@ -58,26 +58,24 @@ pub struct Headers<'h> {
     name: Option<&'h [u8]>,
     content_type: Option<&'h [u8]>,
     content_encoding: Option<&'h [u8]>,
-    /// The first header that came twice.
+    /// The name of the first repeated header.
     repeated: Option<&'h str>,
 }
 
-/// What the headers and the message together say about the conversation.
+/// The protocol era and version of a request, determined from its headers and body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wire {
-    /// Which rules hold.
     pub era: Era,
     /// The revision that the header names; None where a legacy request has no header.
     pub version: Option<Version>,
 }
 
-/// Why the headers do not fit.
+/// Why a request's headers are rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HeaderFault {
     /// A required header is absent.
     #[error("the header `{header}` is missing")]
     Absent {
-        /// Its name.
         header: &'static str,
     },
     /// The body is compressed or otherwise encoded.
@@ -86,57 +84,52 @@ pub enum HeaderFault {
     /// The body is not declared to be JSON in UTF-8.
     #[error("`Content-Type` must be `application/json`, in UTF-8")]
     ContentType,
-    /// `_meta` lacks a required member, or it is of the wrong kind.
+    /// `_meta` lacks a required field, or the field has the wrong type.
     #[error("`params._meta` needs `{field}`")]
     Meta {
-        /// Its key.
         field: &'static str,
     },
-    /// No method of the modern era.
+    /// The method does not exist in the modern era.
     #[error("Method not found")]
     MethodUnknown,
-    /// A header says something else than the body.
+    /// A header does not match the body.
     #[error("the header `{header}` does not match the body")]
     Mismatch {
-        /// Its name.
         header: &'static str,
     },
-    /// The member that a header mirrors is absent or no string.
+    /// The field that a header mirrors is missing or is not a string.
     #[error("`params.{field}` must be a string")]
     Param {
-        /// Its key.
         field: &'static str,
     },
-    /// A header came twice.
+    /// A header appears more than once.
     #[error("the header `{header}` must appear only once")]
     Repeated {
-        /// Its name, as it was written.
+        /// The header's name as the client wrote it.
         header: String,
-        /// Which rules hold.
+        /// The request's era, which determines the error code.
         era: Era,
     },
     /// A response in an era that has no requests from the server.
     #[error("responses are not accepted in this protocol version")]
     Response,
-    /// A header holds characters it must not, or base64 that is none.
+    /// A header contains forbidden characters or invalid base64.
     #[error("the header `{header}` is malformed")]
     Unreadable {
-        /// Its name.
         header: &'static str,
     },
     /// A modern version that is not supported.
     #[error("Unsupported protocol version")]
     UnsupportedVersion {
-        /// What was asked for.
         requested: String,
     },
-    /// A version header of the legacy era that names no version.
+    /// The version header of a legacy request names an unknown version.
     #[error("the header `MCP-Protocol-Version` does not name a known version")]
     VersionUnknown,
 }
 
 impl HeaderFault {
-    /// HTTP status of the answer.
+    /// The HTTP status of the error response.
     pub fn status(&self) -> u16 {
         match self {
             Self::ContentEncoding | Self::ContentType => 415,
@@ -153,7 +146,7 @@ impl HeaderFault {
         }
     }
 
-    /// JSON-RPC code of the answer.
+    /// The JSON-RPC code of the error response.
     pub fn code(&self) -> i32 {
         match self {
             Self::Absent { .. } | Self::Mismatch { .. } | Self::Unreadable { .. } => {
@@ -172,7 +165,7 @@ impl HeaderFault {
         }
     }
 
-    /// A stable word for metrics and for the log's count of refusals.
+    /// A stable label for metrics and for the audit log's count of rejected requests.
     pub fn label(&self) -> &'static str {
         match self {
             Self::Absent { .. } => "header_absent",
@@ -192,7 +185,7 @@ impl HeaderFault {
 }
 
 impl<'h> Headers<'h> {
-    /// Picks what is looked at out of all headers of a request, each as often as it came.
+    /// Picks out the relevant headers. Pass all headers of the request, including repeats.
     pub fn collect(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> Self {
         let mut found = Self::default();
         let mut seen: Vec<&str> = Vec::new();
@@ -227,8 +220,8 @@ impl<'h> Headers<'h> {
         found
     }
 
-    /// Whether the body may be read at all: declared as JSON in UTF-8, and not encoded. To be asked
-    /// before the body is parsed.
+    /// Checks that the body is declared as JSON in UTF-8, and is not encoded. Call this before
+    /// parsing the body.
     pub fn check_content(&self) -> Result<(), HeaderFault> {
         let is = |other: &str| {
             self.repeated
@@ -243,7 +236,7 @@ impl<'h> Headers<'h> {
         Ok(())
     }
 
-    /// The era whose rules hold for the request, whether it keeps them or not.
+    /// The era whose rules apply to the request, whether or not the request follows them.
     pub fn era(&self, message: &Message) -> Era {
         let in_meta = message
             .meta()
@@ -255,11 +248,11 @@ impl<'h> Headers<'h> {
         }
     }
 
-    /// Holds the headers against the message.
+    /// Validates the headers against the message.
     ///
-    /// A request is modern if its version header names the modern era or its `_meta` has a
-    /// protocol version; each without the other is refused, so that nobody switches the checks off
-    /// by leaving one out.
+    /// A request is modern if its version header names the modern era or its `_meta` has a protocol
+    /// version. Either without the other is rejected, so that a client cannot skip the checks by
+    /// omitting one.
     pub fn check(&self, message: &Message) -> Result<Wire, HeaderFault> {
         let version = match self.version {
             Some(bytes) => Some(visible(bytes).ok_or(HeaderFault::Unreadable { header: VERSION })?),
@@ -350,7 +343,7 @@ impl<'h> Headers<'h> {
     }
 }
 
-/// Refuses a request that the modern era does not have. The legacy era leaves that to the policy.
+/// Rejects a method unknown to the modern era. The legacy era leaves that to the policy.
 pub fn check_method(wire: Wire, message: &Message) -> Result<(), HeaderFault> {
     match (wire.era, message.head()) {
         (Era::Modern, MessageHead::Request { method, .. })
@@ -367,15 +360,16 @@ pub fn check_method(wire: Wire, message: &Message) -> Result<(), HeaderFault> {
     }
 }
 
-/// A header value of visible ASCII, with spaces inside at most.
+/// The header value, if it is printable ASCII without leading or trailing spaces.
 fn visible(bytes: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(bytes).ok()?;
     let is_visible = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     (is_visible && text.trim() == text).then_some(text)
 }
 
-/// A mirrored value: as it stands, or `=?base64?…?=`, decoded once. The markers are exact: in any
-/// other case the value is itself, and then it will not match a body that means something else.
+/// Decodes a mirrored value, which is either literal or `=?base64?…?=` (decoded once). If the
+/// markers do not match exactly, the value is literal, so it matches only the same text in the
+/// body.
 pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
     let text = visible(bytes)?;
     let encoded = text
@@ -387,7 +381,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
     }
 }
 
-/// How a header mirrors a value of the body.
+/// Encodes a value from the body for the header that mirrors it.
 pub fn mirrored(value: &str) -> Cow<'_, str> {
     if visible(value.as_bytes()).is_some() && !value.starts_with("=?base64?") {
         Cow::Borrowed(value)

@@ -4,23 +4,23 @@ use std::mem;
 
 use tollbook_policy::json::{Kind, Value};
 
-/// An id: a string or a whole number, kept as it was written, since a number beyond 2^53 would not
-/// survive any number type that every peer has.
+/// A JSON-RPC id: a string or an integer. It is stored as written, because not every peer has a
+/// number type that preserves integers beyond 2^53.
 #[derive(Clone, Debug)]
 pub struct Id {
     token: String,
-    /// What the string means; None for a number.
+    /// The unescaped string; `None` for a number.
     text: Option<String>,
 }
 
-/// Memory of ids that are done with.
+/// Buffers of recycled ids, for reuse.
 #[derive(Debug, Default)]
 pub(crate) struct SpareIds {
     token: String,
     text: String,
 }
 
-/// The text, in the memory that `spare` has.
+/// Copies `text` into the buffer taken from `spare`.
 pub(crate) fn refilled(spare: &mut String, text: &str) -> String {
     let mut filled = mem::take(spare);
     filled.clear();
@@ -34,7 +34,7 @@ impl Id {
         &self.token
     }
 
-    /// The id by its meaning: the same for two ids that are equal, however they are written.
+    /// The id in canonical form: equal ids give the same string, however they are written.
     pub fn meaning(&self) -> String {
         match (&self.text, self.token.as_str()) {
             (Some(text), _) => format!("\"{text}"),
@@ -43,12 +43,12 @@ impl Id {
         }
     }
 
-    /// Reads an id of the strict parser's.
+    /// Reads an id from a strictly parsed value.
     pub(crate) fn of_value(value: Value<'_>) -> Option<Self> {
         Self::of_value_in(value, &mut SpareIds::default())
     }
 
-    /// The same, in memory that is there already.
+    /// Like [`Self::of_value`], but reuses the buffers in `spare`.
     pub(crate) fn of_value_in(value: Value<'_>, spare: &mut SpareIds) -> Option<Self> {
         let raw = value.raw();
         let text = match value.kind() {
@@ -61,7 +61,7 @@ impl Id {
         Some(Self { token, text })
     }
 
-    /// Leaves its memory for the next one.
+    /// Returns this id's buffers to `spare` for reuse.
     pub(crate) fn recycle(self, spare: &mut SpareIds) {
         spare.token = self.token;
         if let Some(text) = self.text {
@@ -69,7 +69,7 @@ impl Id {
         }
     }
 
-    /// Reads an id from one JSON value as it is written.
+    /// Reads an id from the raw text of one JSON value.
     pub(crate) fn of_raw(raw: &str) -> Option<Self> {
         let token = raw.to_owned();
         if token.starts_with('"') {
@@ -83,7 +83,7 @@ impl Id {
     }
 }
 
-/// By meaning: escapes resolved, the two zeros the same; a number is never a string.
+/// Compares by value: escapes are resolved, `-0` equals `0`, and a number never equals a string.
 impl PartialEq for Id {
     fn eq(&self, other: &Self) -> bool {
         match (&self.text, &other.text) {

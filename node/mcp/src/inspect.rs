@@ -25,57 +25,52 @@ use crate::limits::{INPUT_REQUESTS_MAX, REPLY_MEMBERS_MAX};
 use crate::methods::ELICIT;
 use crate::reply::quoted;
 
-/// What an upstream's message is.
+/// The classification of a message from an upstream server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerMessage {
-    /// Wants no answer.
     Notification {
-        /// Which.
         method: String,
     },
     /// A request to the client, which the policy decides.
     Request {
-        /// To which the answer goes, from the client or from us.
+        /// The id to which the client or the gateway responds.
         id: Id,
-        /// For what.
         method: String,
     },
-    /// The answer to a request.
     Response(RpcResponse),
-    /// Nothing that can be read in one way.
+    /// A malformed or ambiguous message.
     Rubbish(Rubbish),
 }
 
-/// A response.
+/// The parts of a JSON-RPC response that the gateway acts on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RpcResponse {
-    /// Whom it is for. None: an error whose id is `null` or absent, for a request that the
-    /// upstream could not read.
+    /// The request's id. `None` for an error whose id is `null` or absent, because the upstream
+    /// server could not parse the request.
     pub id: Option<Id>,
-    /// How it went.
     pub class: ResponseClass,
-    /// What the client is to hand back: a task's id, the state of a request that wants input.
+    /// Handles that the client will send back later: a task's id, or a `requestState`.
     pub handed: Vec<String>,
-    /// What it asks of the client, by method: in requests for input (modern), or by the error that
-    /// wants an URL opened. Each is for the policy to decide, as a request from the server is.
+    /// The methods that the response requests from the client, in input requests (modern era) or
+    /// with a URL elicitation error. The policy decides each like a request from the server.
     pub asks: Vec<String>,
 }
 
-/// What a server tells of a task without being asked.
+/// A server's notification about a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskNews {
-    /// Which task.
+    /// The task's id.
     pub task: String,
-    /// The same as the answer to a `tasks/get`.
+    /// The task's state, classified like a response to `tasks/get`.
     pub answer: RpcResponse,
 }
 
-/// How a request went, by its response.
+/// The outcome of a request, according to its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResponseClass {
-    /// A result that wants something of the client first (modern).
+    /// A result that first requires input from the client (modern era).
     InputRequired,
-    /// A result.
+    /// A successful result.
     Ok,
     /// A JSON-RPC error.
     RpcError,
@@ -83,35 +78,35 @@ pub enum ResponseClass {
     ToolError,
 }
 
-/// Why a message cannot be read in one way.
+/// Why a message from an upstream server is malformed or ambiguous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rubbish {
-    /// More members or requests than are looked at.
+    /// Too many fields or input requests.
     Crowded,
-    /// A key twice where it matters.
+    /// A duplicate key in an object that the gateway inspects.
     DuplicateKey,
-    /// A key that could be mistaken for this one of the protocol.
+    /// A key that could be mistaken for the given protocol key.
     MistakableKey(&'static str),
-    /// JSON, but no message, or two at once.
+    /// Valid JSON, but not exactly one kind of JSON-RPC message.
     NotAMessage,
-    /// No JSON object.
+    /// Not a JSON object.
     NotAnObject,
 }
 
 impl RpcResponse {
-    /// Whether it is the answer to the request with this id.
+    /// Whether this is the response to the request with this id.
     pub fn is_for(&self, id: &Id) -> bool {
         self.id.as_ref() == Some(id)
     }
 }
 
-/// Looks at one message of an upstream's: a JSON body, or the data of an event.
+/// Classifies one message from an upstream server: a JSON body, or the data of an event.
 pub fn inspect(message: &[u8]) -> ServerMessage {
     read(message).unwrap_or_else(ServerMessage::Rubbish)
 }
 
-/// What [`inspect`] says of a message that the strict reader has read, if that is a result with
-/// none but the usual members. Those hand nothing over and ask for nothing.
+/// A fast path of [`inspect`] for a strictly parsed message. Returns `None` unless the message is a
+/// result with only the common fields, which carry no handles and no requests.
 pub fn usual_response(message: Value<'_>) -> Option<RpcResponse> {
     let (mut id, mut result) = (None, None);
     for (key, value) in message.entries() {
@@ -139,7 +134,7 @@ pub fn usual_response(message: Value<'_>) -> Option<RpcResponse> {
     })
 }
 
-/// Looks at a notification that holds a task ([`crate::methods::is_task_news`]).
+/// Classifies a notification that contains a task ([`crate::methods::is_task_news`]).
 pub fn task_news(message: &[u8]) -> Result<TaskNews, Rubbish> {
     let text = from_utf8(message).map_err(|_| Rubbish::NotAnObject)?;
     let params = RawMembers::read(text, ENVELOPE)?.get("params");
@@ -175,7 +170,7 @@ fn read(message: &[u8]) -> Result<ServerMessage, Rubbish> {
             (_, Some(_)) | (Some(None), None) => Err(Rubbish::NotAMessage),
         };
     }
-    // Peers of JSON-RPC 1.0 send both members, one of them null.
+    // JSON-RPC 1.0 peers send both fields, one of them null.
     let is_null = |value: &&str| *value == "null";
     let (result, error) = match (result, error) {
         (Some(result), Some(error)) if is_null(&error) => (Some(result), None),
@@ -204,7 +199,7 @@ fn read(message: &[u8]) -> Result<ServerMessage, Rubbish> {
     }))
 }
 
-/// What a result or an error tells a gate.
+/// What the gateway needs to know about a result or an error.
 struct Classified {
     class: ResponseClass,
     task: Option<String>,
@@ -223,7 +218,7 @@ impl Classified {
     }
 }
 
-/// `members` are those of `result`, if they are known already.
+/// `members` holds the fields of `result`, if they have already been split.
 fn classify(result: &str, members: Option<RawMembers<'_>>) -> Result<Classified, Rubbish> {
     if !result.starts_with('{') {
         return Ok(Classified::of(ResponseClass::Ok));
@@ -232,14 +227,14 @@ fn classify(result: &str, members: Option<RawMembers<'_>>) -> Result<Classified,
         Some(members) => members.checked(RESULT)?,
         None => RawMembers::read(result, RESULT)?,
     };
-    // 2025-11-25 has the id inside of a task, 2026-07-28 beside its state.
+    // Version 2025-11-25 nests the id in `task`; 2026-07-28 has it at the top level of the result.
     let task = members.get("task").map(|task| RawMembers::read(task, &[]));
     let task = task.and_then(Result::ok);
     let task = task.as_ref().and_then(|task| task.get("taskId"));
     let task = members.get("taskId").or(task).and_then(handle);
     let state = members.get("requestState").and_then(handle);
     let mut asks = asked_by(&members)?;
-    // A task holds what its call came to, and a client goes on with that as with the call's answer.
+    // A task contains its call's result, which a client treats like a direct response.
     if let Some(inner) = members.get("result").filter(|inner| inner.starts_with('{')) {
         asks.extend(asked_by(&RawMembers::read(inner, RESULT)?)?);
     }
@@ -264,22 +259,22 @@ fn class_of(members: &RawMembers<'_>) -> ResponseClass {
     }
 }
 
-/// Some servers write `null` where they have none.
+/// Treats `null` as absent, since some servers write it when they have no input requests.
 fn input_requests<'m>(result: &RawMembers<'m>) -> Option<&'m str> {
     let requests = result.get("inputRequests")?;
     (requests != "null").then_some(requests)
 }
 
-/// The requests of a result, or of the error that a task ended with.
+/// The methods requested by a result's input requests, or by the error that a task ended with.
 fn asked_by(result: &RawMembers<'_>) -> Result<Vec<String>, Rubbish> {
     let requests = input_requests(result).map(input_methods).transpose()?;
     let error = result.get("error").map(asked_by_error).transpose()?;
     Ok(requests.into_iter().chain(error).flatten().collect())
 }
 
-/// One error of 2025-11-25 sends the user to URLs: an elicitation by another way.
+/// In 2025-11-25, one error code sends the user to URLs. That counts as an elicitation request.
 fn asked_by_error(error: &str) -> Result<Vec<String>, Rubbish> {
-    /// What it is called in the specification: `URLElicitationRequiredError`.
+    /// The code of the specification's `URLElicitationRequiredError`.
     const URL_ELICITATION_REQUIRED: f64 = -32_042.0;
     if !error.starts_with('{') {
         return Ok(Vec::new());
@@ -319,14 +314,14 @@ fn string(value: &str) -> Option<String> {
     serde_json::from_str(value).ok()
 }
 
-/// What a client is to hand back; as it is written if it is no string, as `Message::handles` has
-/// it.
+/// Reads a handle that the client will send back. A non-string value is returned as raw text, as in
+/// `Message::handles`.
 fn handle(value: &str) -> Option<String> {
     let text = || string(value).unwrap_or_else(|| value.to_owned());
     (value != "null").then(text)
 }
 
-/// The members of one object, each value as it is written.
+/// The fields of one object, with each value as raw text.
 #[derive(Default)]
 pub(crate) struct RawMembers<'m>(Vec<(Cow<'m, str>, &'m str)>);
 
@@ -336,8 +331,8 @@ impl<'m> RawMembers<'m> {
         Self::split(text)?.0.checked(protocol)
     }
 
-    /// The unchecked members of an object, and those of its `result` if the same pass found them.
-    /// `serde_json` decides about every text that skimming gives up on.
+    /// The unchecked fields of an object, and those of its `result` if the same pass found them.
+    /// Falls back to `serde_json` if skimming gives up on the text.
     fn split(text: &'m str) -> Result<(Self, Option<Self>), Rubbish> {
         let (mut members, mut nested, mut of_result) = (Self::default(), Self::default(), None);
         let is_object = InstructionSet::best().skim(text, |field| {
@@ -357,7 +352,7 @@ impl<'m> RawMembers<'m> {
         Ok((members, None))
     }
 
-    /// Keeps one member more than is allowed, which is enough to reject the object.
+    /// Stores at most one field more than the limit, which is enough to reject the object.
     fn push(&mut self, key: Cow<'m, str>, value: &'m str) {
         if self.0.len() <= REPLY_MEMBERS_MAX {
             self.0.push((key, value));
@@ -390,14 +385,14 @@ impl<'m> RawMembers<'m> {
         self.0.into_iter().map(|(_, value)| value).collect()
     }
 
-    /// Each value whose key is this one, or could be taken for it.
+    /// All values whose key is `key` or could be mistaken for it.
     fn all(&self, key: &'static str) -> impl Iterator<Item = &'m str> {
         let members = self.0.iter();
         let alike = move |name: &str| name == key || mistaken_for(name, &[key]).is_some();
         members.filter_map(move |(name, value)| alike(name).then_some(*value))
     }
 
-    /// The object with this member, in the place of one of the same name.
+    /// Serializes the object with `key` set to `value`, replacing any field of that name.
     pub(crate) fn with(&self, key: &str, value: &str) -> String {
         let others = self.0.iter().filter(|(name, _)| name != key);
         let others = others.map(|(name, value)| (&**name, *value));

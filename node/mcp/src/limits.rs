@@ -9,14 +9,14 @@ pub struct MessageLimits {
     pub json: ProfileLimits,
     /// Bytes of a JSON-RPC id as it is written.
     pub id_bytes: usize,
-    /// Bytes of a method's name. It stands in the log.
+    /// Bytes of a method's name, which is recorded in the audit log.
     pub method_bytes: usize,
-    /// Bytes of a tool's or prompt's name. It stands in the log.
+    /// Bytes of a tool's or prompt's name, which is recorded in the audit log.
     pub name_bytes: usize,
 }
 
 impl MessageLimits {
-    /// What holds unless the node's configuration says otherwise.
+    /// The limits that apply unless the node's configuration overrides them.
     pub const DEFAULT: Self = Self {
         json: ProfileLimits::CALL,
         id_bytes: 1_024,
@@ -31,20 +31,20 @@ impl Default for MessageLimits {
     }
 }
 
-/// Top-level argument keys that are named in the log; the rest are counted.
+/// How many top-level argument keys the audit log records by name; the rest are counted.
 pub const ARGUMENT_KEYS_MAX: usize = 64;
-/// Bytes of an argument key that is named in the log; a longer one is counted only.
+/// Bytes of an argument key that the audit log records by name; a longer key is only counted.
 pub const ARGUMENT_KEY_BYTES: usize = 64;
-/// Bytes of what a client calls itself.
+/// Bytes of a client's self-reported name and version.
 pub const CLIENT_LABEL_BYTES: usize = 128;
 /// Bytes of one server-sent event as it is written, unless the configuration says otherwise.
 pub const SSE_EVENT_BYTES: usize = 16 << 20;
-/// The longest time that a filtered list may be kept by a client, in milliseconds.
+/// The longest time that a client may cache a filtered list, in milliseconds.
 pub const LIST_TTL_MS_MAX: u64 = 30_000;
-/// Tools of one list that are named for being left out of it.
+/// How many of the tools dropped from one list are reported by name.
 pub const LEFT_OUT_NAMED_MAX: usize = 16;
-/// How many times as deep, and as large, a list may be as a call: each of its tools is held to a
-/// call's bounds.
+/// The factors by which a list's depth and node count may exceed a call's limits. Each tool in the
+/// list must stay within a call's limits.
 pub const LIST_DEPTH: u32 = 4;
 /// See [`LIST_DEPTH`].
 pub const LIST_NODES: usize = 10;
@@ -52,7 +52,7 @@ pub const LIST_NODES: usize = 10;
 pub const BATCH_MESSAGES_MAX: usize = 64;
 /// Requests for input that one result may carry.
 pub const INPUT_REQUESTS_MAX: usize = 64;
-/// Members of an upstream's envelope or result that are looked at before it counts as unreadable.
+/// Fields in an upstream server's envelope or result. A message with more is rejected.
 pub const REPLY_MEMBERS_MAX: usize = 256;
-/// Bytes of scratch that a parser keeps between messages; a larger message's are given back.
+/// Bytes of scratch memory that a parser retains between messages; larger buffers are freed.
 pub const SCRATCH_KEPT_BYTES: usize = 1 << 20;

@@ -21,10 +21,10 @@ use crate::parse::Parser;
 use crate::sse::{Event, with_data};
 use crate::versions::Era;
 
-/// The answer to a `tools/list`.
+/// The filtered response to a `tools/list` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListReply {
-    /// A JSON-RPC error, as it came.
+    /// A JSON-RPC error, unchanged.
     Error {
         /// To be passed on: a body, or an event's raw bytes.
         bytes: Vec<u8>,
@@ -42,28 +42,28 @@ pub struct Page {
     pub offered: String,
     /// The `tools` array that the client gets.
     pub shown: String,
-    /// Entries in the upstream's array, those that cannot be judged included.
+    /// Entries in the upstream server's array, including those that cannot be evaluated.
     pub offered_count: u32,
     /// Entries in the client's array.
     pub shown_count: u32,
     /// The shown names, in order.
     pub shown_names: Vec<String>,
-    /// Every entry that can be judged, shown or not, as the upstream wrote it.
+    /// The raw text of every entry that can be evaluated, whether shown or not.
     pub definitions: Vec<String>,
-    /// Tools that cannot be judged, by name or place: the first of them.
+    /// The first few tools that cannot be evaluated, by name or else by index.
     pub left_out: Vec<String>,
     /// Whether there is another page. An empty page with another one after it is legal.
     pub has_next: bool,
 }
 
-/// What a client gets of one tool.
+/// How one tool appears in the client's list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListEntry {
-    /// Nothing.
+    /// The tool is hidden.
     Absent,
-    /// What the upstream wrote.
+    /// The upstream server's definition, unchanged.
     AsListed,
-    /// This definition in its place.
+    /// A replacement definition.
     Instead(String),
 }
 
@@ -83,10 +83,10 @@ pub enum ListError {
     /// The event has no data.
     #[error("an event without data")]
     NoData,
-    /// The message is not the answer to this request.
+    /// The message is not the response to this request.
     #[error("not the response to this `tools/list`")]
     NotTheAnswer,
-    /// The result is no object, or has no array `tools`, or a key that could be mistaken.
+    /// The result is not an object, lacks a `tools` array, or has an ambiguous key.
     #[error("a result without a valid `tools` array")]
     NotAList,
     /// Not one JSON document of the strict profile.
@@ -142,12 +142,12 @@ pub fn filter_event<E: Into<ListEntry>>(
     })
 }
 
-/// A list that has nothing wrong beside its tools.
+/// A parsed list that is valid except possibly inside individual tools.
 struct Read {
     json: Json,
-    /// As the server wrote it, where that is another text of the same places.
+    /// The server's text, if the parsed text had to be patched. Both have the same offsets.
     text: Option<String>,
-    /// Which of its tools cannot be read in one way.
+    /// For each tool, whether it violates the strict profile.
     odd: Vec<bool>,
 }
 
@@ -171,7 +171,7 @@ fn read(parser: &mut Parser, body: Vec<u8>) -> Result<Read, Malformed> {
     };
     let json = parse_syntax(whole_characters(&text), &wide)?;
     let tools = tools(json.root().get("result"));
-    // All but the tools must be as it should: also, there is no second list beside this one.
+    // Everything outside the tools must meet the strict profile, which rules out a second list.
     let rest = tools.map(|tools| (tools.span(), "[]".to_owned()));
     parse_any_numbers(splice(&text, rest.into_iter().collect()), &limits)?;
     let is_odd = |tool: Value<'_>| {
@@ -186,8 +186,8 @@ fn read(parser: &mut Parser, body: Vec<u8>) -> Result<Read, Malformed> {
     })
 }
 
-/// The text with a question mark's escape in the place of each that means half a character: the
-/// parser takes no such halves, and all else stays where it is.
+/// Replaces each escape of a lone surrogate, which the parser rejects, with the escape of a
+/// question mark. All offsets stay the same.
 fn whole_characters(text: &str) -> String {
     let unit = |at: usize| {
         let digits = text.get(at..)?.strip_prefix("\\u")?.get(..4)?;
@@ -198,7 +198,7 @@ fn whole_characters(text: &str) -> String {
     while let Some(found) = text.get(from..).and_then(|rest| rest.find('\\')) {
         let at = from + found;
         out.push_str(text.get(from..at).unwrap_or_default());
-        // An escape that is none stands where it does, for the parser to find.
+        // An invalid escape is left in place for the parser to report.
         let (length, is_half) = match unit(at) {
             Some(0xd800..=0xdbff) if matches!(unit(at + 6), Some(0xdc00..=0xdfff)) => (12, false),
             Some(0xd800..=0xdfff) => (6, true),
@@ -216,8 +216,8 @@ fn whole_characters(text: &str) -> String {
     out
 }
 
-/// Text of which some bytes are no UTF-8, with half a character's escape in their place: inside of
-/// a string that is a fault of that string, and anywhere else one of the document.
+/// Replaces invalid UTF-8 with the escape of a lone surrogate. Inside a string, that invalidates
+/// only the string; anywhere else, it invalidates the document.
 fn marked(bytes: &[u8]) -> String {
     let chunks = bytes.utf8_chunks();
     let marked = chunks.map(|chunk| match chunk.invalid() {
@@ -240,7 +240,7 @@ fn page<E: Into<ListEntry>>(
     mut shows: impl FnMut(&str) -> E,
 ) -> Result<Page, ListError> {
     refuse_mistakable(result, RESULT, ListError::NotAList)?;
-    // A list asks nothing of the client. Some would do it all the same.
+    // A list must not carry input requests, but some clients would act on them anyway.
     if result
         .get("inputRequests")
         .is_some_and(|asked| !asked.is_null())
@@ -299,7 +299,7 @@ fn page<E: Into<ListEntry>>(
     })
 }
 
-/// The name that every client reads in this entry.
+/// The entry's name, if every client would read the same one.
 fn name(tool: Value<'_>) -> Option<String> {
     if tool
         .entries()
@@ -310,8 +310,8 @@ fn name(tool: Value<'_>) -> Option<String> {
     tool.get("name")?.as_str().map(|name| name.into_owned())
 }
 
-/// A list is filtered for one grant, so no cache may give it to another, and it is not to outlive
-/// a change of policy for long.
+/// Edits the caching hints. A list is filtered for one grant, so no cache may serve it to another,
+/// and it must expire soon after a policy change.
 fn caching_edits(result: Value<'_>, era: Era) -> Vec<(Range<usize>, String)> {
     let mut edits = Vec::new();
     match (result.get("cacheScope"), era) {
@@ -319,7 +319,7 @@ fn caching_edits(result: Value<'_>, era: Era) -> Vec<(Range<usize>, String)> {
             edits.push((scope.span(), r#""private""#.to_owned()));
         }
         (None, Era::Modern) => {
-            // The object has at least its `tools` after this.
+            // The trailing comma is valid, because at least `tools` follows.
             let at = result.offset() + 1;
             edits.push((at..at, r#""cacheScope":"private","#.to_owned()));
         }
@@ -334,7 +334,7 @@ fn caching_edits(result: Value<'_>, era: Era) -> Vec<(Range<usize>, String)> {
     edits
 }
 
-/// Never longer than it was. What is no count of milliseconds means no caching.
+/// Caps the TTL. A value that is not a non-negative integer becomes 0, which disables caching.
 fn capped_ttl(ttl: Value<'_>) -> String {
     let count = ttl.number_text().and_then(|text| text.parse::<u64>().ok());
     count.unwrap_or(0).min(LIST_TTL_MS_MAX).to_string()

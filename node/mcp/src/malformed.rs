@@ -12,20 +12,19 @@ pub const PARSE_ERROR: i32 = -32_700;
 /// JSON-RPC: the body is JSON, but not a request that can be read in exactly one way.
 pub const INVALID_REQUEST: i32 = -32_600;
 
-/// A refused body, with the id that the refusal is to be addressed to, where there is one.
+/// A rejected body, with the id for the error response if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{malformed}")]
 pub struct RefusedBody {
-    /// What is wrong.
     pub malformed: Malformed,
     /// The request's own id, if that much could be read.
     pub id: Option<Id>,
-    /// Whether its sender waits for an answer. Not with a notification, nor with a response.
+    /// Whether the sender waits for a response. False for notifications and responses.
     pub waits: bool,
 }
 
 impl RefusedBody {
-    /// A refusal of this body.
+    /// Builds the rejection, recovering the id from `body` if possible.
     pub(crate) fn of(body: &[u8], malformed: Malformed) -> Self {
         let glimpse = Glimpse::of(body);
         Self {
@@ -52,17 +51,16 @@ impl From<Malformed> for RefusedBody {
 pub struct Malformed {
     /// Byte offset in the body.
     pub at: usize,
-    /// What is wrong there.
     pub kind: MalformedKind,
 }
 
 impl Malformed {
-    /// HTTP status of the answer.
+    /// The HTTP status of the error response.
     pub fn status(&self) -> u16 {
         if self.kind.exceeds_size() { 413 } else { 400 }
     }
 
-    /// JSON-RPC code of the answer.
+    /// The JSON-RPC code of the error response.
     pub fn code(&self) -> i32 {
         match self.kind {
             MalformedKind::NotUtf8 | MalformedKind::Syntax(_) => PARSE_ERROR,
@@ -93,49 +91,46 @@ impl Malformed {
 /// See [`Malformed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum MalformedKind {
-    /// `arguments` of a tool call is there, but is no object.
+    /// A tool call's `arguments` is present but is not an object.
     #[error("`arguments` must be an object, not {}", .0.name())]
     ArgumentsKind(Kind),
-    /// An array where one message must stand.
+    /// An array where a single message is required.
     #[error("a batch is not accepted here; send each message separately")]
     Batch,
     /// The body exceeds the limit on bytes.
     #[error("the body is larger than {limit} bytes")]
     BodyTooLarge {
-        /// The limit.
         limit: usize,
     },
     /// Two parsers read the text differently.
     #[error("the JSON is ambiguous: parsers read it differently")]
     Disagreement,
-    /// The id is no string and no whole number.
+    /// The id is neither a string nor an integer.
     #[error("`id` must be a string or a whole number without fraction or exponent")]
     IdKind,
     /// The id exceeds its limit.
     #[error("`id` is longer than {limit} bytes")]
     IdTooLong {
-        /// The limit.
         limit: usize,
     },
     /// `jsonrpc` is absent or is not the string `2.0`.
     #[error("`jsonrpc` must be the string \"2.0\"")]
     JsonRpcVersion,
-    /// The document is no object.
+    /// The document is not an object.
     #[error("a message must be an object, not {}", .0.name())]
     MessageKind(Kind),
-    /// `_meta` is there, but is no object.
+    /// `_meta` is present but is not an object.
     #[error("`_meta` must be an object, not {}", .0.name())]
     MetaKind(Kind),
-    /// `method` is no string, or empty.
+    /// `method` is empty or is not a string.
     #[error("`method` must be a non-empty string")]
     MethodKind,
     /// The method's name exceeds its limit.
     #[error("`method` is longer than {limit} bytes")]
     MethodTooLong {
-        /// The limit.
         limit: usize,
     },
-    /// A key that some readers take for a key of the protocol.
+    /// A key that some parsers would mistake for a protocol key.
     #[error("a key could be mistaken for `{0}` by some servers; spell it exactly or remove it")]
     MistakableKey(&'static str),
     /// A request and a response at once, or neither.
@@ -146,37 +141,34 @@ pub enum MalformedKind {
     /// A name exceeds its limit.
     #[error("`name` is longer than {limit} bytes")]
     NameTooLong {
-        /// The limit.
         limit: usize,
     },
-    /// A notification that asks for an answer.
     #[error("a notification must not have an `id`")]
     NotificationWithId,
     /// The body is not UTF-8.
     #[error("the body is not UTF-8")]
     NotUtf8,
-    /// `params` is there, but is no object.
+    /// `params` is present but is not an object.
     #[error("`params` must be an object, not {}", .0.name())]
     ParamsKind(Kind),
-    /// JSON, but against the strict profile.
+    /// Valid JSON that violates the strict profile.
     #[error("{0}")]
     Profile(ProfileErrorKind),
-    /// A request that asks for no answer.
     #[error("a request must have an `id`")]
     RequestWithoutId,
-    /// A response's `error` is no object.
+    /// A response's `error` is not an object.
     #[error("`error` must be an object")]
     ResponseShape,
     /// Not JSON.
     #[error("{0}")]
     Syntax(ParseErrorKind),
-    /// A tool call whose `name` is absent, empty or no string.
+    /// A tool call whose `name` is absent, empty or not a string.
     #[error("`params.name` of `tools/call` must be a non-empty string")]
     ToolName,
 }
 
 impl MalformedKind {
-    /// At this byte of the body.
+    /// Attaches a byte offset in the body.
     pub fn at(self, at: usize) -> Malformed {
         Malformed { at, kind: self }
     }
@@ -204,7 +196,7 @@ impl MalformedKind {
         )
     }
 
-    /// A stable word for metrics and for the log's count of refusals.
+    /// A stable label for metrics and for the audit log's count of rejected requests.
     pub fn label(self) -> &'static str {
         match self {
             Self::ArgumentsKind(_) => "arguments_kind",

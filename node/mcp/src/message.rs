@@ -15,7 +15,7 @@ use crate::malformed::{Malformed, MalformedKind, RefusedBody};
 use crate::methods::{LISTEN, NOTIFICATIONS_PREFIX, TOOLS_CALL, is_request_name};
 use crate::parse::Parser;
 
-/// Reads messages. One a thread.
+/// Parses client messages. Use one reader per thread.
 #[derive(Debug)]
 pub struct Reader {
     parser: Parser,
@@ -23,7 +23,7 @@ pub struct Reader {
     spare: SpareMessages,
 }
 
-/// Memory of messages that are done with.
+/// Buffers of recycled messages, for reuse.
 #[derive(Debug, Default)]
 struct SpareMessages {
     id: id::SpareIds,
@@ -31,7 +31,7 @@ struct SpareMessages {
 }
 
 impl Reader {
-    /// A reader that refuses what exceeds `limits`.
+    /// Creates a reader that rejects messages that exceed `limits`.
     pub fn new(limits: MessageLimits) -> Self {
         Self {
             parser: Parser::new(limits.json),
@@ -40,13 +40,13 @@ impl Reader {
         }
     }
 
-    /// Reads the one message that `body` is.
+    /// Parses `body` as exactly one message.
     pub fn read(&mut self, body: Vec<u8>) -> Result<Message, RefusedBody> {
         let json = self.parser.parse_request(body)?;
         Message::of_json(json, &self.limits, &mut self.spare)
     }
 
-    /// The messages of a batch, each as it stands there. Whether they are messages is not known.
+    /// Splits a batch into the raw bytes of its elements, without checking that they are messages.
     pub fn split(&mut self, body: Vec<u8>) -> Result<Vec<Vec<u8>>, RefusedBody> {
         let json = self.parser.parse(body)?;
         let root = json.root();
@@ -59,8 +59,8 @@ impl Reader {
         Ok(messages)
     }
 
-    /// Gives back the exact bytes that were read. The next message is read in the memory of this
-    /// one: a reader that gets all of them back allocates nothing once it is warm.
+    /// Returns the exact bytes that were read, and reuses the message's buffers for the next one.
+    /// If every message is recycled, a warmed-up reader does not allocate.
     pub fn recycle(&mut self, message: Message) -> Vec<u8> {
         let Message { json, head } = message;
         let (id, method) = match head {
@@ -78,57 +78,54 @@ impl Reader {
     }
 }
 
-/// What a message is.
+/// The kind of a message, with its id and method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MessageHead {
-    /// Wants no answer.
     Notification {
-        /// Which.
         method: String,
     },
-    /// Wants an answer to its id.
     Request {
-        /// Who asks.
         id: Id,
-        /// For what.
         method: String,
     },
-    /// Answers a request of the server's.
+    /// A response to a request from the server.
     Response {
-        /// Of that request.
         id: Id,
     },
 }
 
-/// A message that can be read in exactly one way, and its exact bytes.
+/// A message that has exactly one interpretation, and its exact bytes.
 ///
-/// Made by [`Reader::read`] only, so that what holds of one holds of all: `jsonrpc` is `2.0`; no
-/// key of the envelope, of `params` or of `_meta` could be mistaken for one of the protocol's;
-/// `params` and `_meta` are objects where they are there (`null` is not there); no known request
-/// lacks its id, and no notification has one; a `tools/call` has a name and, at most, an object of
-/// arguments. Of what is in the arguments only the profile of the parser is known. Names are exact:
-/// no normalisation, so a look-alike of a listed tool is another tool.
+/// Only [`Reader::read`] creates one, which guarantees that:
+/// - `jsonrpc` is `2.0`;
+/// - no key of the envelope, of `params` or of `_meta` could be mistaken for a protocol key;
+/// - `params` and `_meta` are objects if present (`null` counts as absent);
+/// - every known request has an id, and no notification has one;
+/// - a `tools/call` has a name, and its arguments, if any, are an object.
+///
+/// The arguments are only checked against the parser's profile. Names are not normalised, so a
+/// look-alike of a listed tool is a different tool.
 #[derive(Debug)]
 pub struct Message {
     json: Json,
     head: MessageHead,
 }
 
-/// The parts of a `tools/call` that are judged.
+/// The parts of a `tools/call` that the policy evaluates.
 #[derive(Clone, Debug)]
 pub struct ToolCall<'m> {
-    /// Exact, without escapes; never empty.
+    /// Unescaped, but not normalised; never empty.
     pub name: Cow<'m, str>,
     /// An object, or absent.
     pub arguments: Option<Value<'m>>,
 }
 
-/// Top-level argument keys for the log.
+/// Top-level argument keys for the audit log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArgumentKeys {
     /// In the order of the call.
     pub named: Vec<String>,
-    /// How many are not named: too many, or too long.
+    /// How many keys are omitted because there are too many or they are too long.
     pub more: u32,
 }
 
@@ -164,7 +161,6 @@ impl Message {
         Ok(Self { json, head })
     }
 
-    /// What it is.
     pub fn head(&self) -> &MessageHead {
         &self.head
     }
@@ -187,7 +183,6 @@ impl Message {
         }
     }
 
-    /// The document.
     pub fn json(&self) -> &Json {
         &self.json
     }
@@ -254,15 +249,15 @@ impl Message {
         self.params()?.get("protocolVersion")?.as_str()
     }
 
-    /// What the client hands back that a server gave it: a task's id, also among those that it
-    /// wants to hear of, and the state of a request that wanted input. What is no string comes as
-    /// it is written: some servers would read one in it.
+    /// The server-issued handles that the client sends back: task ids, including those it
+    /// subscribes to, and `requestState`. A non-string value is returned as raw text, because some
+    /// servers would convert it to a string.
     pub fn handles(&self) -> impl Iterator<Item = Cow<'_, str>> {
         let params = self.params();
         let named = ["taskId", "requestState"];
         let named = named.into_iter().filter_map(move |key| params?.get(key));
         let tasks = self.heard_of().and_then(|wanted| wanted.get("taskIds"));
-        // Not in a list: one, for a server that takes it so.
+        // Some servers accept a single value in place of an array.
         let one = tasks.filter(|tasks| tasks.kind() != Kind::Array);
         named
             .chain(one)
@@ -271,12 +266,12 @@ impl Message {
             .map(|handle| handle.as_str().unwrap_or_else(|| handle.raw().into()))
     }
 
-    /// What the client wants to hear of, where it says so.
+    /// The subscriptions that the client requests, if any.
     fn heard_of(&self) -> Option<Value<'_>> {
         self.params()?.get("notifications")
     }
 
-    /// Whether the client wants to hear of this, by its name in `params.notifications`.
+    /// Whether the client subscribes to `what`, a key of `params.notifications`.
     pub fn is_to_hear_of(&self, what: &str) -> bool {
         let wanted = self
             .heard_of()
@@ -284,7 +279,7 @@ impl Message {
         wanted == Some(true)
     }
 
-    /// What the client calls itself, `name/version`: a label for the log, never believed.
+    /// The client's self-reported `name/version`. It is a label for the audit log, and not trusted.
     pub fn client_label(&self) -> Option<String> {
         let of_meta = || self.meta()?.get(META_CLIENT_INFO);
         let of_initialize = || {
@@ -332,13 +327,13 @@ impl Message {
     }
 }
 
-/// Some clients write `null` for an object that they leave out. Servers take it for that, or refuse
-/// it; none reads anything else there.
+/// Treats `null` as absent. Some clients write `null` for an omitted object, and servers either
+/// treat it as absent or reject it.
 fn is_there(value: &Value<'_>) -> bool {
     value.kind() != Kind::Null
 }
 
-/// `null` is no id, and not the absence of one either.
+/// Rejects `null`, which counts as neither a valid id nor an absent one.
 fn read_id(
     value: Value<'_>,
     limits: &MessageLimits,
@@ -410,7 +405,7 @@ fn read_method(
     if name.len() > limit {
         return refuse(MalformedKind::MethodTooLong { limit });
     }
-    // A reader that goes by the name alone would take one for the other.
+    // A parser that looks only at the method would confuse requests and notifications.
     if !has_id && is_request_name(&name) {
         return refuse(MalformedKind::RequestWithoutId);
     }
@@ -420,7 +415,7 @@ fn read_method(
     Ok(refilled(&mut spare.method, &name))
 }
 
-/// What a tool call needs of `params`.
+/// The fields of `params` that a tool call uses.
 struct ToolParams<'m> {
     offset: usize,
     name: Option<Value<'m>>,
@@ -465,8 +460,8 @@ fn check_call(params: &ToolParams<'_>, limits: &MessageLimits) -> Result<(), Mal
     }
 }
 
-/// The members of these names, in one pass that refuses keys which could be mistaken for one of
-/// the protocol's.
+/// Finds the `wanted` fields in one pass, and rejects keys that could be mistaken for a protocol
+/// key.
 fn members<'m, const N: usize>(
     object: Value<'m>,
     protocol: &[&'static str],

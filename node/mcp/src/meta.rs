@@ -4,9 +4,9 @@ use crate::fold::{ENVELOPE, RESULT};
 use crate::inspect::RawMembers;
 use crate::reply::quoted;
 
-/// The response with `value`, which is JSON, as `key` of its result's `_meta`, in the place of what
-/// a server had there; a `_meta` that cannot be read in one way goes as a whole. All other values
-/// keep their exact bytes. None: it has no result that is an object.
+/// Sets `key` in the result's `_meta` to the JSON text `value`, replacing the server's value. A
+/// malformed or ambiguous `_meta` is replaced entirely. All other values keep their exact bytes.
+/// Returns `None` if the response has no result that is an object.
 pub fn with_meta(response: &[u8], key: &str, value: &str) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
     let envelope = RawMembers::read(text, ENVELOPE).ok()?;
@@ -18,9 +18,9 @@ pub fn with_meta(response: &[u8], key: &str, value: &str) -> Option<Vec<u8>> {
     Some(envelope.with("result", &result).into_bytes())
 }
 
-/// The response with one more text for the model, after all that its result has: as a block of a
-/// tool's `content`, as one of a resource's `contents`, or as a prompt's last message. None: it has
-/// no result of these kinds.
+/// Appends a text for the model to the result: as a block of a tool's `content`, as an entry of a
+/// resource's `contents`, or as a prompt's last message. Returns `None` if the response has no such
+/// result.
 pub fn with_notice(response: &[u8], notice: &str) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
     let envelope = RawMembers::read(text, ENVELOPE).ok()?;
@@ -59,9 +59,9 @@ fn result_with_notice(result: &RawMembers<'_>, notice: &str) -> Option<String> {
     Some(result.with(key, &format!("[{items}{comma}{item}]")))
 }
 
-/// The answer to an `initialize` with the word that the tools may change: they do when a policy
-/// does, and clients heed notices of it only from servers that say so. None: it says so, or has no
-/// tools.
+/// Sets `tools.listChanged` in an `initialize` response. The tools change when a policy does, and
+/// clients heed change notifications only from servers that declare this capability. Returns `None`
+/// if it is already set, or if the server has no tools.
 pub fn with_changing_tools(response: &[u8]) -> Option<Vec<u8>> {
     let text = str::from_utf8(response).ok()?;
     let envelope = RawMembers::read(text, ENVELOPE).ok()?;

@@ -7,16 +7,15 @@ pub const TOOLS_CALL: &str = "tools/call";
 /// The method whose result is filtered.
 pub const TOOLS_LIST: &str = "tools/list";
 
-/// The method that asks for what the server says by itself.
+/// The method that subscribes to a server's notifications.
 pub const LISTEN: &str = "subscriptions/listen";
 
 /// The method by which a server asks the user something.
 pub(crate) const ELICIT: &str = "elicitation/create";
 
-/// The method that asks how a task stands.
+/// The method that polls a task's status.
 pub const TASKS_GET: &str = "tasks/get";
 
-/// What the names of all notifications begin with.
 pub(crate) const NOTIFICATIONS_PREFIX: &str = "notifications/";
 
 /// In which eras a request exists.
@@ -77,20 +76,20 @@ pub(crate) fn is_request_name(method: &str) -> bool {
     REQUESTS.iter().any(|(name, _)| *name == method)
 }
 
-/// Whether a server's notification holds a task: its state, and in the modern era also what it came
-/// to or what it asks.
+/// Whether a server's notification contains a task: its status and, in the modern era, also its
+/// result or its input requests.
 pub fn is_task_news(method: &str) -> bool {
     let rest = method.strip_prefix("notifications/tasks");
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Whether the specification names this notification for clients. Others are to be dropped: they
-/// would be an unrecorded way out.
+/// Whether the specification defines this notification for clients. Others must be dropped: they
+/// would let data out without an audit record.
 pub fn is_known_notification(method: &str) -> bool {
     NOTIFICATIONS.contains(&method)
 }
 
-/// The member of `params` that `Mcp-Name` mirrors, for the methods that have one.
+/// The field of `params` that `Mcp-Name` mirrors, for the methods that have one.
 pub fn mirrored_param(method: &str) -> Option<&'static str> {
     match method {
         "prompts/get" | TOOLS_CALL => Some("name"),

@@ -2,7 +2,7 @@
 
 use sha2::{Digest as _, Sha256};
 
-/// Some clients drop a tool if its name and that of their entry have 60 characters together.
+/// Some clients drop a tool if its name and the server's configured name total 60 characters.
 pub const SHOWN_BYTES_MAX: usize = 48;
 /// `--` and eight hex digits.
 const HASH_BYTES: usize = 10;
@@ -49,12 +49,12 @@ fn is_hashed(name: &str) -> bool {
     hash_in(name).is_some()
 }
 
-/// A URI that names its server.
+/// Wraps a resource URI in a URI that also identifies its server.
 pub fn qualified_uri(prefix: &str, uri: &str) -> String {
     format!("{SCHEME}{prefix}/{uri}")
 }
 
-/// The prefix and the server's own URI in a qualified one.
+/// Splits a qualified URI into the server's prefix and the original URI.
 pub fn split_uri(uri: &str) -> Option<(&str, &str)> {
     uri.strip_prefix(SCHEME)?.split_once('/')
 }

@@ -19,7 +19,7 @@ impl ParamHeaders {
         found
     }
 
-    /// The depth of a document bounds the recursion.
+    /// The document's depth limit bounds the recursion.
     fn add(&mut self, schema: Value<'_>, path: &mut Vec<String>) {
         for (key, property) in schema
             .get("properties")
@@ -38,7 +38,7 @@ impl ParamHeaders {
         }
     }
 
-    /// Whether the schema wants none.
+    /// Whether the schema mirrors no arguments.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -7,16 +7,16 @@ use tollbook_policy::json::{
 use crate::limits::SCRATCH_KEPT_BYTES;
 use crate::malformed::{Malformed, MalformedKind, RefusedBody};
 
-/// A parser and its memory. One a thread: it is cheap to use again and not to share.
+/// A JSON parser with reusable buffers. Use one per thread.
 #[derive(Debug)]
 pub struct Parser {
     limits: ProfileLimits,
-    /// Memory of documents that were given back.
+    /// Buffers of recycled documents.
     spare: Spare,
 }
 
 impl Parser {
-    /// A parser that refuses what exceeds `limits`.
+    /// Creates a parser that rejects documents that exceed `limits`.
     pub fn new(limits: ProfileLimits) -> Self {
         Self {
             limits,
@@ -24,14 +24,14 @@ impl Parser {
         }
     }
 
-    /// Reads one document and holds it to the strict profile. The text of the result is `body`,
-    /// byte for byte.
+    /// Parses one document and enforces the strict profile. The text of the result is `body`, byte
+    /// for byte.
     pub fn parse(&mut self, body: Vec<u8>) -> Result<Json, Malformed> {
         let text = self.text(body)?;
         self.read(text).map_err(|text| self.explain(text))
     }
 
-    /// The same for what a client asks: a refusal says whom it is for, where that can be read.
+    /// Like [`Self::parse`], but a rejection includes the request's id if it can be recovered.
     pub(crate) fn parse_request(&mut self, body: Vec<u8>) -> Result<Json, RefusedBody> {
         let text = self.text(body)?;
         self.read(text).map_err(|text| {
@@ -43,12 +43,11 @@ impl Parser {
         })
     }
 
-    /// The same for a text, which comes back if it is refused.
+    /// Like [`Self::parse`], but for valid UTF-8. A rejected text is returned as the error.
     pub(crate) fn read(&mut self, text: JsonText) -> Result<Json, JsonText> {
         InstructionSet::best().read(text, &self.limits, &mut self.spare)
     }
 
-    /// What a document may be at most.
     pub(crate) fn limits(&self) -> ProfileLimits {
         self.limits
     }
@@ -61,7 +60,7 @@ impl Parser {
         JsonText::from_utf8(body).map_err(|at| MalformedKind::NotUtf8.at(at))
     }
 
-    /// Takes the memory of a document that is done with, for the next one; gives its text back.
+    /// Takes over a document's buffers for the next parse, and returns its text.
     pub fn recycle(&mut self, json: Json) -> JsonText {
         let text = self.spare.recycle(json);
         if self.spare.size_bytes() > SCRATCH_KEPT_BYTES {
@@ -70,8 +69,8 @@ impl Parser {
         text
     }
 
-    /// The scalar parser names the place and the reason. It cannot make the text valid again: if
-    /// the two disagree, the text has two readings.
+    /// Reruns a rejected text through the scalar parser to get the error's offset and reason. If
+    /// that parser accepts the text, the two disagree, so it is still rejected as ambiguous.
     #[cold]
     fn explain(&self, text: JsonText) -> Malformed {
         match json::parse(text.into_string(), &self.limits) {
@@ -85,7 +84,7 @@ impl From<ParseError> for Malformed {
     fn from(error: ParseError) -> Self {
         let kind = MalformedKind::of_parse_error(error.kind);
         let many = matches!(kind, MalformedKind::Profile(ProfileErrorKind::Nodes { .. }));
-        // It is the whole document that has too many.
+        // The node limit applies to the whole document, so report offset 0.
         kind.at(if many { 0 } else { error.at })
     }
 }

@@ -11,51 +11,51 @@ use crate::fold::mistaken_for;
 use crate::id::Id;
 use crate::limits::MessageLimits;
 
-/// Bytes of a key that are looked at. Keys of the envelope are shorter.
+/// How many bytes of a key are examined. All envelope keys are shorter.
 const KEY_BYTES: usize = 64;
-/// How the names of notifications begin, as they stand in a message.
+/// The start of a notification's method in JSON, including the opening quote.
 const NOTIFICATION: &[u8] = b"\"notifications/";
 
-/// Reads a body piece by piece, in a few bytes of memory.
+/// Scans a body incrementally for its request id, in bounded memory.
 #[derive(Debug)]
 pub struct Glimpse {
     at: At,
-    /// What the next byte of a character must be at least, and how many more belong to it.
+    /// UTF-8 state: the minimum value of the next continuation byte, and how many remain.
     character: (u8, u8),
     key: Vec<u8>,
     id: Vec<u8>,
-    /// How the method begins.
+    /// The first bytes of the method.
     method: Vec<u8>,
     has_method: bool,
     is_answer: bool,
 }
 
-/// Where the next byte stands.
+/// The scanner's state: where in the message the next byte is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum At {
     /// Before the message.
     Before,
-    /// Behind the brace that opens it.
+    /// After the opening brace.
     First,
-    /// Before a member's key.
+    /// Before a field's key.
     Key,
     /// Between key and value.
     Colon,
-    /// Before a member's value.
+    /// Before a field's value.
     Value,
-    /// In a number or a word.
+    /// In a number or a literal such as `true`.
     Plain,
-    /// In an object or array, so deep.
+    /// In an object or array at this depth.
     Nested(u32),
-    /// In a string at this depth; the message's own members are at 0.
+    /// In a string at this depth; top-level fields are at 0.
     Text { depth: u32, escaped: bool },
-    /// In a member's key.
+    /// In a field's key.
     KeyText,
-    /// Behind a member.
+    /// After a field.
     Next,
-    /// Behind the message.
+    /// After the message.
     After,
-    /// There is no id, or more than one reading.
+    /// The body is malformed or ambiguous, so it yields no id.
     Lost,
 }
 
@@ -74,12 +74,12 @@ impl Default for Glimpse {
 }
 
 impl Glimpse {
-    /// Of a whole body.
+    /// Scans a complete body.
     pub fn of(body: &[u8]) -> Self {
         Self::default().after(body)
     }
 
-    /// Reads on.
+    /// Scans the next piece of the body.
     #[must_use]
     pub fn after(mut self, piece: &[u8]) -> Self {
         for &byte in piece {
@@ -92,8 +92,8 @@ impl Glimpse {
         self
     }
 
-    /// The request's id, once all was read, if there is one reading of it. A response has an id
-    /// too, but of the server's own.
+    /// The request's id, if the whole body has been scanned and the id is unambiguous. `None` for a
+    /// response, whose id belongs to the server's request.
     pub fn id(&self) -> Option<Id> {
         let is_short = self.id.len() <= MessageLimits::DEFAULT.id_bytes;
         if self.at != At::After || !self.has_method || self.is_answer || !is_short {
@@ -102,8 +102,8 @@ impl Glimpse {
         Id::of_raw(serde_json::from_slice::<&RawValue>(&self.id).ok()?.get())
     }
 
-    /// Whether its sender waits for an answer, as far as that can be read: not with a notification,
-    /// nor with a response.
+    /// Whether the sender waits for a response. False only if the body is recognisably a
+    /// notification or a response.
     pub fn waits(&self) -> bool {
         let is_notification = self.method == NOTIFICATION && self.id.is_empty();
         let is_quiet = match (self.has_method, self.is_answer) {
@@ -114,8 +114,8 @@ impl Glimpse {
         self.at != At::After || !is_quiet
     }
 
-    /// Whether the byte goes on with what was begun. In other encodings than UTF-8 a character may
-    /// end in what looks like a quote's escape.
+    /// Whether the input is still valid UTF-8 with this byte. In other encodings, a character's
+    /// last byte may look like a backslash that escapes a quote.
     fn follows(&mut self, byte: u8) -> bool {
         let (least, more) = self.character;
         if more > 0 {
@@ -131,7 +131,7 @@ impl Glimpse {
             0xf1..=0xf4 => (0x80, 3),
             0x80..=0xc1 | 0xf5..=0xff => return false,
         };
-        // Outside of strings there is nothing but ASCII.
+        // Only ASCII is valid outside strings.
         matches!(self.at, At::KeyText | At::Text { .. })
     }
 
@@ -201,8 +201,8 @@ impl Glimpse {
         }
     }
 
-    /// A key that is spelt with escapes, or like another one, is read as it stands by some and as
-    /// that other by others.
+    /// Gives up on a key that has escapes or resembles `id`, because parsers would disagree about
+    /// which key it is.
     fn key_text(&mut self, byte: u8) -> At {
         match byte {
             b'\\' | 0x00..=0x1f => return At::Lost,
@@ -225,7 +225,7 @@ impl Glimpse {
         At::Colon
     }
 
-    /// Keeps the id, or so much of it as tells that it is too long, and the method's beginning.
+    /// Stores the id, up to one byte over its limit, and the first bytes of the method.
     fn keep(&mut self, byte: u8) {
         if self.key == b"id" && self.id.len() <= MessageLimits::DEFAULT.id_bytes {
             self.id.push(byte);
@@ -236,14 +236,15 @@ impl Glimpse {
     }
 }
 
-/// Whether a lax reader takes this key for `id`. Of a long one only the beginning is known.
+/// Whether a lenient parser could take this key for `id`. Long keys are truncated, so a long
+/// non-ASCII key counts as a match.
 fn may_be_id(key: &[u8]) -> bool {
     let is_cut = key.len() >= KEY_BYTES && !key.is_ascii();
     is_cut || std::str::from_utf8(key).is_ok_and(|key| mistaken_for(key, &["id"]).is_some())
 }
 
-/// What numbers and words are made of, also those that JSON does not have (`NaN`). Not what begins
-/// a comment or another kind of quote: not all readers skip those.
+/// Whether the byte can be part of a number or literal, including non-JSON ones (`NaN`). Excludes
+/// bytes that start a comment or another kind of quote, which parsers treat differently.
 fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.')
 }

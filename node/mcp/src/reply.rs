@@ -12,22 +12,22 @@ use crate::versions::Era;
 
 /// The method is denied by policy.
 pub const METHOD_DENIED: i32 = -31_001;
-/// Nothing can be decided or recorded now.
+/// The gateway cannot evaluate or record calls at the moment.
 pub const UNAVAILABLE: i32 = -31_003;
-/// The grant's budget of refusals is spent.
+/// The grant has exceeded its limit on rejected requests.
 pub const TOO_MANY_REFUSALS: i32 = -31_004;
-/// The call may have run, but that is not on record.
+/// The call may have run, but its outcome is not in the audit log.
 pub const OUTCOME_UNKNOWN: i32 = -31_005;
-/// The upstream's answer could not be read, or there is none.
+/// The upstream server's response is missing or malformed.
 pub const UPSTREAM: i32 = -31_006;
-/// The upstream was sent the call, and has no answer that may be passed on: the message says why.
-/// The call has run, or may have.
+/// The call was sent upstream, but there is no response that may be forwarded; the message says
+/// why. The call ran, or may have run.
 pub const UNANSWERED: i32 = -31_007;
 
-/// What an agent must know when an outcome is not on record.
+/// The message for the agent when a call's outcome is not in the audit log.
 pub const OUTCOME_UNKNOWN_TEXT: &str = "outcome unknown: the call may have run; do not repeat it";
 
-/// An answer: status and JSON body.
+/// An HTTP response with a JSON body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JsonReply {
     /// HTTP status.
@@ -44,7 +44,7 @@ pub fn denied_call(era: Era, id: &Id, reason: &str) -> JsonReply {
     tool_error(era, id, &format!("[POLICY DENIED] {reason}"))
 }
 
-/// In the place of an answer that a rule withholds. `tool_era`: the era of a `tools/call`.
+/// Replaces a response that a rule blocks. `tool_era` is set only for a `tools/call`.
 pub fn withheld(tool_era: Option<Era>, id: Option<&Id>, reason: &str) -> JsonReply {
     let text = format!("[RESULT WITHHELD] {reason} The call ran; do not repeat it.");
     match tool_era.zip(id) {
@@ -58,7 +58,7 @@ pub fn tool_error(era: Era, id: &Id, text: &str) -> JsonReply {
     tool_error_of(era, id, &[text])
 }
 
-/// The same in several texts.
+/// Like [`tool_error`], with one content block for each text.
 pub fn tool_error_of(era: Era, id: &Id, texts: &[&str]) -> JsonReply {
     let result_type = match era {
         Era::Legacy => "",
@@ -89,9 +89,8 @@ pub fn unknown_tool(id: &Id, name: &str) -> JsonReply {
     )
 }
 
-/// A list that the policy denies: there is nothing for this client. Clients ask for these by
-/// themselves when they begin, and some take an error for a server that does not work. None: no
-/// such list.
+/// An empty list, for a list method that the policy denies. Clients request these lists at startup,
+/// and some treat an error as a broken server. Returns `None` for other methods.
 pub fn denied_list(era: Era, id: &Id, method: &str) -> Option<JsonReply> {
     let key = match method {
         "prompts/list" => "prompts",
@@ -112,18 +111,18 @@ pub fn denied_list(era: Era, id: &Id, method: &str) -> Option<JsonReply> {
     })
 }
 
-/// A method that the policy denies; towards a server, a request that the client will not see.
+/// The error for a method that the policy denies. Also sent to a server whose request is denied.
 pub fn method_denied(id: &Id, method: &str) -> JsonReply {
     answer_denied(Some(id), method)
 }
 
-/// The same for a client, with what it can do as the error's `data`.
+/// Like [`method_denied`], with advice for the client in the error's `data`.
 pub fn method_denied_with(id: &Id, method: &str, advice: &str) -> JsonReply {
     let (text, data) = (format!("denied by policy: {method}"), quoted(advice));
     error(200, Some(id), METHOD_DENIED, &text, Some(&data))
 }
 
-/// In the place of an answer that asks the client for what the policy denies.
+/// Replaces a response that asks the client for a method that the policy denies.
 pub fn answer_denied(id: Option<&Id>, method: &str) -> JsonReply {
     error(
         200,
@@ -134,8 +133,8 @@ pub fn answer_denied(id: Option<&Id>, method: &str) -> JsonReply {
     )
 }
 
-/// Nothing was forwarded, and trying again later may help. `why` is for people: no quorum, full
-/// disk, draining, stale.
+/// Nothing was forwarded, and a later retry may succeed. `why` is a human-readable reason: no
+/// quorum, full disk, draining, stale.
 pub fn unavailable(id: Option<&Id>, why: &str, retry_after_s: u32) -> JsonReply {
     let reply = error(503, id, UNAVAILABLE, &format!("not forwarded: {why}"), None);
     JsonReply {
@@ -144,7 +143,7 @@ pub fn unavailable(id: Option<&Id>, why: &str, retry_after_s: u32) -> JsonReply 
     }
 }
 
-/// The grant's budget of refusals is spent; the request was not evaluated.
+/// The grant has exceeded its limit on rejected requests; this request was not evaluated.
 pub fn too_many_refusals(id: Option<&Id>, retry_after_s: u32) -> JsonReply {
     let text = "too many rejected requests; not evaluated";
     let reply = error(429, id, TOO_MANY_REFUSALS, text, None);
@@ -154,17 +153,17 @@ pub fn too_many_refusals(id: Option<&Id>, retry_after_s: u32) -> JsonReply {
     }
 }
 
-/// The call may have run, and its outcome is not on record.
+/// The call may have run, but its outcome is not in the audit log.
 pub fn outcome_unknown(id: &Id) -> JsonReply {
     error(200, Some(id), OUTCOME_UNKNOWN, OUTCOME_UNKNOWN_TEXT, None)
 }
 
-/// The upstream did not answer, or not in a way that may be passed on. `why` is for people.
+/// The upstream server sent no response that may be forwarded. `why` is a human-readable reason.
 pub fn upstream_failed(status: u16, id: &Id, why: &str) -> JsonReply {
     error(status, Some(id), UPSTREAM, why, None)
 }
 
-/// A body that is not one readable message.
+/// The error for a body that is not exactly one valid message.
 pub fn malformed(refused: &RefusedBody) -> JsonReply {
     let malformed = &refused.malformed;
     let text = malformed.to_string();
@@ -177,7 +176,7 @@ pub fn malformed(refused: &RefusedBody) -> JsonReply {
     )
 }
 
-/// Headers that do not fit.
+/// The error for invalid headers.
 pub fn header_fault(id: Option<&Id>, fault: &HeaderFault) -> JsonReply {
     let data = match fault {
         HeaderFault::UnsupportedVersion { requested } => {
@@ -210,7 +209,7 @@ pub fn header_fault(id: Option<&Id>, fault: &HeaderFault) -> JsonReply {
     )
 }
 
-/// A JSON-RPC error. The id is the request's own, token by token; `data` is JSON text.
+/// A JSON-RPC error. The id is echoed exactly as the client wrote it; `data` is JSON text.
 pub fn error(
     status: u16,
     id: Option<&Id>,
@@ -233,7 +232,7 @@ pub fn error(
     }
 }
 
-/// A JSON string. U+2028 and U+2029 are escaped too, and so is what could end a line of an event.
+/// Encodes a JSON string. Also escapes U+2028, U+2029 and anything else that could end an SSE line.
 pub fn quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
@@ -254,8 +253,8 @@ pub fn quoted(text: &str) -> String {
     out
 }
 
-/// A result with these members. In the modern era it also has its type, and `ttl_ms` says how long
-/// the client alone may cache it.
+/// A result with the given fields. In the modern era it also has a `resultType`, and `ttl_ms` says
+/// how long the client may cache it privately.
 pub fn result(era: Era, id: &Id, members: &str, ttl_ms: Option<u32>) -> JsonReply {
     let mut all = Vec::from_iter((!members.is_empty()).then(|| members.to_owned()));
     if era == Era::Modern {

@@ -10,11 +10,11 @@ use serde_json::Value;
 
 use self::words::{ToolAction, is_stop_word, stem, synonyms, words};
 
-/// Words of a query, and of a description, that count.
+/// How many words of a query, and of a description, are used.
 const QUERY_WORDS_MAX: usize = 32;
 const DESCRIPTION_WORDS_MAX: usize = 400;
 
-/// What one occurrence counts in each field.
+/// The weight of one occurrence in each field.
 const IN_NAME: f32 = 4.0;
 const IN_SERVER: f32 = 3.0;
 const IN_SUMMARY: f32 = 2.0;
@@ -22,15 +22,15 @@ const IN_REST: f32 = 0.5;
 const IN_ARGUMENT: f32 = 0.3;
 /// BM25's `k1`: how quickly further occurrences stop counting.
 const SATURATION: f32 = 1.2;
-/// What a synonym counts, and a word that only begins like the one in the query.
+/// The weights of a synonym, and of a word that only starts with the query word.
 const SYNONYM: f32 = 0.75;
 const BEGINNING: f32 = 0.4;
-/// What a verb counts. The kind of action already counts by itself.
+/// The weight of a verb, reduced because the kind of action is scored separately.
 const VERB: f32 = 0.6;
-/// What a word counts for a tool if another tool of its server has it.
+/// The weight of a word that occurs in another tool of the same server.
 const IN_SIBLING: f32 = 0.25;
-/// Factors for a tool of a server that the query names, and for one that does the kind of thing
-/// that the query asks for. One that writes instead of reading, or the reverse, is divided by it.
+/// Score multipliers for a tool whose server the query names, and for one whose action matches the
+/// query's. If the actions conflict, such as write and read, the score is divided instead.
 const NAMED_SERVER: f32 = 1.3;
 const SAME_ACTION: f32 = 1.2;
 
@@ -43,7 +43,7 @@ pub struct ToolWords {
 }
 
 impl ToolWords {
-    /// Reads a definition.
+    /// Indexes a tool's JSON definition.
     pub fn of(definition: &str) -> Self {
         let tool: Value = serde_json::from_str(definition).unwrap_or_default();
         let text = |pointer| {
@@ -118,20 +118,19 @@ fn stems(text: &str) -> impl Iterator<Item = String> {
         .map(|word| stem(&word))
 }
 
-/// One tool that can be found.
+/// A candidate tool in a search.
 #[derive(Clone, Copy, Debug)]
 pub struct SearchedTool<'t> {
-    /// Its shown name.
+    /// The name shown to the client.
     pub name: &'t str,
-    /// Its server's prefix.
+    /// The server's prefix.
     pub prefix: &'t str,
-    /// Its words.
     pub words: &'t ToolWords,
 }
 
 impl SearchedTool<'_> {
     fn is_of_server(&self, word: &str) -> bool {
-        // The word has lost its ending.
+        // `word` is a stem, so allow for a short ending.
         let ending_max = if word.len() >= 4 { 3 } else { 0 };
         let is_named = |part: &str| {
             part.strip_prefix(word)
@@ -162,7 +161,8 @@ impl SearchedTool<'_> {
         related.chain(longer).fold(exact, f32::max)
     }
 
-    /// What its score is multiplied by. `meant` has the query's stems, `asked`, and their synonyms.
+    /// The multiplier for the tool's score. `asked` holds the query's stems, and `meant` holds
+    /// those and their synonyms.
     fn fit(
         &self,
         action: Option<ToolAction>,
@@ -178,7 +178,7 @@ impl SearchedTool<'_> {
             Some(_) | None => 1.0,
         };
         let is_named = asked.iter().any(|word| self.is_of_server(word));
-        // Of two tools that match alike, the one whose name says nothing else fits better.
+        // Of two equally good matches, prefer the tool whose name has fewer unrelated words.
         let name = self
             .words
             .name

@@ -22,7 +22,7 @@ const MARK: &[u8] = b"\xef\xbb\xbf";
 pub struct Event {
     /// The exact bytes.
     pub raw: Vec<u8>,
-    /// The `data` lines, joined with line feeds. None: no data, so nobody is told of it.
+    /// The `data` lines, joined with line feeds. `None`: no data, so clients dispatch no event.
     pub data: Option<Vec<u8>>,
     /// The last `event` line.
     pub name: Option<Vec<u8>>,
@@ -30,7 +30,7 @@ pub struct Event {
     pub id: Option<Vec<u8>>,
 }
 
-/// A stream that cannot be gone on with.
+/// An error that ends the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum SseError {
     /// A line that begins with a byte order mark.
@@ -39,12 +39,11 @@ pub enum SseError {
     /// An event that does not end within the limit.
     #[error("an event larger than {limit} bytes")]
     EventTooLarge {
-        /// The limit.
         limit: usize,
     },
 }
 
-/// Cuts a stream into events as its bytes arrive, in whatever chunks.
+/// Splits a stream into events incrementally, regardless of chunk boundaries.
 #[derive(Debug)]
 pub struct Splitter {
     limit: usize,
@@ -52,9 +51,9 @@ pub struct Splitter {
     event: Event,
     /// Where the line being gathered begins in the event's raw bytes.
     line: usize,
-    /// Whether the event has a line that is no comment.
+    /// Whether the event has a line that is not a comment.
     has_fields: bool,
-    /// Whether the last byte was a carriage return that ended a line: a line feed belongs to it.
+    /// Whether the last chunk ended in a carriage return, which a following line feed completes.
     after_return: bool,
     /// Whether the next line is the stream's first, which may begin with a byte order mark.
     is_first_line: bool,
@@ -73,8 +72,8 @@ impl Splitter {
         }
     }
 
-    /// Takes the next bytes and gives the pieces that they complete. After an error the stream
-    /// must be given up.
+    /// Consumes the next bytes and returns the pieces that they complete. After an error, the
+    /// stream must be abandoned.
     pub fn push(&mut self, chunk: &[u8]) -> Result<Vec<Event>, SseError> {
         let mut done = Vec::new();
         if chunk.is_empty() {
@@ -99,8 +98,8 @@ impl Splitter {
         Ok(done)
     }
 
-    /// The bytes of an event that the stream ended in the middle of. Nobody is told of such an
-    /// event, so dropping it changes nothing for a client.
+    /// Returns the bytes of an unfinished event at the end of the stream. Clients never dispatch
+    /// such an event, so it is safe to drop.
     pub fn finish(self) -> Vec<u8> {
         self.event.raw
     }
@@ -113,7 +112,7 @@ impl Splitter {
         Ok(())
     }
 
-    /// A line feed after a carriage return that ended the last chunk.
+    /// Handles the line feed of a CRLF that was split across chunks.
     fn end_of_return(&mut self, done: &mut Vec<Event>) {
         self.event.raw.push(b'\n');
         self.line = self.event.raw.len();
@@ -151,7 +150,7 @@ impl Splitter {
         self.has_fields |= !is_blank && !is_comment;
         self.event.raw.extend_from_slice(ending);
         self.line = self.event.raw.len();
-        // A comment before any field is nobody's: it need not wait.
+        // A comment before any field belongs to no event, so emit it immediately.
         if is_blank || !self.has_fields {
             self.line = 0;
             self.has_fields = false;
@@ -161,13 +160,13 @@ impl Splitter {
     }
 }
 
-/// An event's bytes so that every client reads the same lines in them. By the standard lines end at
-/// CR and LF; clients that split text as Python does also end them at other characters, and would
-/// see a `data` line in the middle of a comment or of a string. In JSON those characters stand
-/// inside strings, where an escape means the same, or nowhere.
+/// Rewrites an event's bytes so that every client splits them into the same lines. The standard
+/// ends lines at CR and LF. Clients that split text as Python does also end them at other
+/// characters, and could see a `data` line inside a comment or a string. Valid JSON has those
+/// characters only inside strings, where an escape is equivalent.
 pub fn one_reading(raw: Vec<u8>) -> Vec<u8> {
     let ends_lines = |at: usize| match raw.get(at..).unwrap_or_default() {
-        // Not nothing: `d`, one of these and `ata:` would become data that nobody has judged.
+        // Replace with a space. Deleting the byte could join `d` and `ata:` into uninspected data.
         [0x0b | 0x0c | 0x1c | 0x1d | 0x1e, ..] => Some((1, " ")),
         [0xc2, 0x85, ..] => Some((2, "\\u0085")),
         [0xe2, 0x80, 0xa8, ..] => Some((3, "\\u2028")),
@@ -194,7 +193,7 @@ pub fn one_reading(raw: Vec<u8>) -> Vec<u8> {
     out
 }
 
-/// An event's bytes with the text of each comment taken out. What is left keeps a connection alive.
+/// Removes the text of each comment from an event. The empty comments still act as keep-alives.
 pub fn without_comments(raw: &[u8]) -> Vec<u8> {
     let (mut plain, mut rest) = (Vec::with_capacity(raw.len()), raw);
     while !rest.is_empty() {
@@ -206,7 +205,7 @@ pub fn without_comments(raw: &[u8]) -> Vec<u8> {
     plain
 }
 
-/// One event that carries a message of our own.
+/// Wraps one of the gateway's own messages in an event.
 pub fn frame(message: &[u8]) -> Vec<u8> {
     let mut raw = b"event: message\n".to_vec();
     data_lines(message, &mut raw);
@@ -214,10 +213,10 @@ pub fn frame(message: &[u8]) -> Vec<u8> {
     raw
 }
 
-/// The event with other data and all its other lines. Only what has data can be given other data.
+/// Replaces the event's data and keeps its other lines. An event without data gets none.
 ///
-/// Every line ends with a line feed then: if a line that goes stood between a carriage return and
-/// a line feed, keeping both would make one line end of two, and the event would not end.
+/// All line endings become line feeds. Otherwise, removing a line between a carriage return and a
+/// line feed would merge two line endings into one, and the event would not end.
 pub fn with_data(event: &Event, message: &[u8]) -> Vec<u8> {
     let mut raw = Vec::with_capacity(event.raw.len());
     let mut rest = event.raw.as_slice();
@@ -235,7 +234,7 @@ pub fn with_data(event: &Event, message: &[u8]) -> Vec<u8> {
     raw
 }
 
-/// An event's bytes with `prefix` before its ID. Without a prefix, it has no ID and no `retry`.
+/// Prepends `prefix` to an event's ID. Without a prefix, removes the `id` and `retry` lines.
 pub fn with_id_prefix(raw: &[u8], prefix: Option<&str>) -> Vec<u8> {
     let (mut edited, mut rest) = (Vec::with_capacity(raw.len()), raw);
     while !rest.is_empty() {
@@ -253,7 +252,7 @@ pub fn with_id_prefix(raw: &[u8], prefix: Option<&str>) -> Vec<u8> {
     edited
 }
 
-/// The first line, its end (nothing if the bytes stop before it) and what follows.
+/// Splits off the first line: returns the line, its ending (empty if there is none), and the rest.
 fn split_line(bytes: &[u8]) -> (&[u8], &[u8], &[u8]) {
     let end = memchr2(b'\n', b'\r', bytes).unwrap_or(bytes.len());
     let (line, after) = bytes.split_at(end);
@@ -266,8 +265,8 @@ fn split_line(bytes: &[u8]) -> (&[u8], &[u8], &[u8]) {
     (line, ending, after)
 }
 
-/// `data` lines that mean `message`. Line ends of any kind become lines: in JSON they can only
-/// stand between tokens, where it does not matter which they are.
+/// Writes `message` as `data` lines. Every CR or LF starts a new line. In JSON they occur only
+/// between tokens, where they are interchangeable.
 fn data_lines(message: &[u8], raw: &mut Vec<u8>) {
     let mut start = 0;
     for end in memchr2_iter(b'\n', b'\r', message).chain([message.len()]) {
@@ -278,7 +277,8 @@ fn data_lines(message: &[u8], raw: &mut Vec<u8>) {
     }
 }
 
-/// Name and value of a line that is neither blank nor a comment. One space after the colon goes.
+/// The name and value of a line that is neither blank nor a comment. Strips one space after the
+/// colon.
 fn field(line: &[u8]) -> Option<(&[u8], &[u8])> {
     let colon = line.iter().position(|byte| *byte == b':');
     match colon {

@@ -1,6 +1,6 @@
 //! MCP protocol versions, and the two eras (legacy and modern) that they belong to.
 
-/// How a conversation works: with a handshake and sessions, or stateless.
+/// The protocol's style: with a handshake and sessions, or stateless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Era {
     /// Up to 2025-11-25: `initialize`, sessions, requests from server to client.
@@ -10,8 +10,8 @@ pub enum Era {
 }
 
 impl Era {
-    /// Whether `Mcp-Method`, `Mcp-Name` and `Mcp-Param-*` mean something. Where they do not,
-    /// nobody has compared them with the body, so they must not be forwarded.
+    /// Whether `Mcp-Method`, `Mcp-Name` and `Mcp-Param-*` mirror the body. If not, they have not
+    /// been compared with it, so they must not be forwarded.
     pub fn mirrors_headers(self) -> bool {
         match self {
             Self::Legacy => false,
@@ -23,15 +23,15 @@ impl Era {
 /// A published revision of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Version {
-    /// Before the first release. Clients of the TypeScript SDK still settle on it.
+    /// Predates the first release. Clients of the TypeScript SDK still negotiate it.
     V2024_10_07,
     /// HTTP with a separate event stream.
     V2024_11_05,
     /// The first streamable HTTP, and the only one with batches.
     V2025_03_26,
-    /// Brought the version header.
+    /// Added the version header.
     V2025_06_18,
-    /// Brought resumable polling and tasks.
+    /// Added resumable polling and tasks.
     V2025_11_25,
     /// Stateless.
     V2026_07_28,
@@ -48,7 +48,7 @@ impl Version {
         Self::V2026_07_28,
     ];
 
-    /// What a request without a version header speaks, by the specification.
+    /// The version that the specification assumes for a request without a version header.
     pub const WITHOUT_HEADER: Self = Self::V2025_03_26;
 
     /// The revision of exactly this name.
@@ -56,7 +56,7 @@ impl Version {
         Self::ALL.into_iter().find(|version| version.name() == name)
     }
 
-    /// Its name on the wire.
+    /// The version's name on the wire.
     pub fn name(self) -> &'static str {
         match self {
             Self::V2024_10_07 => "2024-10-07",
@@ -68,7 +68,6 @@ impl Version {
         }
     }
 
-    /// The era it belongs to.
     pub fn era(self) -> Era {
         match self {
             Self::V2024_10_07
@@ -93,8 +92,8 @@ impl Version {
     }
 }
 
-/// Whether a version header names the modern era: a date from 2026-07-28 on, also one that nobody
-/// knows yet, so that a future version gets the modern answer (which names what is supported).
+/// Whether a version header names the modern era: any date from 2026-07-28 on. Unknown dates count,
+/// so that a future version gets the modern error, which lists the supported versions.
 pub fn names_modern_era(version: &str) -> bool {
     let is_date = version.len() == 10
         && version.bytes().enumerate().all(|(at, byte)| match at {

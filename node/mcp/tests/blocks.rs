@@ -1,4 +1,4 @@
-//! Code that reads many bytes at a time gives the same result at every place of a block.
+//! Checks that vectorised code gives the same result at every offset within a block.
 
 use tollbook_mcp::inspect::{Rubbish, ServerMessage, inspect};
 use tollbook_mcp::sse::one_reading;

@@ -265,7 +265,7 @@ fn a_carriage_return_at_the_end_of_a_chunk_ends_its_line_at_once() {
     let first = splitter.push(b"data: 1\r\n\r").unwrap();
     assert_eq!(first.len(), 1);
     assert_eq!(first[0].data.as_deref(), Some(&b"1"[..]));
-    // The line feed that belongs to it is passed on as it comes, not with the next event.
+    // The line feed of the CRLF is forwarded immediately, not with the next event.
     let rest = splitter.push(b"\n").unwrap();
     assert_eq!(rest.len(), 1);
     assert_eq!(

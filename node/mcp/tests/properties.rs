@@ -31,7 +31,7 @@ const SEEDS: &[&str] = &[
     "[truefalse,nullx,tru,1true,\"a\"b,1 2,,:{]}",
 ];
 
-/// Bytes that mean something to a parser, to put in places where they do not belong.
+/// Bytes that are significant to a parser, to insert where they do not belong.
 fn token() -> impl Strategy<Value = Vec<u8>> {
     let tokens: &[&[u8]] = &[
         b"{",
@@ -127,7 +127,7 @@ fn seen(json: &Json) -> Vec<(Kind, std::ops::Range<usize>, Option<String>)> {
     out
 }
 
-/// The vector path against the scalar parser, which shares nothing with it but the tape's type.
+/// Compares the vector parser with the scalar one, which shares only the tape's type with it.
 fn both_ways(bytes: &[u8]) -> Option<Json> {
     let limits = MessageLimits::DEFAULT.json;
     let fast = Parser::new(limits).parse(bytes.to_vec());
@@ -186,7 +186,7 @@ fn split(stream: &[u8], cuts: &[prop::sample::Index]) -> Result<(Vec<Event>, Vec
     Ok((events, splitter.finish()))
 }
 
-/// What a client is told: pieces without data tell it at most an id.
+/// The events that a client observes, without their raw bytes.
 fn told(events: &[Event]) -> Vec<Event> {
     events
         .iter()
@@ -265,7 +265,7 @@ fn stream() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    // A finding becomes a case by name, in a corpus or a story, and not a seed in a file.
+    // Failures become named cases in a corpus or scenario, not seeds in a file.
     #![proptest_config(ProptestConfig {
         cases: 4096,
         failure_persistence: None,
@@ -314,7 +314,7 @@ proptest! {
                 prop_assert_eq!(told(&cut), told(&whole));
                 let raw: Vec<u8> = cut.iter().flat_map(|e| e.raw.clone()).chain(tail).collect();
                 let without_mark = stream.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&stream);
-                // A line without an end keeps its mark: nobody is told of it.
+                // An unterminated line keeps its byte order mark; clients never dispatch it.
                 prop_assert!(raw == without_mark || (raw == stream && cut.is_empty()));
                 let data: Vec<Vec<u8>> = cut.into_iter().filter_map(|event| event.data).collect();
                 prop_assert_eq!(data, naive_data(&stream));
@@ -439,7 +439,7 @@ fn depth_and_nodes_are_bounded_alike() {
     }
 }
 
-/// Every choice of up to three of these members, in every order, and with repeats.
+/// Every object of up to three of these fields, in every order, and with repeats.
 fn objects(members: &[&str]) -> Vec<String> {
     let mut lists = vec![Vec::new()];
     for length in 0..3 {

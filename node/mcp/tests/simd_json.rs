@@ -1,4 +1,4 @@
-//! What is accepted means the same to simd-json, whose vector code shares nothing with ours.
+//! Checks that simd-json, an independent vector parser, reads every accepted text as we do.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests, which may panic as the tests do"
@@ -55,7 +55,7 @@ fn agree(text: &str) -> bool {
 }
 
 proptest! {
-    // A finding becomes a case by name.
+    // Failures become named test cases, not seeds in a file.
     #![proptest_config(ProptestConfig {
         cases: 4096,
         failure_persistence: None,
@@ -74,7 +74,7 @@ proptest! {
                 text.replace_range(at..end, &insert);
             }
         }
-        // So that what follows lies otherwise in the blocks of the vector code.
+        // The padding shifts the text relative to the vector code's blocks.
         agree(&format!("{}{text}", " ".repeat(pad)));
     }
 }

@@ -1,4 +1,4 @@
-//! Each corpus in `vectors/` and its one runner.
+//! Runs the test vectors in `vectors/`, with one test for each file.
 #![expect(
     clippy::panic,
     clippy::string_slice,
@@ -53,7 +53,7 @@ fn id(token: &str) -> Id {
 
 #[test]
 fn what_can_be_read_in_two_ways_is_refused_and_the_rest_is_kept_byte_for_byte() {
-    // One reader for all: what a message leaves behind must not change the next.
+    // Reuse one reader, to check that state left by a message does not affect the next.
     let mut reader = Reader::new(MessageLimits::DEFAULT);
     for row in rows(include_str!("vectors/smuggling.jsonl")) {
         let body = body(&row);
@@ -280,7 +280,7 @@ fn in_an_event_it_is_the_same(
                     panic!("{again:?}: {row}")
                 };
                 let data = again.data.as_ref().unwrap();
-                // A space at a line's beginning is the event's.
+                // SSE strips one space at the start of a `data` value, so compare as JSON.
                 if *data != page.bytes {
                     let seen: Value = serde_json::from_slice(data).unwrap();
                     let want: Value = serde_json::from_slice(&page.bytes).unwrap();
@@ -380,7 +380,7 @@ fn what_the_gate_adds_to_a_result_stands_there_once_and_all_else_as_it_was() {
             r#"{"_meta":{"k":"forged","other":1},"content":[]}"#,
             Some(r#"{"content":[],"_meta":{"other":1,"k":[1]}}"#),
         ),
-        // A second reading could have a forged one.
+        // An ambiguous `_meta` could hide a forged value, so it is replaced entirely.
         (
             r#"{"_meta":{"a":1,"a":2,"k":1}}"#,
             Some(r#"{"_meta":{"k":[1]}}"#),

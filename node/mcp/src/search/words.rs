@@ -7,7 +7,7 @@ const STOP_WORDS: &str = "a about an and any are as at be by can could did do do
     the their them there these this to up us use want was we were what when where which who will \
     with you your";
 
-/// The verbs with which a query or a tool's name says what kind of thing it does.
+/// The verbs that indicate each kind of action in a query or a tool's name.
 const VERBS: [(ToolAction, &str); 4] = [
     (
         ToolAction::Read,
@@ -28,7 +28,7 @@ const VERBS: [(ToolAction, &str); 4] = [
     ),
 ];
 
-/// The stems of a user's word or two, and those of a tool's words for it.
+/// The stems of a query phrase of one or two words, and the stems of a synonym that tools use.
 type Synonym = (Vec<String>, Vec<String>);
 
 static SYNONYMS: LazyLock<Vec<Synonym>> = LazyLock::new(|| {
@@ -48,7 +48,7 @@ static SYNONYMS: LazyLock<Vec<Synonym>> = LazyLock::new(|| {
     all
 });
 
-/// What a query asks for, or a tool does.
+/// The kind of action that a query asks for or a tool performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ToolAction {
     Read,
@@ -119,7 +119,7 @@ pub(super) fn stem(word: &str) -> String {
     stem
 }
 
-/// What tools may say for the word or words with which these stems begin.
+/// The synonyms of the word or phrase at the start of `stems`.
 pub(super) fn synonyms(stems: &[String]) -> Vec<&'static [String]> {
     let found = SYNONYMS
         .iter()
