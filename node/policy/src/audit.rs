@@ -57,7 +57,7 @@ impl Capture {
 pub struct CaptureRule {
     /// `None` leaves it to the cluster's setting.
     pub capture: Option<Capture>,
-    /// The arguments are captured whatever that setting is, or else the call is denied.
+    /// The arguments must be captured regardless of that setting, or the call is denied.
     pub required: bool,
 }
 
@@ -74,7 +74,8 @@ impl AuditFields {
         self.level.or(section.level).unwrap_or_default()
     }
 
-    /// A tool's own fields come before the section's, and in each `capture` before `level`.
+    /// A tool's own fields take precedence over the section's. Within each, `capture` takes
+    /// precedence over `level`.
     pub(crate) fn rule_under(self, section: Self) -> CaptureRule {
         let level = self.level_under(section);
         let sealed = |level| (level == Some(AuditLevel::Sealed)).then_some(Capture::All);
@@ -98,7 +99,7 @@ impl AuditFields {
 #[derive(Debug, Default)]
 pub(crate) struct AuditSection {
     pub(crate) fields: AuditFields,
-    /// Paths whose values may stand in the log.
+    /// Paths whose values may be recorded in the audit log in plaintext.
     pub(crate) clear: Vec<Path>,
     /// Sorted by tool.
     pub(crate) tools: Vec<(Box<str>, AuditFields)>,

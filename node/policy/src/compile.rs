@@ -17,7 +17,7 @@ use crate::model::{
 };
 use crate::path::{Found, read};
 
-/// A policy, ready to decide. Made by [`crate::check`] only.
+/// A compiled policy, ready to evaluate calls. Only [`crate::check`] creates one.
 #[derive(Debug)]
 pub struct Policy {
     pub(crate) default: DefaultAction,
@@ -25,7 +25,7 @@ pub struct Policy {
     hide: Box<[Box<str>]>,
     /// Sorted by [`by_length`] of the names.
     tools: Box<[(Box<str>, Plan)]>,
-    /// The rules of `*`, which hold for every tool.
+    /// The rules of `*`, which apply to every tool.
     pub(crate) star: Plan,
     methods: Methods,
     audit: AuditSection,
@@ -33,43 +33,43 @@ pub struct Policy {
     limits: Vec<LimitRow>,
     digest: [u8; 32],
     warnings: Vec<Finding>,
-    /// Its text, if it has a word of tool control.
+    /// The policy's text, retained only if [`Self::controls_tools`].
     source: Option<Box<str>>,
     inspects_named_tools: bool,
     language: LanguageVersion,
 }
 
-/// One place of the policy that can deny, as plain data. A denial names it by its row.
+/// A part of the policy that can deny a call. A denial refers to it by row index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuleRow {
-    /// What people read: `/tools/x/deny_if/args.amount-gt`.
+    /// The human-readable name, such as `/tools/x/deny_if/args.amount-gt`.
     pub rule: String,
-    /// RFC 6901, into the document.
+    /// A JSON pointer (RFC 6901) into the document.
     pub pointer: String,
     /// The rule's `on_deny`.
     pub message: Option<String>,
 }
 
-/// One limit, as plain data. A charge names it by its row.
+/// One limit, as plain data. A charge refers to it by row index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitRow {
-    /// What people read: `/tools/x/limits/posts`.
+    /// The human-readable name, such as `/tools/x/limits/posts`.
     pub rule: String,
-    /// RFC 6901, into the document.
+    /// A JSON pointer (RFC 6901) into the document.
     pub pointer: String,
     /// The limit's `on_deny`.
     pub message: Option<String>,
     /// The counter's name.
     pub counter: String,
-    /// When it begins anew.
+    /// When the counter resets.
     pub window: Window,
-    /// Whose calls share it.
+    /// Which calls share the counter.
     pub scope: Scope,
-    /// What it may never pass.
+    /// The counter's maximum in one window.
     pub max: u64,
 }
 
-/// What one tool's calls must meet.
+/// The compiled rules of one tool.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     /// Row of the tool's `deny`.
@@ -78,9 +78,9 @@ pub(crate) struct Plan {
     pub(crate) require: Box<[RulePlan]>,
     pub(crate) deny_if: Box<[RulePlan]>,
     pub(crate) limits: Box<[LimitPlan]>,
-    /// The rules of `deny_if` that read `seen` or ask.
+    /// The `deny_if` rules that use `seen` or `ask`.
     pub(crate) deferred: Box<[RulePlan]>,
-    /// With its row.
+    /// The `schema` rule's row and mode.
     pub(crate) schema: Option<(u32, SchemaMode)>,
     pub(crate) results: Vec<ResultRule>,
     pub(crate) labels: Vec<String>,
@@ -103,7 +103,7 @@ pub(crate) struct RulePlan {
     /// Row of the first condition; the others follow it.
     pub(crate) row: u32,
     pub(crate) conditions: Vec<Condition>,
-    /// What those that read `seen` ask for, as [`crate::Deferred::seen`] has it.
+    /// The thresholds of the `seen` conditions, in the form of [`crate::Deferred::seen`].
     pub(crate) seen: Arc<[(String, u64)]>,
     pub(crate) ask: Option<Ask>,
 }
@@ -115,43 +115,43 @@ pub(crate) struct LimitPlan {
 }
 
 impl Policy {
-    /// Digest of the document's canonical form: the same for texts that differ only in the order
-    /// of keys, in white space, or in how a string or number is spelt; else another.
+    /// Digest of the document's canonical form. Two texts have the same digest if and only if they
+    /// differ at most in key order, white space, or the spelling of strings and numbers.
     pub fn digest(&self) -> [u8; 32] {
         self.digest
     }
 
-    /// Every place that can deny, but for limits. The same rows for the same digest.
+    /// Every rule that can deny, except limits. Policies with the same digest have the same rows.
     pub fn rules(&self) -> &[RuleRow] {
         &self.rules
     }
 
-    /// Every limit. The same rows for the same digest.
+    /// Every limit. Policies with the same digest have the same rows.
     pub fn limits(&self) -> &[LimitRow] {
         &self.limits
     }
 
-    /// What someone should look at, though it loads.
+    /// Lint warnings, which do not prevent the policy from loading.
     pub fn warnings(&self) -> &[Finding] {
         &self.warnings
     }
 
-    /// What happens to tools and methods that nothing names.
+    /// The action for tools and methods that the policy does not list.
     pub fn default_action(&self) -> DefaultAction {
         self.default
     }
 
-    /// The verdict on a client's message other than a `tools/call`, request or notification.
+    /// The decision on a client's request or notification other than `tools/call`.
     pub fn method(&self, name: &str) -> MethodVerdict {
         self.methods.of_client(name, self.default)
     }
 
-    /// The verdict on a request from the upstream to the client.
+    /// The decision on a request from the upstream server to the client.
     pub fn server_request(&self, name: &str) -> MethodVerdict {
         self.methods.of_server(name)
     }
 
-    /// What the log keeps of the arguments of a tool's calls.
+    /// What the audit log records of the arguments of a tool's calls.
     pub fn audit_level(&self, tool: &str) -> AuditLevel {
         self.audit.of_tool(tool).level_under(self.audit.fields)
     }
@@ -162,7 +162,7 @@ impl Policy {
         own.unwrap_or_default().rule_under(self.audit.fields)
     }
 
-    /// Whether it has any calls captured, whatever the cluster's setting is.
+    /// Whether the policy captures any calls regardless of the cluster's setting.
     pub fn captures(&self) -> bool {
         let rule = |fields: AuditFields| fields.rule_under(self.audit.fields);
         let mut rules = self.audit.all_fields().map(rule);
@@ -175,12 +175,12 @@ impl Policy {
         all.any(|fields| fields.capture.is_some() || fields.required.is_some())
     }
 
-    /// Paths of arguments whose values may stand in the log, as written.
+    /// The paths, as written, of arguments whose values may be recorded in plaintext.
     pub fn audit_clear(&self) -> impl Iterator<Item = &str> {
         self.audit.clear.iter().map(|path| &*path.text)
     }
 
-    /// What stands at those paths. One with `[*]` shows nothing.
+    /// The values at the paths of [`Self::audit_clear`]. Paths with `[*]` are skipped.
     pub fn audit_shown<'d>(
         &self,
         arguments: Option<Value<'d>>,
@@ -197,12 +197,13 @@ impl Policy {
         self.source.is_some()
     }
 
-    /// The oldest version of the language that has all of its words.
+    /// The oldest language version that supports everything the policy uses.
     pub fn language(&self) -> LanguageVersion {
         self.language
     }
 
-    /// The text of such a policy: it judges the tasks that it admitted even after it is replaced.
+    /// The policy's text, if [`Self::controls_tools`]. Such a policy still applies to the tasks
+    /// that it admitted after it is replaced.
     pub fn source(&self) -> Option<&str> {
         self.source.as_deref()
     }
@@ -217,7 +218,7 @@ impl Policy {
         self.controls_tools() && self.schema_of(self.plan(tool)).is_some()
     }
 
-    /// Whether any rule asks a person.
+    /// Whether any rule requires approval.
     pub fn asks(&self) -> bool {
         self.plans()
             .flat_map(|plan| &plan.deferred)
@@ -254,13 +255,13 @@ impl Policy {
     }
 }
 
-/// An order in which a name is looked up with few comparisons of letters.
+/// Orders by length first, so that a lookup needs few byte comparisons.
 fn by_length(one: &str, two: &str) -> Ordering {
     one.len().cmp(&two.len()).then_with(|| one.cmp(two))
 }
 
-/// Makes the tables. Rows follow the names of tools, not their order in the text: texts of one
-/// digest have the same rows, and records name rows by digest.
+/// Builds the tables. Rows are ordered by tool name, not by position in the text, so that texts
+/// with the same digest have the same rows. Audit records refer to rows by digest and index.
 pub(crate) fn compile(
     document: Document,
     text: &str,
@@ -330,7 +331,7 @@ impl RowTables {
             mut results,
             labels,
         } = tool;
-        // People read the name as it is; RFC 6901 wants its slashes escaped.
+        // The human-readable name uses the tool's name as is; RFC 6901 requires escaped slashes.
         let shown = format!("/tools/{name}");
         let mut pointer = String::from("/tools");
         push_token(&mut pointer, &name);
@@ -417,7 +418,7 @@ impl RowTables {
         plans.into()
     }
 
-    /// Adds a row and says which.
+    /// Adds a row and returns its index.
     fn rule(&mut self, (rule, pointer): (String, String), message: Option<Box<str>>) -> u32 {
         let row = self.next_rule();
         self.rules.push(RuleRow {

@@ -7,7 +7,7 @@ use core::cmp::Ordering;
 use crate::json::{Kind, ProfileLimits, Value, parse};
 use crate::number::{Decimal, NumberReading};
 
-/// A value of the policy. There is no `null`, and no number that servers read differently.
+/// A constant in a policy. It is never `null`, or a number that servers read differently.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Constant {
     Bool(bool),
@@ -19,8 +19,7 @@ pub(crate) enum Constant {
 }
 
 impl Constant {
-    /// Takes over a value that was checked: without `null` and ambiguous numbers. Those would
-    /// come to None.
+    /// Converts a validated value. Returns `None` if it contains `null` or an ambiguous number.
     pub(crate) fn of(value: Value<'_>) -> Option<Self> {
         Some(match value.kind() {
             Kind::Null => return None,
@@ -39,7 +38,6 @@ impl Constant {
         })
     }
 
-    /// The kind of JSON value that it is.
     pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::Bool(_) => Kind::Bool,
@@ -50,7 +48,7 @@ impl Constant {
         }
     }
 
-    /// Whether a call's value is this one. The value must have no duplicate keys.
+    /// Whether a call's value equals this constant. The value must have no duplicate keys.
     pub(crate) fn equals(&self, value: Value<'_>) -> bool {
         match self {
             Self::Bool(own) => value.as_bool() == Some(*own),
@@ -78,7 +76,7 @@ impl Constant {
     }
 }
 
-/// The number, if it is one that servers read alike.
+/// The value as a number, if all servers read it the same way.
 pub(crate) fn number(value: Value<'_>) -> Option<Decimal> {
     NumberReading::of(value.number_text()?).exact()
 }
@@ -89,7 +87,7 @@ impl Value<'_> {
         number(self).is_some()
     }
 
-    /// Whether a text without quotes says this string, boolean or number; `42.0` says 42.
+    /// Whether unquoted `text` denotes this string, boolean or number; `42.0` denotes 42.
     pub fn is_said_by(self, text: &str) -> bool {
         match (self.kind(), number(self)) {
             (Kind::String, _) => self.is_str(text),
@@ -100,19 +98,19 @@ impl Value<'_> {
     }
 }
 
-/// Order of a name and a string of the call, as `str` has it.
+/// Compares `name` with a JSON string from the call, in the order of `str`.
 fn compare_key(name: &str, key: Value<'_>) -> Ordering {
     match key.as_plain_str() {
         Some(plain) => name.cmp(plain),
         None => match key.chars() {
-            // By characters is by bytes: UTF-8 keeps the order.
+            // In UTF-8, character order equals byte order.
             Some(chars) => name.chars().cmp(chars),
             None => Ordering::Greater,
         },
     }
 }
 
-/// The members of an `in`: scalars, sorted by type.
+/// The values of an `in` list: scalars, grouped by type.
 #[derive(Debug, Default)]
 pub(crate) struct ScalarSet {
     /// Sorted.
@@ -124,7 +122,7 @@ pub(crate) struct ScalarSet {
 }
 
 impl ScalarSet {
-    /// Takes the scalars of a list; arrays and objects were refused before.
+    /// Collects the scalars of a list. Validation has already rejected arrays and objects.
     pub(crate) fn of(list: Value<'_>) -> Self {
         let mut texts: Vec<Box<str>> = Vec::new();
         let mut numbers = Vec::new();
@@ -142,7 +140,8 @@ impl ScalarSet {
         members
     }
 
-    /// Whether the value is a member; None if no member is of its type, or servers differ over it.
+    /// Whether the set contains `value`. `None` if no element has its type, or if it is an
+    /// ambiguous number.
     pub(crate) fn has(&self, value: Value<'_>) -> Option<bool> {
         match value.kind() {
             Kind::String if !self.texts.is_empty() => Some(
@@ -164,7 +163,7 @@ impl ScalarSet {
     }
 }
 
-/// Whether every server reads all numbers in it alike.
+/// Whether all servers read every number in `value` the same way.
 pub(crate) fn is_read_alike(value: Value<'_>) -> bool {
     value
         .numbers()

@@ -10,7 +10,7 @@ use crate::json::Value;
 use crate::model::{Scope, Window};
 use crate::verdict::{Deferred, Permit, Pin, Verdict};
 
-/// What the calls so far have used. One grant, one server, one owner, one moment.
+/// The usage so far, for one grant, server and owner, at a fixed point in time.
 #[derive(Clone, Debug, Default)]
 pub struct Counters {
     used: BTreeMap<(Scope, Window, String), u64>,
@@ -23,18 +23,19 @@ impl Counters {
         Self::default()
     }
 
-    /// What the owner has received under a label.
+    /// The bytes that the owner has received under a label.
     pub fn seen(&self, label: &str) -> u64 {
         self.seen.get(label).copied().unwrap_or(0)
     }
 
-    /// Adds to that.
+    /// Adds to a label's counter.
     pub fn add_seen(&mut self, label: String, bytes: u64) {
         let sum = self.seen.entry(label).or_default();
         *sum = sum.saturating_add(bytes);
     }
 
-    /// The rule that denies a permitted call by what was seen, or asks. Nobody approves here.
+    /// The deferred rule that stops a permitted call, because of `seen` or because it requires
+    /// approval. No approvals are granted here.
     pub(crate) fn stopped_by<'p>(&self, permit: &'p Permit) -> Option<&'p Deferred> {
         let matches = |rule: &&Deferred| {
             rule.seen
@@ -72,13 +73,13 @@ impl Counters {
         Ok(())
     }
 
-    /// What the counter of a limit has used.
+    /// The current value of a limit's counter.
     pub fn used(&self, row: &LimitRow) -> u64 {
         let key = (row.scope, row.window, row.counter.clone());
         self.used.get(&key).copied().unwrap_or(0)
     }
 
-    /// What the counter of a limit would have used once `amount` is charged, or why it denies.
+    /// The value of a limit's counter after charging `amount`, or why the limit denies.
     pub(crate) fn with(&self, row: &LimitRow, amount: Option<u64>) -> Result<u64, LimitCause> {
         let amount = amount.ok_or(LimitCause::Amount)?;
         let total = self.used(row).checked_add(amount);
@@ -87,12 +88,12 @@ impl Counters {
             .ok_or(LimitCause::Spent)
     }
 
-    /// Charges all that the permit names, or nothing: then it says which limit denies and why.
+    /// Applies all of the permit's charges, or none. The error is the denying limit and the cause.
     ///
     /// # Panics
-    /// If the permit is of another policy.
+    /// If the permit comes from another policy.
     pub fn charge(&mut self, policy: &Policy, permit: &Permit) -> Result<(), (u32, LimitCause)> {
-        // No two charges of one call meet in one counter: such a policy does not load.
+        // No call charges one counter twice: validation rejects such a policy.
         let mut totals = BTreeMap::new();
         for charge in permit.charges() {
             let index = charge.limit as usize;

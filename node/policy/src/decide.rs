@@ -15,14 +15,12 @@ use crate::schema::Schema;
 use crate::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};
 use crate::{constant, limits};
 
-/// What a condition comes to.
+/// The three-valued result of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Truth {
-    /// It holds.
     True,
-    /// It does not.
     False,
-    /// Servers could differ over what it is asked of.
+    /// Servers could interpret the tested value differently.
     Indeterminate,
 }
 
@@ -33,15 +31,15 @@ impl From<bool> for Truth {
 }
 
 impl Policy {
-    /// Decides one call of a tool. The arguments are those that will be forwarded, and their
-    /// document keeps to the strict profile ([`crate::json::read`]); None if the call has none.
+    /// Decides one tool call. `arguments` are those that will be forwarded, or `None` if the call
+    /// has none. Their document must meet the strict profile ([`crate::json::read`]).
     pub fn decide(&self, tool: &str, arguments: Option<Value<'_>>) -> Verdict {
         self.decide_pinned(tool, arguments, Pin::Free(None))
     }
 
-    /// The same for a tool whose place in its server's inventory is known.
+    /// Like [`Self::decide`], for a tool whose pinning state is known.
     pub fn decide_pinned(&self, tool: &str, arguments: Option<Value<'_>>, pin: Pin<'_>) -> Verdict {
-        // No tool's own entry is `*`: that one is for all of them.
+        // The entry `*` applies to all tools, so it never lists a tool named `*`.
         if tool == "*" {
             return Verdict::Deny(Cause::Default);
         }
@@ -80,7 +78,7 @@ impl Policy {
         let charges = limits.map(|limit| charge(limit, arguments)).collect();
         let mut permit = Permit::new(charges);
         if self.controls_tools() {
-            // `for_each` makes plain loops of the chain, which `extend` does not.
+            // `for_each` compiles the iterator chain to plain loops; `extend` does not.
             deferred(plans).for_each(|rule| permit.deferred.extend(left_open(rule, arguments)));
         }
         Verdict::Allow(permit)
@@ -93,7 +91,7 @@ impl Policy {
     }
 }
 
-/// A tool's `deny`, then its `only`.
+/// Checks a tool's `deny`, then its `only`.
 fn refused_outright(plan: &Plan, arguments: Option<Value<'_>>) -> Option<Cause> {
     if let Some(rule) = plan.deny {
         return Some(Cause::Rule {
@@ -108,7 +106,7 @@ fn refused_outright(plan: &Plan, arguments: Option<Value<'_>>) -> Option<Cause> 
     })
 }
 
-/// A schema sees an empty object in a call without arguments.
+/// For schema validation, a call without arguments counts as an empty object.
 #[inline]
 pub(crate) fn or_empty(arguments: Option<Value<'_>>) -> Value<'_> {
     static EMPTY: Lazy<Json> =
@@ -118,7 +116,7 @@ pub(crate) fn or_empty(arguments: Option<Value<'_>>) -> Value<'_> {
         .unwrap_or_else(|| Lazy::get(&EMPTY).root())
 }
 
-/// Why arguments do not pass a tool's `schema`.
+/// Validates the arguments against a tool's `schema`, and returns the cause if they fail.
 pub(crate) fn unfit(
     (rule, mode): (u32, SchemaMode),
     schema: Option<&Schema>,
@@ -133,7 +131,7 @@ pub(crate) fn unfit(
     Some(Cause::Schema { rule, misfit })
 }
 
-/// The second and third round of `deny_if`: rules that read `seen`, then rules that ask.
+/// The second and third passes of `deny_if`: rules with `seen`, then rules with `ask`.
 pub(crate) fn deferred(plans: [Option<&Plan>; 2]) -> impl Iterator<Item = &RulePlan> {
     let all = plans.into_iter().flatten().flat_map(|plan| &plan.deferred);
     all.clone()
@@ -178,7 +176,7 @@ fn first_unmet(rules: &[RulePlan], arguments: Option<Value<'_>>) -> Option<Cause
     None
 }
 
-/// The first rule of `deny_if` that matches, or may.
+/// The first `deny_if` rule that matches or is indeterminate.
 fn first_matching(rules: &[RulePlan], arguments: Option<Value<'_>>) -> Option<Cause> {
     rules.iter().find_map(|rule| {
         let mut doubtful = None;
@@ -215,7 +213,7 @@ pub(crate) fn charge(limit: &LimitPlan, arguments: Option<Value<'_>>) -> Charge 
     }
 }
 
-/// For `require`: true for every element that the path goes through, and there are some.
+/// For `require`: whether the path selects at least one value, and the test is true for all.
 fn holds_throughout(condition: &Condition, arguments: Option<Value<'_>>) -> bool {
     let Condition {
         path: Path { steps, .. },
@@ -233,7 +231,7 @@ fn holds_throughout(condition: &Condition, arguments: Option<Value<'_>>) -> bool
     all_true.is_continue()
 }
 
-/// For `deny_if`: true for any element, and else in doubt if it is for any.
+/// For `deny_if`: true if true for any element, otherwise indeterminate if any element is.
 fn holds_somewhere(condition: &Condition, arguments: Option<Value<'_>>) -> Truth {
     let Condition {
         path: Path { steps, .. },
@@ -262,14 +260,14 @@ fn holds_somewhere(condition: &Condition, arguments: Option<Value<'_>>) -> Truth
     }
 }
 
-/// Where one of a path's readings ends.
+/// The end of one expansion of a path.
 pub(crate) enum PathEnd<'d> {
     At(Found<'d>),
     /// At a `[*]` of an empty array.
     NoElements,
 }
 
-/// Shows the end of each reading of a path, in the order of the call, until told to break.
+/// Calls `show` with the end of each expansion of a path, in document order, until it breaks.
 pub(crate) fn for_each<'d>(
     mut found: Found<'d>,
     mut steps: &[PathStep],
@@ -280,7 +278,7 @@ pub(crate) fn for_each<'d>(
             if value.is_empty() {
                 return show(PathEnd::NoElements);
             }
-            // One level of the stack for each `[*]`: the path's length bounds it.
+            // Recurses once per `[*]`, so the path's length bounds the depth.
             return value
                 .elements()
                 .try_for_each(|element| for_each(root(Some(element)), rest, show));
@@ -291,13 +289,13 @@ pub(crate) fn for_each<'d>(
     show(PathEnd::At(found))
 }
 
-/// What a test says of what was found.
+/// Evaluates a test on the result of a path lookup.
 pub(crate) fn judge(test: &Predicate, found: Found<'_>) -> Truth {
     match (test, found) {
         (_, Found::Indeterminate) => Truth::Indeterminate,
         (Predicate::Exists(wanted), Found::Absent) => Truth::from(!wanted),
         (Predicate::Exists(wanted), Found::Value(_)) => Truth::from(*wanted),
-        // Admission decides it, whatever the arguments are.
+        // `seen` does not depend on the arguments; it is evaluated at admission.
         (Predicate::Seen(_), Found::Absent) => Truth::True,
         (_, Found::Absent) => Truth::False,
         (_, Found::Value(value)) => {
@@ -306,7 +304,7 @@ pub(crate) fn judge(test: &Predicate, found: Found<'_>) -> Truth {
     }
 }
 
-/// What a test says of a value; None if it cannot judge it.
+/// Evaluates a test on a value. `None` means indeterminate.
 pub(crate) fn judge_value(test: &Predicate, value: Value<'_>) -> Option<bool> {
     match test {
         Predicate::Not(test) => judge_value(test, value).map(|holds| !holds),
@@ -326,7 +324,7 @@ pub(crate) fn judge_value(test: &Predicate, value: Value<'_>) -> Option<bool> {
             let searched = text.len() <= limits::REGEX_TEXT_BYTES;
             searched.then(|| regex.is_match(&text)).flatten()
         }
-        // Too long to read: padding must not take a text out of a `deny_if`.
+        // An overlong text is indeterminate, so that padding cannot bypass a `deny_if`.
         Predicate::UrlIn(places) => {
             let text = value.as_str()?;
             (text.len() <= limits::PLACE_TEXT_BYTES).then(|| places.have(&text))

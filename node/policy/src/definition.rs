@@ -17,7 +17,7 @@ use crate::json::{Json, ProfileLimits, Value, parse_any_numbers};
 pub struct ToolDefinition(Json);
 
 impl ToolDefinition {
-    /// None: it has no name, or cannot be read in one way.
+    /// Parses a definition. Returns `None` if it has no name, or is malformed or ambiguous.
     pub fn read(text: String) -> Option<Self> {
         let limits = ProfileLimits {
             document_bytes: usize::MAX,
@@ -39,49 +39,49 @@ impl ToolDefinition {
         self.0.text()
     }
 
-    /// Its `inputSchema`.
     pub fn input_schema(&self) -> Option<Value<'_>> {
         self.0.root().get("inputSchema")
     }
 
-    /// A digest of all but `icons` and `_meta`, in any order of keys.
+    /// A digest of everything except `icons` and `_meta`, independent of key order.
     pub fn hash(&self) -> [u8; 32] {
         digest_of(DocumentPart::Definition, self.0.root())
     }
 
-    /// The same without `title` and `description`, here and in its schemas.
+    /// Like [`Self::hash`], but ignores `title` and `description`, also in the schemas.
     pub fn shape(&self) -> [u8; 32] {
         digest_of(DocumentPart::Shape, self.0.root())
     }
 
-    /// Equal for definitions that differ only in ways without meaning, such as the order of
-    /// `required`. Unlike [`Self::hash`] it may differ between releases, so it is never stored.
+    /// A digest that ignores insignificant differences, such as the order of `required`. Unlike
+    /// [`Self::hash`] it may differ between releases, so it is never stored.
     pub fn meaning(&self) -> [u8; 32] {
         meaning::meaning(self.0.root(), true)
     }
 
-    /// The same without titles and descriptions.
+    /// Like [`Self::meaning`], but ignores titles and descriptions.
     pub fn meaning_of_shape(&self) -> [u8; 32] {
         meaning::meaning(self.0.root(), false)
     }
 
-    /// Whether it has a character that nobody sees. A `pattern` may name ASCII control characters.
+    /// Whether the definition has an invisible character. ASCII control characters are allowed in a
+    /// `pattern`.
     pub fn has_hidden(&self) -> bool {
         has_hidden(self.0.root())
     }
 
-    /// Two names can be taken for one another if either of their keys is equal.
+    /// Two names are confusable if their first keys or their second keys are equal.
     pub fn lookalike_keys(name: &str) -> [String; 2] {
         names::lookalike_keys(name)
     }
 
-    /// Whether its name passes for an ASCII one, by letters of another script or invisible ones.
+    /// Whether the name imitates an ASCII one, using letters of another script or invisible ones.
     pub fn has_disguised_name(&self) -> bool {
         names::is_disguised(&self.name())
     }
 
-    /// The first tool of another server whose use its texts try to steer. The two functions say
-    /// whether a word names a tool of another server, and one of this server.
+    /// The first tool of another server whose use this definition's texts try to influence.
+    /// `is_foreign` and `is_own` say whether a word names a tool of another server or of this one.
     pub fn steered_tool(
         &self,
         is_foreign: &dyn Fn(&str) -> bool,

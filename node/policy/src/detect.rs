@@ -26,26 +26,24 @@ pub(crate) use self::hidden::is_invisible;
 pub(crate) use self::urls::is_listed;
 use crate::json::Value;
 
-/// Is shown each match, from left to right.
+/// A callback that receives each match, from left to right.
 pub(crate) type Show<'s> = &'s mut dyn FnMut(Range<usize>);
 
 /// A kind of text that policies can name without a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detector {
-    /// E-mail addresses.
     Emails,
-    /// Characters that nobody sees.
+    /// Invisible characters.
     Hidden,
-    /// Private keys, and the tokens of a short list that does not grow.
+    /// Private keys, and a short, frozen list of token formats.
     Secrets,
-    /// Those, the keys of many more services, and values whose name says that they are secret.
+    /// `Secrets`, plus the keys of many more services, and values whose name marks them as secret.
     SecretsV2,
-    /// URLs.
     Urls,
 }
 
 impl Detector {
-    /// Each with its name in policies.
+    /// Each detector with its name in policies.
     pub const NAMED: [(&'static str, Self); 5] = [
         ("secrets", Self::Secrets),
         ("secrets_v2", Self::SecretsV2),
@@ -54,7 +52,8 @@ impl Detector {
         ("emails", Self::Emails),
     ];
 
-    /// Shows each match, from left to right. Matches do not overlap, and split no escape sequence.
+    /// Calls `show` for each match, from left to right. Matches never overlap or split an escape
+    /// sequence.
     pub fn each(self, text: &str, show: &mut dyn FnMut(Range<usize>)) {
         match self {
             Self::Emails => Decoded::of(text, Encodings::All).search(emails::each, show),
@@ -75,7 +74,7 @@ impl Detector {
     }
 }
 
-/// Sorts matches, and makes one of those that overlap.
+/// Sorts matches, and merges those that overlap.
 pub(crate) fn merge(matches: &mut Vec<Range<usize>>) {
     matches.sort_by_key(|found| found.start);
     matches.dedup_by(|next, kept| {
@@ -116,12 +115,12 @@ fn after(text: &[u8], at: usize) -> &[u8] {
     text.get(at..).unwrap_or_default()
 }
 
-/// Where the bytes of one class end that begin at `from`.
+/// The end of the run of `class` bytes that starts at `from`.
 fn run_end(text: &[u8], from: usize, class: impl Fn(u8) -> bool) -> usize {
     from + after(text, from).iter().take_while(|b| class(**b)).count()
 }
 
-/// Where the bytes of one class begin that `within` ends with.
+/// The start of the run of `class` bytes at the end of `within`.
 fn run_start(text: &[u8], within: Range<usize>, class: impl Fn(u8) -> bool) -> usize {
     let bytes = part(text, within.clone()).iter();
     within.end - bytes.rev().take_while(|b| class(**b)).count()

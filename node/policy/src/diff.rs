@@ -16,21 +16,20 @@ mod capture;
 mod control;
 mod rules;
 
-/// What a change does to verdicts, all else and the counters being equal.
+/// How a change affects decisions, assuming that the counters and everything else are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Direction {
-    /// It can turn denials into permissions or capture fewer payloads, and nothing else.
+    /// The change can only allow more calls, or capture fewer payloads.
     Loosens,
-    /// It can turn permissions into denials, and nothing else.
+    /// The change can only deny more calls.
     Tightens,
-    /// It may do either: what it does is not certain from the texts alone.
+    /// The change may do either; the texts alone do not determine which.
     Changes,
-    /// No verdict depends on it: messages, order, descriptions, what the book keeps.
+    /// No decision depends on the change: messages, order, descriptions, or audit settings.
     Neutral,
 }
 
 impl Direction {
-    /// The word for it.
     pub fn name(self) -> &'static str {
         match self {
             Self::Loosens => "loosens",
@@ -48,7 +47,7 @@ impl Direction {
         }
     }
 
-    /// Of two changes at once.
+    /// The combined direction of two changes.
     fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Neutral, one) | (one, Self::Neutral) => one,
@@ -58,23 +57,22 @@ impl Direction {
     }
 }
 
-/// One change.
+/// One difference between two policies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// What it does to verdicts.
     pub direction: Direction,
-    /// The tool that it is about, if it is about one; `*` for the rules of all.
+    /// The affected tool, if any; `*` for the rules of all tools.
     pub tool: Option<String>,
-    /// RFC 6901, into the old document; none of what is added.
+    /// A JSON pointer (RFC 6901) into the old document. `None` for an addition.
     pub old: Option<String>,
-    /// RFC 6901, into the new document; none of what is dropped.
+    /// A JSON pointer (RFC 6901) into the new document. `None` for a removal.
     pub new: Option<String>,
-    /// For people.
+    /// A human-readable description.
     pub text: String,
 }
 
-/// What changes from one document to the other. Both have passed [`crate::check`]. Empty exactly
-/// where their digests are equal.
+/// The changes from `old` to `new`, both of which must have passed [`crate::check`]. The result is
+/// empty if and only if their digests are equal.
 pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
     if digest_of(DocumentPart::Document, old) == digest_of(DocumentPart::Document, new) {
         return Vec::new();
@@ -206,7 +204,7 @@ impl Changes {
         }
     }
 
-    /// One name that is added or dropped; `other` is the document that has it not.
+    /// Records one added or removed name; `other` is the document that lacks it.
     fn name(
         &mut self,
         name: &str,
@@ -219,7 +217,7 @@ impl Changes {
             let text = format!("`{}` {what}", escaped(name));
             return self.add(direction, None, places, text);
         }
-        // Where it is denied without being hidden, no verdict depends on that.
+        // If the tool is denied even when it is not hidden, hiding it affects no decision.
         let entry = member(other, name, None);
         let unlisted = entry.is_none() && !allows(other);
         if unlisted || entry.is_some_and(|entry| entry.get("deny").is_some()) {
@@ -259,7 +257,7 @@ impl Changes {
         }
     }
 
-    /// What was found from `start` on decides nothing.
+    /// Marks the changes from index `start` on as neutral.
     fn moot(&mut self, start: usize, why: &str) {
         for change in self.all.iter_mut().skip(start) {
             change.direction = Direction::Neutral;
@@ -299,7 +297,7 @@ impl Changes {
         }
     }
 
-    /// A tool's rules; of a tool that is not listed, none.
+    /// Compares a tool's rules. An unlisted tool counts as having none.
     fn tool(&mut self, name: &str, old: Value<'_>, new: Value<'_>) {
         let both = |what| (member(old, name, Some(what)), member(new, name, Some(what)));
         let places = |(one, two): (Option<Value<'_>>, Option<Value<'_>>), what: &str| {
@@ -379,13 +377,13 @@ impl Changes {
     }
 }
 
-/// Whether what nothing names is allowed.
+/// Whether the policy's `default` is `allow`.
 fn allows(root: Value<'_>) -> bool {
     root.get("default")
         .is_some_and(|default| default.is_str("allow"))
 }
 
-/// A tool's entry, or a member of it.
+/// A tool's entry, or the named field of it.
 fn member<'d>(root: Value<'d>, tool: &str, name: Option<&str>) -> Option<Value<'d>> {
     let entry = root.get("tools")?.get(tool)?;
     match name {
@@ -419,7 +417,7 @@ fn message_change(new_rule: Value<'_>) -> String {
     )
 }
 
-/// A value on one line. A list that is written on several loses its line breaks.
+/// Formats a value in full on one line.
 fn in_full(value: Value<'_>) -> String {
     escaped(&Vec::from_iter(value.raw().lines().map(str::trim)).join(" "))
 }

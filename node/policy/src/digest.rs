@@ -19,22 +19,22 @@ use crate::subschemas::{SubschemaForm, holds};
 
 const DOMAIN: &[u8] = b"tollbook policy canonical form 1\0";
 
-/// What a value is in its document, as far as that says which lists in it may be empty.
+/// The role of a value in its document, which determines how it is canonicalised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DocumentPart {
     Audit,
     Document,
     Methods,
-    /// A call's `params`, or a value in them: numbers count as they are spelt.
+    /// A call's `params`, or a value in them. Numbers are hashed as written.
     Call,
     InCall,
     /// A tool's definition.
     Definition,
-    /// The same without what is written for readers, a schema in it, and schemas by name.
+    /// A definition without its human-readable text, a schema in it, and a map of schemas.
     Shape,
     Schema,
     Schemas,
-    /// All else: here an empty list means something.
+    /// Anything else. Here an empty list is significant.
     Other,
     /// A tool's `deny_if`, and one rule of it.
     Rules,
@@ -44,7 +44,7 @@ pub(crate) enum DocumentPart {
 }
 
 impl DocumentPart {
-    /// Lists that say as much when they are empty as when they are left out.
+    /// The list fields for which empty is the same as absent.
     fn silent(self) -> &'static [&'static str] {
         match self {
             Self::Audit => &["clear"],
@@ -64,7 +64,7 @@ impl DocumentPart {
         }
     }
 
-    /// Whether a member stays out of the digest.
+    /// Whether a field is excluded from the digest.
     fn omits(self, key: &str) -> bool {
         matches!(
             (self, key),
@@ -112,17 +112,18 @@ impl DocumentPart {
     }
 }
 
-/// Digest of a value of which everything counts.
+/// Digest of a value, with nothing omitted.
 pub(crate) fn digest(value: Value<'_>) -> [u8; 32] {
     digest_of(DocumentPart::Other, value)
 }
 
-/// Digest of a call's `params` but `_meta`, in any order of keys: what a person approves.
+/// Digest of a call's `params` without `_meta`, independent of key order. Approvals are bound to
+/// it.
 pub fn call_digest(params: Value<'_>) -> [u8; 32] {
     digest_of(DocumentPart::Call, params)
 }
 
-/// Digest of a checked document or a part of one: no duplicate keys.
+/// Digest of a validated document or a part of one. It must have no duplicate keys.
 pub(crate) fn digest_of(part: DocumentPart, value: Value<'_>) -> [u8; 32] {
     let mut hasher = Sha256::new();
     hasher.update(DOMAIN);

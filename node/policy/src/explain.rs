@@ -15,9 +15,9 @@ const NO_SCHEMA: &str = "The tool has no accepted schema that its arguments can 
 /// Why a call is denied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// The pointer that people read.
+    /// The rule's human-readable name.
     pub rule: String,
-    /// RFC 6901 pointer into the policy; none where no one place in it decides.
+    /// A JSON pointer (RFC 6901) into the policy; `None` if no single place in it is the cause.
     pub pointer: Option<String>,
     /// A word such as `indeterminate` or `limit`; none for a plain match.
     pub reason: Option<&'static str>,
@@ -38,16 +38,16 @@ impl Policy {
     /// Why a call of `tool` was denied.
     ///
     /// # Panics
-    /// If the cause is of another policy.
+    /// If the cause comes from another policy.
     pub fn explain(&self, cause: Cause, tool: &str) -> Explanation {
         self.explain_call(cause, tool, None, Pin::Free(None))
     }
 
-    /// The same, with the place in the arguments that does not fit a schema. That message is for
-    /// the caller only: a record takes [`crate::Misfit::recorded_message`].
+    /// Like [`Self::explain`], but names the location in the arguments that violates a schema. That
+    /// message is for the caller only: audit records use [`crate::Misfit::recorded_message`].
     ///
     /// # Panics
-    /// If the cause is of another policy.
+    /// If the cause comes from another policy.
     pub fn explain_call(
         &self,
         cause: Cause,
@@ -63,7 +63,7 @@ impl Policy {
         };
         match cause {
             Cause::Default | Cause::Method { listed: false } => place("/default", "/default"),
-            // Which of the names it is, the rule says; records know no index of `hide`.
+            // The rule names the tool. The pointer has no index, because records do not store one.
             Cause::Hidden => place(&format!("/hide/{tool}"), "/hide"),
             Cause::Method { listed: true } => place("/methods/deny", "/methods/deny"),
             Cause::NoPolicy => without_policy(),
@@ -116,7 +116,7 @@ impl Policy {
     /// Why the limit of row `limit` denied a call.
     ///
     /// # Panics
-    /// If the row is of another policy.
+    /// If the row belongs to another policy.
     pub fn explain_limit(&self, limit: u32, cause: LimitCause) -> Explanation {
         let row = self
             .limits()
@@ -134,7 +134,7 @@ impl Policy {
     }
 }
 
-/// Why a grant without a policy may do nothing.
+/// The explanation for a grant without a policy, which is denied everything.
 pub fn without_policy() -> Explanation {
     Explanation {
         rule: "/default".to_owned(),

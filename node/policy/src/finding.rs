@@ -12,35 +12,33 @@ use crate::limits::FINDINGS;
 
 pub(crate) use crate::code;
 
-/// How much a finding weighs.
+/// Whether a finding is an error or a warning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Severity {
-    /// The policy is refused.
+    /// The policy is rejected.
     Error,
-    /// The policy loads, but someone should look.
+    /// The policy loads, but should be reviewed.
     Warning,
 }
 
-/// One thing to look at in a policy's text.
+/// An error or warning about a policy's text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// Stable: `TB-POL-` and three digits.
     pub code: &'static str,
-    /// Whether the policy is refused for it.
     pub severity: Severity,
-    /// From 1.
+    /// Counted from 1.
     pub line: u32,
-    /// From 1, in characters.
+    /// Counted from 1, in characters.
     pub column: u32,
-    /// Line of the character after the last that it is about.
+    /// The line of the end of the range, which is exclusive.
     pub end_line: u32,
-    /// Column of that character: the same as `column` where something is missing.
+    /// The column of the end of the range. Equal to `column` if something is missing there.
     pub end_column: u32,
-    /// RFC 6901, of the value or member that it is about.
+    /// A JSON pointer (RFC 6901) to the affected value or field.
     pub pointer: String,
-    /// What is wrong.
     pub message: String,
-    /// What to do, where there is more to say than the message does.
+    /// Advice on fixing the problem, if the message is not enough.
     pub help: Option<String>,
 }
 
@@ -65,7 +63,7 @@ impl core::fmt::Display for Finding {
     }
 }
 
-/// Every code with what it means, in order: what the findings of any policy can have.
+/// Every finding code with its description, in order.
 pub fn codes() -> &'static [(&'static str, &'static str)] {
     code::ALL
 }
@@ -78,7 +76,7 @@ pub(crate) struct Spot<'d> {
 }
 
 impl<'d> From<Value<'d>> for Spot<'d> {
-    /// All of the value; of an array or object over several lines only its bracket.
+    /// Spans the whole value, or only the opening bracket of a multi-line array or object.
     fn from(value: Value<'d>) -> Self {
         let mut span = value.span();
         let container = matches!(value.kind(), Kind::Array | Kind::Object);
@@ -90,7 +88,7 @@ impl<'d> From<Value<'d>> for Spot<'d> {
 }
 
 impl<'d> Spot<'d> {
-    /// Part of a string, in bytes of what the string means: its escapes are found again.
+    /// Part of a string. `part` is a range of the unescaped text, and is mapped back to the source.
     pub(crate) fn within(string: Value<'d>, part: &Range<usize>) -> Self {
         let Some(mut chars) = string.chars() else {
             return string.into();
@@ -135,12 +133,12 @@ impl<'d> Findings<'d> {
         }
     }
 
-    /// An error about a value, a part of it, or the member whose key it is.
+    /// Reports an error about a value, part of a value, or a key.
     pub(crate) fn error(&mut self, code: &'static str, at: impl Into<Spot<'d>>, message: String) {
         self.add(Severity::Error, code, &at.into(), message, None);
     }
 
-    /// An error, and what to do.
+    /// Reports an error with advice.
     pub(crate) fn error_with_help(
         &mut self,
         code: &'static str,
@@ -151,7 +149,7 @@ impl<'d> Findings<'d> {
         self.add(Severity::Error, code, &at.into(), message, Some(help));
     }
 
-    /// Something to look at, and what to do.
+    /// Reports a warning with advice.
     pub(crate) fn warning(
         &mut self,
         code: &'static str,
@@ -163,7 +161,8 @@ impl<'d> Findings<'d> {
         self.add(Severity::Warning, code, &at.into(), message.into(), help);
     }
 
-    /// Warnings are counted by themselves, so that they neither hide an error nor become one.
+    /// Warnings are counted separately, so that too many of them neither hide an error nor cause
+    /// one.
     fn add(
         &mut self,
         severity: Severity,
@@ -208,7 +207,7 @@ impl<'d> Findings<'d> {
         line_and_column(self.text, value.offset()).0
     }
 
-    /// Whether more of this severity would not be listed, so that no work should go into it.
+    /// Whether further findings of this severity would be dropped, so that checks can be skipped.
     pub(crate) fn is_full(&self, severity: Severity) -> bool {
         let count = match severity {
             Severity::Error => self.errors,
@@ -217,7 +216,7 @@ impl<'d> Findings<'d> {
         count > FINDINGS
     }
 
-    /// Whether something with this code was found at the value.
+    /// Whether a finding with this code has been reported at `value`.
     pub(crate) fn has(&self, code: &str, value: Value<'d>) -> bool {
         let here = |(at, finding): &(usize, Finding)| *at == value.offset() && finding.code == code;
         self.found.iter().any(here)
@@ -227,7 +226,7 @@ impl<'d> Findings<'d> {
         self.errors > 0
     }
 
-    /// All of them, in the order of the text.
+    /// All findings, in source order.
     pub(crate) fn into_sorted(mut self) -> Vec<Finding> {
         self.found.sort_by_key(|(at, _)| *at);
         self.found.into_iter().map(|(_, finding)| finding).collect()
@@ -242,12 +241,12 @@ fn beyond_message(severity: Severity) -> String {
     format!("more than {FINDINGS} {what}; the rest are not shown")
 }
 
-/// RFC 6901 pointer of what begins at `offset`: a value, or the member whose key begins there.
+/// The JSON pointer (RFC 6901) of the value, or of the field whose key, begins at `offset`.
 pub fn pointer_of(root: Value<'_>, offset: usize) -> String {
     masked_pointer_of(root, offset, |_| true)
 }
 
-/// The same, with `*` in place of each key that is not to be shown.
+/// Like [`pointer_of`], with `*` in place of each key for which `is_shown` is false.
 pub(crate) fn masked_pointer_of(
     root: Value<'_>,
     offset: usize,
@@ -279,7 +278,7 @@ pub(crate) fn masked_pointer_of(
     pointer
 }
 
-/// What someone gave, short enough for a message and safe for a terminal.
+/// Truncates and escapes user input, so that it fits in a message and is safe for a terminal.
 pub(crate) fn shortened(text: &str) -> String {
     const SHOWN: usize = 60;
     let mut shown = escaped(&text.chars().take(SHOWN).collect::<String>());
@@ -329,8 +328,8 @@ pub(crate) fn nearest<'k>(given: &str, known: &[&'k str]) -> Option<&'k str> {
         .map(|(_, name)| name)
 }
 
-/// Edits between two names, letters of either case being equal; `beyond + 1` if their lengths
-/// differ too much to look.
+/// The case-insensitive edit distance between two names, or `beyond + 1` if their lengths differ
+/// too much.
 fn distance(given: &str, name: &str, beyond: usize) -> usize {
     if given.len().abs_diff(name.len()) > beyond + 2 {
         return beyond + 1;

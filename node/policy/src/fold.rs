@@ -7,16 +7,16 @@ use unicode_normalization::UnicodeNormalization as _;
 
 use crate::json::{Unescaped, Value};
 
-/// A key as careless servers see it: NFKC, then full Unicode case folding.
+/// A key as lenient servers see it: NFKC, then full Unicode case folding.
 pub fn folded(key: &str) -> String {
     key.chars().nfkc().default_case_fold().collect()
 }
 
-/// Whether the key `key` folds to `folded`, which [`folded`] made.
+/// Whether `key` folds to `folded`, which must be a result of [`folded`].
 #[inline]
 pub fn folds_to(key: Value<'_>, folded: &str) -> bool {
     if key.is_simple() {
-        // ASCII folds to its own lower case: no need to ask the tables of Unicode.
+        // ASCII folds to its own lower case, so the Unicode tables are not needed.
         return key.span().len() == folded.len() + 2
             && key
                 .as_plain_str()

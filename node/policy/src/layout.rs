@@ -12,11 +12,11 @@ use crate::finding::{Finding, Severity, code};
 use crate::json::{Kind, ProfileLimits, Value, parse};
 use crate::limits::POLICY_BYTES;
 
-/// Columns that a line has at most, where it can be broken.
+/// The maximum width of a line that can be broken.
 const COLUMNS: usize = 100;
 const INDENT: &str = "  ";
 
-/// What a value is in a policy: the order of its members, and whether it may stand on one line.
+/// The role of a value in a policy, which determines its field order and line breaks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ValueLayout {
     Audit,
@@ -25,7 +25,7 @@ enum ValueLayout {
     Condition,
     Conditions,
     Document,
-    /// Whatever a condition compares with, names, texts: its author's order.
+    /// Operands, names and texts, which keep the author's order.
     Free,
     Limit,
     Limits,
@@ -39,7 +39,7 @@ enum ValueLayout {
 }
 
 impl ValueLayout {
-    /// Members in the order of the documentation. Others there are none: the text was checked.
+    /// The fields in documentation order. A validated text has no others.
     fn order(self) -> &'static [&'static str] {
         match self {
             Self::Audit => &["level", "capture", "required", "clear", "tools"],
@@ -80,7 +80,7 @@ impl ValueLayout {
         }
     }
 
-    /// What the member `key` or, of an array, an element is.
+    /// The layout of the field `key` or, for an array, of an element.
     fn within(self, key: &str) -> Self {
         match (self, key) {
             (Self::Audit, "tools") => Self::AuditTools,
@@ -101,7 +101,7 @@ impl ValueLayout {
         }
     }
 
-    /// Whether each of its parts has lines of its own, also where all would fit on one.
+    /// Whether each child gets its own lines, even if all would fit on one.
     fn is_broken(self) -> bool {
         matches!(
             self,
@@ -110,11 +110,10 @@ impl ValueLayout {
     }
 }
 
-/// The text in its one layout, or what is wrong with it. Laying out what was laid out changes
-/// nothing, and the digest stays.
+/// Formats a policy, or returns its errors. Formatting is idempotent and preserves the digest.
 ///
 /// # Panics
-/// If a text that loads could not be read again, which would be a bug of this crate.
+/// If a valid policy cannot be parsed again, which would be a bug in this crate.
 pub fn layout(text: &str) -> Result<String, Vec<Finding>> {
     let policy = check(text)?;
     let json = parse(text.to_owned(), &ProfileLimits::CALL)
@@ -180,7 +179,8 @@ fn write(out: &mut String, value: Value<'_>, shape: ValueLayout, depth: usize) {
     out.push(close);
 }
 
-/// On one line; false once it is longer than `room`. Scalars and empty ones are written whole.
+/// Writes a value on one line; false if it exceeds `room`. Scalars and empty containers are always
+/// written in full.
 fn write_line(line: &mut String, value: Value<'_>, shape: ValueLayout, room: usize) -> bool {
     if value.is_empty() {
         let empty = match value.kind() {
@@ -209,7 +209,7 @@ fn write_line(line: &mut String, value: Value<'_>, shape: ValueLayout, room: usi
         }
         let name = key.and_then(Value::as_str).unwrap_or_default();
         let shape = shape.within(&name);
-        // What is broken breaks what it stands in.
+        // A multi-line value forces its parent onto several lines too.
         (value.is_empty() || !shape.is_broken()) && write_line(line, value, shape, room)
     };
     let mut members = members(value, shape).into_iter().enumerate();
@@ -221,11 +221,11 @@ fn write_line(line: &mut String, value: Value<'_>, shape: ValueLayout, room: usi
     fits && line.chars().count() <= room
 }
 
-/// An object's members in the order of its shape.
+/// An object's fields in the order of its layout.
 fn members<'d>(value: Value<'d>, shape: ValueLayout) -> Vec<(Value<'d>, Value<'d>)> {
     let mut members: Vec<_> = value.entries().collect();
     let order = shape.order();
-    // Stable: where nothing is known of a member's place, its author's order stays.
+    // The sort is stable, so fields without a defined position keep the author's order.
     members.sort_by_key(|(key, _)| {
         let place = order.iter().position(|name| key.is_str(name));
         place.unwrap_or(order.len())
@@ -233,7 +233,7 @@ fn members<'d>(value: Value<'d>, shape: ValueLayout) -> Vec<(Value<'d>, Value<'d
     members
 }
 
-/// Of an array or object.
+/// The opening and closing brackets of an array or object.
 fn brackets(value: Value<'_>) -> (char, char) {
     match value.kind() {
         Kind::Array => ('[', ']'),

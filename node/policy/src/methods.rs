@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use crate::model::{DefaultAction, Methods, Pattern};
 use crate::verdict::{Cause, Permit};
 
-/// What clients may always ask with a valid grant.
+/// Requests that are always allowed with a valid grant.
 const PASSING: [&str; 5] = [
     "initialize",
     "logging/setLevel",
@@ -23,7 +23,7 @@ const CLIENT_NOTIFICATIONS: [&str; 5] = [
     "notifications/tasks/status",
 ];
 
-/// What clients ask by way of `default` and `methods`, in any version of the specification.
+/// Client requests that `default` and `methods` control, in any version of the specification.
 const GOVERNED: [&str; 14] = [
     "completion/complete",
     "prompts/get",
@@ -41,7 +41,7 @@ const GOVERNED: [&str; 14] = [
     "tasks/update",
 ];
 
-/// What servers ask of clients.
+/// Requests from servers to clients.
 const FROM_SERVERS: [&str; 3] = ["elicitation/create", "roots/list", "sampling/createMessage"];
 
 /// The first parts of [`GOVERNED`] and [`FROM_SERVERS`], as patterns.
@@ -62,22 +62,21 @@ pub(crate) fn known() -> Vec<&'static str> {
     all.copied().collect()
 }
 
-/// What becomes of a message of a client that is no `tools/call`.
+/// The decision on a client's message, based on its method alone.
 #[derive(Debug)]
 pub enum MethodVerdict {
     /// It may be forwarded, once recorded.
     Allow(Permit),
-    /// A `tools/call`: [`crate::Policy::decide`] says.
+    /// A `tools/call`, which [`crate::Policy::decide`] evaluates.
     Call,
-    /// It is refused.
     Deny(Cause),
-    /// A notification that nobody knows: it goes nowhere and has no answer.
+    /// An unknown notification, which is dropped without a response.
     Drop,
-    /// It passes unconditionally and unrecorded (but for the record of `tools/list`).
+    /// It always passes. Of these methods, only `tools/list` is recorded.
     Pass,
 }
 
-/// What a grant without a policy may do: what passes unconditionally, and nothing else.
+/// The decision for a grant without a policy, which may use only the methods that always pass.
 pub fn method_without_policy(name: &str) -> MethodVerdict {
     unconditional(name).unwrap_or(MethodVerdict::Deny(Cause::NoPolicy))
 }
@@ -92,12 +91,12 @@ fn unconditional(name: &str) -> Option<MethodVerdict> {
     (name == "tools/call").then_some(MethodVerdict::Call)
 }
 
-/// What a pattern cannot be.
+/// Why a method pattern is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PatternFault {
     /// Neither a name nor a prefix and `/*`.
     Form,
-    /// It names what passes unconditionally, or a tool's call.
+    /// The pattern covers `tools/call`, a notification, or a method that always passes.
     Passes,
 }
 
@@ -125,7 +124,7 @@ impl Pattern {
         Ok(pattern)
     }
 
-    /// Whether it means any method that the specification names.
+    /// Whether the pattern matches any method that the specification defines.
     pub(crate) fn is_known(&self) -> bool {
         GOVERNED
             .iter()
@@ -142,7 +141,7 @@ impl Pattern {
 }
 
 impl Methods {
-    /// The verdict on a client's message.
+    /// The decision on a client's message.
     pub(crate) fn of_client(&self, name: &str, default: DefaultAction) -> MethodVerdict {
         if let Some(verdict) = unconditional(name) {
             return verdict;
@@ -150,7 +149,8 @@ impl Methods {
         let listed = self.listed(name);
         match (listed, default) {
             (Some(DefaultAction::Deny), _) => MethodVerdict::Deny(Cause::Method { listed: true }),
-            // What nobody knows is denied whoever names it: it could mean anything to a server.
+            // Unknown methods are denied even if listed, since they could mean anything to a
+            // server.
             (_, _) if !GOVERNED.contains(&name) => {
                 MethodVerdict::Deny(Cause::Method { listed: false })
             }
@@ -161,7 +161,7 @@ impl Methods {
         }
     }
 
-    /// The verdict on a server's request to the client: `default` does not speak for those.
+    /// The decision on a server's request to the client. `default` does not apply to those.
     pub(crate) fn of_server(&self, name: &str) -> MethodVerdict {
         match self.listed(name) {
             Some(DefaultAction::Allow) if FROM_SERVERS.contains(&name) => {
@@ -174,7 +174,7 @@ impl Methods {
         }
     }
 
-    /// What the section says of it, deny first.
+    /// The action that `methods` lists for this method. `deny` takes precedence.
     fn listed(&self, name: &str) -> Option<DefaultAction> {
         if self.deny.iter().any(|pattern| pattern.has(name)) {
             return Some(DefaultAction::Deny);

@@ -13,20 +13,18 @@ use crate::number::Decimal;
 use crate::path::Path;
 use crate::place::{AllowedUrls, Directories};
 
-/// What happens to a tool or method that nothing names.
+/// The action for a tool or method that the policy does not list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DefaultAction {
-    /// It passes.
     Allow,
-    /// It is denied.
     #[default]
     Deny,
 }
 
-/// A stage of the policy language. Each has all words of the earlier ones.
+/// A version of the policy language. Each is a superset of the earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LanguageVersion {
-    /// What release 0.2 knows.
+    /// The language of release 0.2.
     #[default]
     Initial,
     /// The detector `secrets_v2`, and `approvers` in place of `people`.
@@ -43,7 +41,7 @@ pub(crate) struct Document {
     pub(crate) tools: Vec<ToolRules>,
     pub(crate) methods: Methods,
     pub(crate) audit: AuditSection,
-    /// It has a word that nodes from before tool control do not know.
+    /// Whether the policy uses a tool control field, which older nodes cannot load.
     pub(crate) controls_tools: bool,
     pub(crate) language: LanguageVersion,
 }
@@ -52,7 +50,7 @@ pub(crate) struct Document {
 #[derive(Debug, Default)]
 pub(crate) struct ToolRules {
     pub(crate) name: Box<str>,
-    /// Its message.
+    /// The denial message.
     pub(crate) deny: Option<Box<str>>,
     pub(crate) only: Option<Vec<Box<str>>>,
     pub(crate) require: Vec<Rule>,
@@ -73,17 +71,17 @@ pub(crate) enum SchemaMode {
 /// One rule of `results`.
 #[derive(Debug)]
 pub(crate) struct ResultRule {
-    /// What people read: `/tools/x/results/0`.
+    /// The human-readable name, such as `/tools/x/results/0`.
     pub(crate) name: String,
     pub(crate) find: Find,
     pub(crate) withholds: bool,
     pub(crate) on_deny: Option<Box<str>>,
 }
 
-/// What such a rule looks for.
+/// What a `results` rule searches for.
 #[derive(Debug)]
 pub(crate) enum Find {
-    /// E-mail addresses, but those at these hosts, which are in lower case.
+    /// E-mail addresses, except those at these lower-case hosts.
     Emails(Vec<Box<str>>),
     Hidden,
     Regex(Arc<Finder>),
@@ -91,16 +89,16 @@ pub(crate) enum Find {
     Secrets(Detector),
     /// More bytes of text than this.
     Size(u64),
-    /// Addresses, but these.
+    /// URLs, except the listed ones.
     Urls(Option<AllowedUrls>),
 }
 
-/// What a rule wants before it lets one call pass.
+/// The approval that a rule requires before it lets one call pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ask {
-    /// The time from the call's first attempt.
+    /// The time allowed for approving and repeating the call, from its first attempt.
     pub seconds: u32,
-    /// How many different people must approve.
+    /// The number of distinct approvers.
     pub people: u8,
 }
 
@@ -115,7 +113,7 @@ pub(crate) struct Methods {
 #[derive(Debug)]
 pub(crate) enum Pattern {
     Exact(Box<str>),
-    /// With its slash.
+    /// The prefix includes its trailing slash.
     Prefix(Box<str>),
 }
 
@@ -132,7 +130,7 @@ impl Rule {
         self.conditions.iter().any(|one| one.seen().is_some())
     }
 
-    /// Whether the arguments alone do not decide it.
+    /// Whether the rule depends on more than the arguments.
     pub(crate) fn is_deferred(&self) -> bool {
         self.ask.is_some() || self.reads_seen()
     }
@@ -146,7 +144,7 @@ pub(crate) struct Condition {
 }
 
 impl Condition {
-    /// The label that it reads, and the least sum for which it is true.
+    /// For a `seen` condition: the label, and the smallest total for which it is true.
     pub(crate) fn seen(&self) -> Option<(&str, u64)> {
         let Predicate::Seen(least) = self.test else {
             return None;
@@ -155,7 +153,7 @@ impl Condition {
     }
 }
 
-/// An operator by its name.
+/// The operator of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operator {
     Contains,
@@ -227,7 +225,7 @@ impl Operator {
     }
 }
 
-/// What a condition asks of the value that it reads.
+/// The test that a condition applies to a value.
 #[derive(Debug)]
 pub(crate) enum Predicate {
     /// Substring or element.
@@ -242,10 +240,10 @@ pub(crate) enum Predicate {
     Less(Decimal),
     Matches(Arc<GoRegex>),
     MemberOf(ScalarSet),
-    /// True when the test is false, and the other way round; indeterminate stays so.
+    /// Negates a test. An indeterminate result stays indeterminate.
     Not(Box<Self>),
     PathIn(Directories),
-    /// The owner has received at least so much. Admission decides that.
+    /// The owner has received at least this many bytes. Evaluated at admission.
     Seen(u64),
     UrlIn(AllowedUrls),
 }
@@ -268,23 +266,19 @@ pub(crate) enum Amount {
     From(Path),
 }
 
-/// The stretch of the calendar, in UTC, after which a counter begins anew.
+/// The calendar period, in UTC, after which a counter resets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Window {
-    /// A minute of the clock.
     Minute,
-    /// An hour of the clock.
     Hour,
-    /// A day.
     Day,
-    /// A month.
     Month,
 }
 
 impl Window {
     pub(crate) const ALL: [Self; 4] = [Self::Minute, Self::Hour, Self::Day, Self::Month];
 
-    /// As policies write it.
+    /// The name used in policies.
     pub fn name(self) -> &'static str {
         match self {
             Self::Minute => "minute",
@@ -295,23 +289,23 @@ impl Window {
     }
 }
 
-/// Whose calls share a counter.
+/// Which calls share a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
-    /// One grant's, over all its tokens.
+    /// The calls of one grant, across all its tokens.
     Grant,
-    /// All grants' of the policy, by its name.
+    /// The calls of all grants that use the policy, identified by name.
     Policy,
-    /// All grants' of the server.
+    /// The calls of all grants for the server.
     Server,
-    /// All grants' of the person they belong to.
+    /// The calls of all grants that belong to one user.
     Owner,
 }
 
 impl Scope {
     pub(crate) const ALL: [Self; 4] = [Self::Grant, Self::Policy, Self::Server, Self::Owner];
 
-    /// As policies write it.
+    /// The name used in policies.
     pub fn name(self) -> &'static str {
         match self {
             Self::Grant => "grant",

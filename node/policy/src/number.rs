@@ -17,17 +17,17 @@ pub(crate) struct Decimal {
     exponent: i64,
 }
 
-/// What a number's text comes to.
+/// The result of parsing a number's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NumberReading {
-    /// Read alike everywhere.
+    /// All servers read it as this value.
     Exact(Decimal),
     /// An integer beyond ±(2^53−1), or more than 17 significant digits.
     Ambiguous,
 }
 
 impl NumberReading {
-    /// Reads a number as JSON writes it.
+    /// Parses a valid JSON number.
     #[inline]
     pub(crate) fn of(text: &str) -> Self {
         Decimal::of_digits(text).map_or_else(|| Self::of_any(text), Self::Exact)
@@ -63,7 +63,7 @@ impl NumberReading {
         Self::Exact(number)
     }
 
-    /// The number, unless servers differ over it.
+    /// The number, unless it is ambiguous.
     pub(crate) fn exact(self) -> Option<Decimal> {
         match self {
             Self::Exact(number) => Some(number),
@@ -114,7 +114,7 @@ fn exponent(text: &str) -> i64 {
 }
 
 impl Decimal {
-    /// The usual number: nothing but digits, and too few of them to pass [`INTEGER_MAX`].
+    /// Fast path for the common case: only digits, and too few to exceed [`INTEGER_MAX`].
     #[inline]
     fn of_digits(text: &str) -> Option<Self> {
         (text.len() <= INTEGER_MAX.ilog10() as usize).then_some(())?;
@@ -142,7 +142,7 @@ impl Decimal {
         }
     }
 
-    /// The size as a whole number up to 2^53−1, if it is one.
+    /// The magnitude as a whole number up to 2^53−1, if it is one.
     fn as_unsigned(self) -> Option<u64> {
         let power = u32::try_from(self.exponent).ok()?;
         let whole = self.coefficient.checked_mul(10_u64.checked_pow(power)?)?;
@@ -178,7 +178,7 @@ impl Decimal {
         let magnitude = self.exponent.saturating_add(i64::from(own));
         let others_magnitude = other.exponent.saturating_add(i64::from(others));
         magnitude.cmp(&others_magnitude).then_with(|| {
-            // At most 17 digits each, so that both fit once they have as many.
+            // Each has at most 17 digits, so padding to the same length cannot overflow.
             let digits = own.max(others);
             let widened = self.coefficient * 10_u64.pow(digits - own);
             widened.cmp(&(other.coefficient * 10_u64.pow(digits - others)))

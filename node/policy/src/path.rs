@@ -11,17 +11,17 @@ use crate::fold::{folded, folds_to};
 use crate::json::{Kind, ProfileLimits, Value, parse_syntax};
 use crate::limits::PATH_STEPS;
 
-/// A path, ready to be read.
+/// A parsed path.
 #[derive(Debug)]
 pub(crate) struct Path {
-    /// As it was written: pointers show it so.
+    /// The path as written, which is how rule names show it.
     pub(crate) text: Box<str>,
     pub(crate) steps: Box<[PathStep]>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PathStep {
-    /// The member under exactly `exact`, unless another key folds to `folded`.
+    /// The field with the key `exact`. Indeterminate if another key folds to `folded`.
     Key { exact: Box<str>, folded: Box<str> },
     /// One element.
     Index(usize),
@@ -29,17 +29,17 @@ pub(crate) enum PathStep {
     Every,
 }
 
-/// What stands at the end of a path.
+/// The result of looking up a path.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Found<'d> {
     /// Nothing, or `null`.
     Absent,
-    /// Servers may differ over what stands there.
+    /// Servers could disagree about the value.
     Indeterminate,
     Value(Value<'d>),
 }
 
-/// Why a text is no path.
+/// Why a text is not a valid path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum PathFault {
     #[error("an empty key")]
@@ -61,7 +61,7 @@ pub(crate) enum PathFault {
 }
 
 impl Path {
-    /// Reads a path; a fault comes with its byte offset in `text`.
+    /// Parses a path. The error includes its byte offset in `text`.
     pub(crate) fn parse(text: &str) -> Result<Self, (usize, PathFault)> {
         let mut rest = text.strip_prefix("args").ok_or((0, PathFault::Root))?;
         let mut steps = Vec::new();
@@ -94,7 +94,7 @@ impl Path {
     }
 }
 
-/// One step of a path, for programs that translate policies.
+/// One step of a path, for code that translates policies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PathPart {
     /// A field of an object.
@@ -200,7 +200,7 @@ pub(crate) fn root(arguments: Option<Value<'_>>) -> Found<'_> {
     }
 }
 
-/// One step that is not `[*]`; of that it can only tell that there is no array.
+/// Follows one step. `[*]` gives indeterminate: callers expand it themselves on arrays.
 pub(crate) fn read_step<'d>(value: Value<'d>, step: &PathStep) -> Found<'d> {
     match step {
         PathStep::Key { exact, folded } if value.kind() == Kind::Object => {
@@ -213,7 +213,7 @@ pub(crate) fn read_step<'d>(value: Value<'d>, step: &PathStep) -> Found<'d> {
 
 fn read_key<'d>(object: Value<'d>, exact: &str, folded: &str) -> Found<'d> {
     let mut found = Found::Absent;
-    // Letters of ASCII fold one to one: a simple key of another length is neither.
+    // ASCII folding preserves length, so a simple key of another length cannot match.
     for (key, value) in object.entries_of_length([exact.len(), folded.len()]) {
         if key.is_str(exact) {
             found = root(Some(value));

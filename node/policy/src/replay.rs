@@ -12,7 +12,7 @@ use crate::model::Amount;
 use crate::path::{Path, PathStep};
 use crate::verdict::Charge;
 
-/// What is known of a value: all of its JSON, or some of its members.
+/// A partly known value: either its full JSON, or some of its fields.
 #[derive(Default)]
 struct PartialValue<'a> {
     json: Option<&'a str>,
@@ -58,8 +58,9 @@ fn paths_of(plan: &Plan) -> impl Iterator<Item = &Path> {
 }
 
 impl Policy {
-    /// Arguments that this policy judges exactly as it would the real ones, if a record says
-    /// enough: `keys`, if it names all top-level keys, and `clear`, paths with their JSON.
+    /// Builds substitute arguments that this policy evaluates exactly like the real ones. `keys`
+    /// lists all top-level keys, if the record has them, and `clear` has paths with their JSON
+    /// values. Returns `None` if that is not enough information.
     pub fn stand_in(
         &self,
         tool: &str,
@@ -109,7 +110,7 @@ impl Policy {
         })
     }
 
-    /// What a call of this tool charges if it passes. Amounts that come from arguments are none.
+    /// The charges of a call of this tool if it passes. Amounts read from arguments are `None`.
     pub fn possible_charges(&self, tool: &str) -> Vec<Charge> {
         self.plan(tool)
             .into_iter()

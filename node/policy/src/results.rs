@@ -19,22 +19,21 @@ use crate::json::{Json, push_quoted};
 use crate::limits::REDACTION_GROWTH_BYTES;
 use crate::model::{Find, ResultRule};
 
-/// Replaces a `uri` field that a rule has found something in.
+/// The replacement for a `uri` field in which a rule found a match.
 const REDACTED_URI: &str = "about:redacted";
 const UNREADABLE: &str = "The answer can be read in two ways, or has too many parts to inspect.";
 
-/// The rules and labels that one call's messages meet.
+/// The `results` rules and labels that apply to one call's messages.
 #[derive(Clone, Copy, Debug)]
 pub struct Inspection<'p> {
     plans: [Option<&'p Plan>; 2],
 }
 
-/// What became of one message.
+/// The result of filtering one message.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Examined {
-    /// What the client gets.
     pub delivery: Delivery,
-    /// Each rule that found something, and how often.
+    /// Each rule that matched, with its number of matches.
     pub finds: Vec<(String, u64)>,
     /// The size of what the client gets, as a `size` rule counts it.
     pub text_bytes: u64,
@@ -42,19 +41,19 @@ pub struct Examined {
     pub labels_place: Option<LabelsPlace>,
 }
 
-/// What the client gets of a message.
+/// What the client receives in place of a server's message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Delivery {
     /// The message, byte for byte.
     Unchanged,
-    /// This message.
+    /// The redacted message.
     Redacted(String),
-    /// Nothing but this reason.
+    /// The message is blocked; the client gets only this reason.
     Withheld(String),
 }
 
 impl Policy {
-    /// What the answers of a tool meet; without a tool, what stands under `*`.
+    /// The rules and labels for a tool's responses; without a tool, only those under `*`.
     #[inline]
     pub fn inspection(&self, tool: Option<&str>) -> Inspection<'_> {
         Inspection {
@@ -78,7 +77,7 @@ impl<'p> Inspection<'p> {
         own.iter().chain(others).map(String::as_str)
     }
 
-    /// The smallest `size` of its rules.
+    /// The smallest limit of the `size` rules.
     pub fn size_limit(self) -> Option<u64> {
         let rules = self.plans().flat_map(|plan| &plan.results);
         let size = |rule: &ResultRule| {
@@ -95,12 +94,12 @@ impl<'p> Inspection<'p> {
         self.plans.into_iter().flatten()
     }
 
-    /// Judges the `result`, `error` or `params` of one JSON-RPC message.
+    /// Filters the `result`, `error` or `params` of one JSON-RPC message.
     pub fn examine(self, message: &[u8]) -> Examined {
         self.examine_in(message, &mut ResultReader::default())
     }
 
-    /// The same, by a reader that may have read the message already.
+    /// Like [`Self::examine`], with a reader that may have parsed the message already.
     pub fn examine_in(self, message: &[u8], reader: &mut ResultReader) -> Examined {
         let json = reader.inspected(message);
         if self.plans().any(|plan| !plan.results.is_empty()) {
@@ -110,7 +109,7 @@ impl<'p> Inspection<'p> {
         Examined {
             delivery: Delivery::Unchanged,
             finds: Vec::new(),
-            // No reading of it has more text than it has bytes.
+            // If the message does not parse, its length is an upper bound.
             text_bytes: root.map_or(message.len(), size::of_message) as u64,
             labels_place: root.and_then(LabelsPlace::of),
         }
@@ -142,7 +141,7 @@ impl<'p> Inspection<'p> {
     }
 }
 
-/// What is delivered and its bytes of text, or the rule that withholds it.
+/// Applies the rules. Returns the delivery and its size, or the rule that blocks the message.
 fn judge<'p>(
     json: &Json,
     searches: &mut [RuleSearch<'p>],

@@ -1,11 +1,12 @@
-//! Finds the bytes of a class in a text with vector instructions, and pays little for each find:
-//! prose has an escape on every line, and JSON in a string has one every few bytes.
+//! Finds the bytes of a class in a text with vector instructions, at a low cost per match: prose
+//! has an escape on every line, and JSON in a string has one every few bytes.
 
 use wide::u8x32;
 
 const BLOCK_BYTES: usize = 32;
 
-/// The places of the bytes that `class` marks, from left to right. It must not mark a space.
+/// The offsets of the bytes that `class` marks, in order. `class` must not mark spaces, which are
+/// used as padding.
 #[inline(always)]
 pub(crate) fn places(text: &[u8], class: impl Fn(u8x32) -> u8x32) -> impl Iterator<Item = usize> {
     let (mut rest, mut end, mut marks) = (text, 0, 0_u32);
@@ -30,7 +31,7 @@ pub(crate) fn places(text: &[u8], class: impl Fn(u8x32) -> u8x32) -> impl Iterat
     )
 }
 
-/// The end of a text, filled up with spaces; none if nothing is left.
+/// The end of a text, padded with spaces; `None` if it is empty.
 #[inline(never)]
 fn padded(end: &[u8]) -> Option<[u8; BLOCK_BYTES]> {
     let mut block = [b' '; BLOCK_BYTES];
@@ -50,7 +51,7 @@ pub(crate) fn controls(block: u8x32) -> u8x32 {
     block.min(u8x32::splat(0x1f)).simd_eq(block)
 }
 
-/// Marks the bytes that a JSON string cannot have as they are.
+/// Marks the bytes that must be escaped in a JSON string.
 #[inline(always)]
 pub(crate) fn needing_escape(block: u8x32) -> u8x32 {
     controls(block) | equal(block, b'"') | equal(block, b'\\')

@@ -24,16 +24,16 @@ use crate::goregex::SchemaPattern;
 use crate::json::{Json, Kind};
 use crate::number::Decimal;
 
-/// A schema, ready to judge.
+/// A compiled JSON Schema.
 #[derive(Debug)]
 pub struct Schema {
     json: Json,
-    /// The checks of each schema in it, each with its keyword. The whole schema is the first.
+    /// The checks of each subschema, each with its keyword. The root schema comes first.
     nodes: Vec<Vec<(&'static str, KeywordCheck)>>,
     patterns: Vec<SchemaPattern>,
     /// The first parts that are not checked, and how many there are.
     unchecked: (Vec<Unusable>, usize),
-    /// Room for a string without its escapes.
+    /// Scratch buffers for unescaping strings.
     scratch: Pool<String>,
 }
 
@@ -52,51 +52,51 @@ pub struct Unusable {
     pub keyword: String,
     /// A JSON pointer into the schema, safe to show.
     pub place: String,
-    /// The rest of the sentence.
+    /// The reason, worded to complete the error message.
     pub why: &'static str,
 }
 
 /// Why arguments do not pass a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Misfit {
-    /// The keyword that says so.
+    /// The keyword that failed.
     pub keyword: &'static str,
-    /// Servers could differ over whether they fit.
+    /// Whether servers could disagree about the arguments' validity.
     pub indeterminate: bool,
     /// Byte offset of the value in the call.
     at: u32,
 }
 
-/// A place in [`Schema::nodes`].
+/// An index into [`Schema::nodes`].
 type NodeIndex = usize;
 
-/// What one keyword asks, with those that only qualify it.
+/// The compiled check of one keyword, including the keywords that only qualify it.
 #[derive(Debug)]
 enum KeywordCheck {
     All(Vec<NodeIndex>),
-    /// A number must compare so with a bound: exact where it can be, and as a float.
+    /// A numeric bound, as an exact decimal if possible and as a float, and the required ordering.
     Bound(Option<Decimal>, f64, fn(Ordering) -> bool),
     Conditional(NodeIndex, Option<NodeIndex>, Option<NodeIndex>),
     Contains(NodeIndex, RangeInclusive<u64>),
-    /// How many of these must fit.
+    /// Subschemas, and how many of them must match.
     Count(Vec<NodeIndex>, RangeInclusive<u64>),
-    /// What holds for an object that has this key.
+    /// A check that applies if the object has this key.
     Dependent(PropertyName, Box<Self>),
     /// Indexes of values in the schema's document.
     Enum(Vec<u32>),
-    /// The first elements, and all others.
+    /// The schemas of the leading elements, and the schema of the rest.
     Items(Vec<NodeIndex>, Option<NodeIndex>),
     Length(Kind, RangeInclusive<u64>),
     MultipleOf(Decimal),
     Never,
-    /// A place in [`Schema::patterns`].
+    /// An index into [`Schema::patterns`].
     Pattern(usize),
     Properties(Properties),
     PropertyNames(NodeIndex),
     Required(Vec<PropertyName>),
     /// A bit for each [`Kind`], and [`INTEGER`].
     Type(u8),
-    /// Any value may or may not fit.
+    /// A keyword that cannot be checked, so it is unknown whether a value matches.
     Unchecked,
     Unique,
 }
@@ -106,7 +106,7 @@ const INTEGER: u8 = 1 << 7;
 #[derive(Debug, Default)]
 struct Properties {
     named: Vec<(PropertyName, NodeIndex)>,
-    /// Each with a place in [`Schema::patterns`]; none for a pattern that cannot be checked.
+    /// Each with an index into [`Schema::patterns`]; `None` if the pattern cannot be checked.
     patterned: Vec<(Option<usize>, NodeIndex)>,
     /// The schemas of optional properties that have a `default`, and the index of that value.
     defaults: BTreeMap<NodeIndex, u32>,

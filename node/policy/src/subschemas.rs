@@ -1,11 +1,11 @@
 //! The JSON Schema keywords that contain subschemas.
 
-/// How a keyword holds schemas.
+/// How a keyword's value contains subschemas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubschemaForm {
-    /// One, or a list of them.
+    /// One schema, or a list of schemas.
     Directly,
-    /// Each under a name.
+    /// A map from names to schemas.
     ByName,
 }
 

@@ -18,7 +18,7 @@ use crate::path::{self, Found, read, read_step, root};
 use crate::schema::Schema;
 use crate::verdict::{Cause, Pin, Verdict};
 
-/// One call's way through a policy.
+/// The step-by-step evaluation of one call.
 #[derive(Debug)]
 pub struct Trace<'p, 'd> {
     /// Why the call is denied; none if it is allowed.
@@ -30,26 +30,20 @@ pub struct Trace<'p, 'd> {
 /// A step of the decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TraceStep {
-    /// `hide`
     Hide,
     /// `default`, and the tool named `*`.
     Default,
-    /// A tool's `deny`.
     Deny,
-    /// A tool's `only`.
     Only,
     /// `schema`; a step only where the tool has one.
     Schema,
-    /// `require`
     Require,
-    /// `deny_if`
     DenyIf,
-    /// `limits`
     Limits,
 }
 
 impl TraceStep {
-    /// As policies write it.
+    /// The name used in policies.
     pub fn name(self) -> &'static str {
         match self {
             Self::Hide => "hide",
@@ -64,16 +58,15 @@ impl TraceStep {
     }
 }
 
-/// What one step comes to.
+/// The result of one step.
 #[derive(Debug)]
 pub struct TracedStep<'p, 'd> {
-    /// Which.
     pub step: TraceStep,
     /// Whether it denies, or would if no step before it did.
     pub denies: bool,
     /// Whether it is the first that denies.
     pub decides: bool,
-    /// For `only`: the first argument that the list does not have.
+    /// For `only`: the first argument that is not listed.
     pub stranger: Option<Value<'d>>,
     /// Rules of `require` or `deny_if`: the tool's own, then those of `*`.
     pub rules: Vec<TracedRule<'p, 'd>>,
@@ -81,10 +74,10 @@ pub struct TracedStep<'p, 'd> {
     pub limits: Vec<TracedLimit<'p>>,
 }
 
-/// What one rule comes to.
+/// The result of one rule.
 #[derive(Debug)]
 pub struct TracedRule<'p, 'd> {
-    /// RFC 6901, into the document.
+    /// A JSON pointer (RFC 6901) into the document.
     pub pointer: &'p str,
     /// Whether it denies, or would if nothing before it did.
     pub denies: bool,
@@ -94,7 +87,7 @@ pub struct TracedRule<'p, 'd> {
     pub conditions: Vec<TracedCondition<'p, 'd>>,
 }
 
-/// What one condition comes to.
+/// The result of one condition.
 #[derive(Debug)]
 pub struct TracedCondition<'p, 'd> {
     /// Its rule and pointer.
@@ -103,39 +96,37 @@ pub struct TracedCondition<'p, 'd> {
     pub path: &'p str,
     /// Its operator as written.
     pub operator: &'static str,
-    /// What it comes to, over all elements.
+    /// The result over all elements.
     pub truth: Truth,
-    /// What was found; with several elements, what the deciding one is, else the first.
+    /// The value found. With several elements, the deciding one, or else the first.
     pub seen: TracedValue<'d>,
-    /// Why it is indeterminate, where it is.
+    /// Why the condition is indeterminate, if it is.
     pub why: Option<IndeterminateReason>,
     /// For a path with `[*]`.
     pub elements: Option<ElementReadings>,
-    /// Whether the verdict names it.
+    /// Whether the decision names this condition.
     pub decides: bool,
 }
 
-/// What stands at the end of a path.
+/// The value that a condition's path resolved to.
 #[derive(Clone, Copy, Debug)]
 pub enum TracedValue<'d> {
     /// Nothing, or `null`.
     Absent,
-    /// Servers could differ over what stands there.
+    /// Servers could disagree about the value.
     Indeterminate,
     /// A `[*]` of an array without elements.
     NoElements,
     /// The bytes that the owner has received under a label.
     Sum(u64),
-    /// This.
     Value(Value<'d>),
 }
 
-/// How many readings a path with `[*]` has, and which one decides.
+/// How many values a path with `[*]` expands to, and which one decides.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElementReadings {
-    /// All readings.
     pub count: usize,
-    /// The path of the one that decides, with its indexes; none where none alone does.
+    /// The path of the deciding element, with its indexes; `None` if no single element decides.
     pub deciding: Option<String>,
 }
 
@@ -146,18 +137,18 @@ pub enum IndeterminateReason {
     AmbiguousNumber,
     /// Another key of the object folds to the one asked for.
     KeyFolds,
-    /// An index or `[*]` asked of what is no array.
+    /// An index or `[*]` applied to a value that is not an array.
     NotArray,
-    /// A key asked of what is no object.
+    /// A key applied to a value that is not an object.
     NotObject,
-    /// A text longer than a pattern searches.
+    /// A text that is too long for a pattern to search.
     TextBytes,
-    /// A value of a type that the operator does not judge.
+    /// A value of a type that the operator does not support.
     WrongType,
 }
 
 impl IndeterminateReason {
-    /// A stable word for it.
+    /// A stable identifier for the reason.
     pub fn name(self) -> &'static str {
         match self {
             Self::AmbiguousNumber => "ambiguous_number",
@@ -169,7 +160,7 @@ impl IndeterminateReason {
         }
     }
 
-    /// For people.
+    /// A human-readable description.
     pub fn text(self) -> &'static str {
         match self {
             Self::AmbiguousNumber => "a number that servers read differently",
@@ -182,14 +173,13 @@ impl IndeterminateReason {
     }
 }
 
-/// What one limit comes to.
+/// The result of one limit.
 #[derive(Debug)]
 pub struct TracedLimit<'p> {
-    /// The limit.
     pub row: &'p LimitRow,
     /// What the call is charged; none if that cannot be read.
     pub amount: Option<u64>,
-    /// What the counter had used before the call.
+    /// The counter's value before the call.
     pub used: u64,
     /// Why it denies, or would if nothing before it did.
     pub denies: Option<LimitCause>,
@@ -197,7 +187,7 @@ pub struct TracedLimit<'p> {
     pub decides: bool,
 }
 
-/// Over a path with several readings.
+/// How the results for the elements of a `[*]` path are combined.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Over {
     /// `require`: all must hold.
@@ -207,8 +197,8 @@ enum Over {
 }
 
 impl Policy {
-    /// Decides one call as [`Policy::decide`] and [`Counters::charge`] do, without charging it, and
-    /// says how.
+    /// Evaluates one call as [`Policy::decide`] and [`Counters::charge`] do, without charging it,
+    /// and records each step.
     pub fn trace<'p, 'd>(
         &'p self,
         tool: &str,
@@ -218,7 +208,7 @@ impl Policy {
         self.trace_with_schema(tool, arguments, counters, None)
     }
 
-    /// The same for a tool whose accepted schema is known.
+    /// Like [`Self::trace`], for a tool whose pinned schema is known.
     pub fn trace_with_schema<'p, 'd>(
         &'p self,
         tool: &str,
@@ -246,7 +236,7 @@ impl Policy {
             )
             | None => None,
         };
-        // A tool named `*` meets no rule: its name is the one of all tools' rules.
+        // No rules apply to a tool named `*`, because that name is reserved for the shared entry.
         let own = self.plan(tool);
         let plans = [own, (tool != "*").then_some(&self.star)];
         let hidden = self.hides(tool);
@@ -413,7 +403,7 @@ fn plain<'p, 'd>(step: TraceStep, denies: bool, decides: bool) -> TracedStep<'p,
     }
 }
 
-/// One reading of a path: its number, what it is and what it comes to.
+/// One expansion of a path: its index, its value and the test's result.
 #[derive(Clone, Copy)]
 struct PathReading<'d> {
     number: usize,
@@ -475,7 +465,7 @@ impl<'d> From<Found<'d>> for TracedValue<'d> {
     }
 }
 
-/// All readings of a path with `[*]`, and the one that decides what they come to together.
+/// Evaluates all expansions of a path with `[*]`, and picks the one that decides the result.
 fn look_at_all<'d>(
     condition: &Condition,
     over: Over,
@@ -524,7 +514,7 @@ fn look_at_all<'d>(
         deciding: deciding.map(|reading| {
             let mut place = "args".to_owned();
             let mut left = reading.number;
-            // What it says of why is asked for where it is needed.
+            // Only the location is needed here; `look` determines the reason.
             let _: Option<Option<IndeterminateReason>> =
                 locate(root(arguments), steps, &mut left, &mut place);
             place
@@ -533,8 +523,9 @@ fn look_at_all<'d>(
     (deciding.or(first).unwrap_or(together), Some(elements))
 }
 
-/// Walks to reading `left` of a path as [`for_each`] does, writes down where that is, and says why
-/// it is indeterminate, if it is. None: it has fewer readings.
+/// Walks to expansion number `left` of a path as [`for_each`] does, and writes its location to
+/// `place`. Returns why it is indeterminate, if it is; the outer `None` means there are fewer
+/// expansions.
 fn locate<'d>(
     mut found: Found<'d>,
     mut steps: &[path::PathStep],
@@ -546,7 +537,7 @@ fn locate<'d>(
         if matches!(step, path::PathStep::Every) && value.kind() == Kind::Array && !value.is_empty()
         {
             let before = place.len();
-            // One level of the stack for each `[*]`: the path's length bounds it.
+            // Recurses once per `[*]`, so the path's length bounds the depth.
             return value.elements().enumerate().find_map(|(index, element)| {
                 place.truncate(before);
                 push_step(place, &path::PathStep::Index(index));
@@ -584,7 +575,7 @@ fn push_step(place: &mut String, step: &path::PathStep) {
         path::PathStep::Index(index) => write!(place, "[{index}]"),
         path::PathStep::Key { exact, .. } => {
             let bare = format!("args.{exact}");
-            // Whatever the grammar takes for one bare key is one.
+            // Write the key without quotes if the path grammar parses it as one step.
             let is_bare = path::Path::parse(&bare).is_ok_and(|path| path.steps.len() == 1);
             if is_bare {
                 write!(place, ".{exact}")
@@ -597,7 +588,7 @@ fn push_step(place: &mut String, step: &path::PathStep) {
     written.expect("writing to a `String` does not fail");
 }
 
-/// Why a test cannot judge a value that it was found not to.
+/// Explains why a test was indeterminate for a value.
 fn why_not_judged(test: &Predicate, value: Value<'_>) -> IndeterminateReason {
     match test {
         Predicate::Not(test) => why_not_judged(test, value),
@@ -610,7 +601,7 @@ fn why_not_judged(test: &Predicate, value: Value<'_>) -> IndeterminateReason {
         | Predicate::MemberOf(_)
             if value.kind() == Kind::Number =>
         {
-            // A list without numbers does not judge one that all read alike either.
+            // Even an exact number is indeterminate if the list has no numbers.
             if crate::constant::number(value).is_none() {
                 IndeterminateReason::AmbiguousNumber
             } else {

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::model::Ask;
 use crate::schema::{Misfit, Schema};
 
-/// What the policy says of one call.
+/// The policy's decision on one call.
 #[derive(Debug)]
 #[must_use]
 pub enum Verdict {
@@ -17,8 +17,8 @@ pub enum Verdict {
     Deny(Cause),
 }
 
-/// Leave to forward one call, if the counters have room. Only this crate makes one, and it cannot
-/// be copied: one permit, one call.
+/// Permission to forward one call, if the counters have room. Only this crate creates one, and it
+/// cannot be copied, so each permit covers exactly one call.
 #[derive(Debug)]
 #[must_use]
 pub struct Permit {
@@ -34,12 +34,12 @@ impl Permit {
         }
     }
 
-    /// The rules that may still deny the call, in their order. They come before the charges.
+    /// The rules that may still deny the call, in order. They are evaluated before the charges.
     pub fn deferred(&self) -> &[Deferred] {
         &self.deferred
     }
 
-    /// What to reserve, in the order in which a limit that is spent denies.
+    /// The amounts to reserve, in order. The first exhausted limit denies the call.
     pub fn charges(&self) -> &[Charge] {
         &self.charges
     }
@@ -50,7 +50,7 @@ impl Permit {
 pub struct Charge {
     /// Row of [`crate::Policy::limits`].
     pub limit: u32,
-    /// None: the amount could not be read, so the call is denied in this limit's place.
+    /// `None` if the amount could not be read, in which case this limit denies the call.
     pub amount: Option<u64>,
 }
 
@@ -63,42 +63,42 @@ pub enum Cause {
     Hidden,
     /// A method other than `tools/call`.
     Method {
-        /// `methods.deny` names it; else it is `default` that denies.
+        /// Whether `methods.deny` lists the method. Otherwise it is denied by default.
         listed: bool,
     },
     /// The grant has no policy.
     NoPolicy,
-    /// The tool is held.
+    /// The tool is quarantined.
     Pin {
-        /// It was accepted with another definition.
+        /// Whether a different definition of the tool was accepted earlier.
         changed: bool,
     },
     /// The tool's `schema`.
     Schema {
         /// Row of [`crate::Policy::rules`].
         rule: u32,
-        /// None: there is no schema to judge by.
+        /// `None` if there is no schema to validate against.
         misfit: Option<Misfit>,
     },
     /// A rule of the policy.
     Rule {
         /// Row of [`crate::Policy::rules`].
         rule: u32,
-        /// It denies because servers could differ over what the call says.
+        /// The rule denies because servers could interpret the call differently.
         indeterminate: bool,
     },
 }
 
-/// A rule of `deny_if` that the arguments leave open. Admission decides it.
+/// A `deny_if` rule that the arguments alone do not decide. It is evaluated at admission.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deferred {
     /// The row of [`crate::Policy::rules`] that its denial names.
     pub rule: u32,
-    /// It could not judge the arguments.
+    /// Whether a condition on the arguments was indeterminate.
     pub indeterminate: bool,
-    /// It matches if the owner has received at least so much under each of these labels.
+    /// The rule matches if the owner has received at least these bytes under each of these labels.
     pub seen: Arc<[(String, u64)]>,
-    /// Whom it asks.
+    /// The approval that lets a matching call pass, if any.
     pub ask: Option<Ask>,
 }
 
@@ -111,14 +111,14 @@ impl Deferred {
     }
 }
 
-/// How a tool stands in its server's inventory.
+/// A tool's pinning state in its server's inventory.
 #[derive(Clone, Copy, Debug)]
 pub enum Pin<'s> {
-    /// It may be called. This is its accepted schema, if it has one that can be used.
+    /// The tool may be called. Holds its pinned schema, if it has a usable one.
     Free(Option<&'s Schema>),
-    /// A person has to look at it.
+    /// The tool is quarantined until an administrator reviews it.
     Held {
-        /// It was accepted with another definition.
+        /// Whether a different definition of the tool was accepted earlier.
         changed: bool,
     },
     /// The server does not list it. It may be called only if the policy has an entry for it.

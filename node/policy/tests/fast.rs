@@ -1,4 +1,4 @@
-//! The one-pass reader against the scalar parser: what is accepted, and every node of it.
+//! Compares the single-pass parser with the scalar one: the texts accepted, and every node.
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -27,7 +27,7 @@ fn fast(text: &str, limits: &ProfileLimits) -> Option<Json> {
     read(text.to_owned(), limits, &mut Spare::default()).ok()
 }
 
-/// The scalar parser and each set of vector instructions accept the same, and see the same.
+/// Asserts that the scalar parser and each instruction set agree. Returns whether they accept.
 fn agree(text: &str, limits: &ProfileLimits) -> bool {
     let slow = parse(text.to_owned(), limits).ok();
     let expected = slow.as_ref().map(seen);
@@ -39,7 +39,7 @@ fn agree(text: &str, limits: &ProfileLimits) -> bool {
     slow.is_some()
 }
 
-/// A document with the spaces that are asked for.
+/// A random document with random white space.
 fn document() -> impl Strategy<Value = String> {
     let space = || proptest::sample::select(&["", "", "", " ", "\n", "\t \r\n"][..]);
     let string = || {
@@ -96,16 +96,16 @@ fn document() -> impl Strategy<Value = String> {
     })
 }
 
-/// Bytes that mean something to a parser.
+/// Bytes that are significant to a parser.
 const INSERTED: &str = "[\"\\\\{}\\[\\],: 0e.u-]{0,2}";
 
-/// What a call may look like, with everything that the strict profile looks at.
+/// A sample call with every construct that the strict profile checks.
 const CALL: &str = r#" {"jsonrpc": "2.0","id":7,"method":"tools\/call","params":{"name":"a.b",
 "arguments":{"url":"https://x/é","n":[-0,1.50e+3,18446744073709551615,true,false,null],"":{},
 "note":"a \"b\" \ud83d\ude00\n","k\u0065y":[[],[{}]],"0123456789":"12345678","01234567":"x"}}} "#;
 
 proptest! {
-    // A finding becomes a case by name.
+    // Failures become named test cases, not seeds in a file.
     #![proptest_config(ProptestConfig {
         cases: 2048,
         failure_persistence: None,

@@ -1,4 +1,4 @@
-//! Patterns against what Go said about them.
+//! Compares the regex engines with results recorded from Go's `regexp`.
 
 use std::collections::HashMap;
 
@@ -14,14 +14,14 @@ fn compile(pattern: &str) -> Result<GoRegex, Kind> {
     GoRegex::new(pattern, &PatternLimits::default()).map_err(|error| error.kind)
 }
 
-/// The verdict of a search that stays within its limit, as all here do unless they say so.
+/// Whether the pattern matches. Asserts that the search stays within its step limit.
 fn found(regex: &GoRegex, text: &str) -> bool {
     let answer = regex.is_match(text);
     assert!(answer.is_some(), "no answer: {regex:?}");
     answer == Some(true)
 }
 
-/// What searches: the table, the lazy table, the threads.
+/// Limits that select each engine: the full DFA, the lazy DFA and the VM.
 fn engines() -> [PatternLimits; 3] {
     let lazy = PatternLimits {
         dfa_bytes_max: 0,
@@ -40,7 +40,7 @@ fn every_verdict_is_gos() {
         let mut compiled = HashMap::new();
         let mut wrong = Vec::new();
         let mut verdicts = HashMap::new();
-        // By line feeds alone: other line ends stand inside a row.
+        // Split only at line feeds, since rows contain other line separators.
         for row in VECTORS.split('\n').filter(|row| !row.is_empty()) {
             let vector: serde_json::Value = serde_json::from_str(row).unwrap();
             let [pattern, input, result] =
@@ -94,7 +94,7 @@ fn re2_finds_what_we_find() {
                 for text in &strings {
                     let results: Vec<&str> = lines.next().unwrap().split(';').collect();
                     count += 1;
-                    // Any byte: the one thing of RE2 that Go leaves out.
+                    // `\C` (any byte) is the only RE2 feature that Go lacks.
                     if pattern.contains(r"\C") {
                         assert_eq!(searched.as_ref().err(), Some(&Kind::EscapeUnknown));
                         continue;
@@ -119,7 +119,7 @@ fn re2_finds_what_we_find() {
 
 #[test]
 fn random_patterns_mean_what_go_makes_of_them() {
-    // Rows beyond those that are kept: see `.ci/go/README.md`.
+    // Extra rows that are not checked in: see `.ci/go/README.md`.
     let more = std::env::var_os("GO_ROWS").map(|path| std::fs::read_to_string(path).unwrap());
     let mut compiler = Compiler::new(PatternLimits::default());
     let (mut accepted, mut refused, mut ours_alone, mut verdicts) = (0, 0, 0, 0);
@@ -138,7 +138,7 @@ fn random_patterns_mean_what_go_makes_of_them() {
             other => other,
         };
         let [_, lazy, threads] = engines();
-        // All engines for some, else a million rows take an hour.
+        // Run all engines on only a sample, or a million rows would take an hour.
         let others = [lazy, threads].into_iter().filter(|_| accepted % 8 == 0);
         let others = others.filter_map(|limits| GoRegex::new(pattern, &limits).ok());
         let regexes: Vec<GoRegex> = regex.into_iter().chain(others).collect();
@@ -172,7 +172,7 @@ fn random_patterns_mean_what_go_makes_of_them() {
     }
 }
 
-/// Whether Go may take a pattern that is refused for this.
+/// Whether the error comes from one of our own limits, so that Go may accept the pattern.
 fn is_of_ours(kind: Kind) -> bool {
     matches!(
         kind,
@@ -231,11 +231,11 @@ fn counts_multiply_as_gos_do() {
         r"a{1000}",
         r"(?:a{10}){100}",
         r"(?:(?:a{3}){3}){111}",
-        // Nothing is left of what is repeated no times.
+        // `{0}` discards its operand.
         r"(?:(?:a{1000}){0}){1000}",
         r"(?:a{1000})*",
         r"(?:a{1000}){0,1}",
-        // The flags between them make two repetitions of it.
+        // The flag group in between makes the second repetition legal.
         r"a{2}(?i){500}",
     ] {
         assert_eq!(compile(accepted).err(), None, "{accepted}");
@@ -254,7 +254,7 @@ fn counts_multiply_as_gos_do() {
     }
 }
 
-/// Runs on a thread whose stack is a fraction of any that a node has.
+/// Runs `work` on a thread with a much smaller stack than any thread of a node.
 fn on_a_small_stack(work: impl FnOnce() + Send + 'static) {
     let thread = std::thread::Builder::new()
         .stack_size(STACK_BYTES_SMALL)
@@ -271,7 +271,7 @@ fn deep_patterns_need_no_deep_stack() {
         let nested = |open: &str, n: usize, close: &str| {
             compile(&format!("{}a{}", open.repeat(n), close.repeat(n)))
         };
-        // Groups that only capture count for Go and cost us nothing.
+        // Capturing groups count towards Go's limit, but not towards ours.
         assert!(found(&nested("(", 999, ")").unwrap(), "a"));
         let nesting = Some(Kind::NestingDepth { max: 1_000 });
         assert_eq!(nested("(", 1_000, ")").err(), nesting);
@@ -352,7 +352,7 @@ fn a_search_without_a_table_ends_after_so_many_steps() {
     ] {
         let regex = compile(pattern).unwrap();
         assert!(!regex.has_dfa(), "{pattern}");
-        // No answer, whatever was searched before, and the true one where it can be found.
+        // The long text always gives up, regardless of earlier searches. Easier ones succeed.
         assert_eq!(regex.is_match(&bits), None, "{pattern}");
         assert_eq!(regex.is_match(&few), Some(false), "{pattern}");
         assert_eq!(regex.is_match(&bits), None, "{pattern}");
@@ -362,7 +362,7 @@ fn a_search_without_a_table_ends_after_so_many_steps() {
             "{pattern}"
         );
     }
-    // With a table every text of any length has an answer.
+    // With a full DFA, a text of any length has an answer.
     let regex = compile(r"[01]*1[01]{9}x").unwrap();
     assert!(regex.has_dfa());
     assert_eq!(regex.is_match(&bits), Some(false));
@@ -402,8 +402,8 @@ fn what_was_searched_before_decides_no_answer() {
     }
 }
 
-/// The library's cache counts a list that a wide choice makes long, and panics when it is reset
-/// with less room than that. Found by fuzzing.
+/// The lazy DFA's cache counts a list that a wide alternation grows, and panics if it is reset with
+/// less capacity than that. Found by fuzzing.
 #[test]
 fn wide_choices_leave_room_in_no_cache_and_no_panic() {
     let patterns = [
@@ -493,7 +493,7 @@ fn long_texts_get_the_verdict_of_short_ones() {
     for row in VECTORS.split('\n').filter(|row| !row.is_empty()).step_by(7) {
         let vector: serde_json::Value = serde_json::from_str(row).unwrap();
         let pattern = vector["pattern"].as_str().unwrap();
-        // Only where what stands before the text has no say.
+        // Skip patterns whose result could depend on the preceding text.
         if vector["result"] == "invalid" || pattern.contains(['^', 'A', 'z', 'B', 'b', 'm', '|']) {
             continue;
         }
@@ -512,7 +512,7 @@ fn long_texts_get_the_verdict_of_short_ones() {
     assert!(count > 400, "{count}");
 }
 
-/// Takes a string out of its quotes. This file escapes nothing but these three characters.
+/// Unquotes a string of the RE2 data file, which escapes only three characters.
 fn unquoted(line: &str) -> String {
     let inner = line
         .strip_prefix('"')

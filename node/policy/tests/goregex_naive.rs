@@ -1,4 +1,4 @@
-//! Random patterns against a matcher that tries everything, and random text as a pattern.
+//! Compares random patterns with a brute-force matcher, and compiles random text as a pattern.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use tollbook_policy::goregex::{GoRegex, PatternLimits};
 
-/// Letters that are the same as others, word characters and not, one to three bytes long.
+/// Characters with and without case variants, word and non-word, one to three bytes long.
 const LETTERS: [char; 12] = [
     'a', 'b', 'B', 'k', 'K', '\u{212A}', 's', 'ſ', '_', 'é', ' ', '\n',
 ];
@@ -35,7 +35,7 @@ enum Node {
     WordBoundary,
 }
 
-/// What is searched, and how.
+/// A brute-force matcher over one text.
 struct Naive<'t> {
     text: &'t [char],
     fold: bool,
@@ -46,7 +46,7 @@ impl Naive<'_> {
         (0..=self.text.len()).any(|at| !self.ends(node, at).is_empty())
     }
 
-    /// Everywhere a match of the node that begins here can end.
+    /// All positions at which a match of `node` that begins at `at` can end.
     fn ends(&self, node: &Node, at: usize) -> BTreeSet<usize> {
         let next = self.text.get(at).copied();
         let one = |taken: bool| taken.then_some(at + 1).into_iter().collect();
@@ -100,7 +100,7 @@ impl Naive<'_> {
         word(self.before(at)) != word(self.text.get(at).copied())
     }
 
-    /// The character with all that are the same letter.
+    /// The character and its case variants, if folding is on.
     fn likes(&self, c: char) -> Vec<char> {
         let groups: [&[char]; 6] = [
             &['k', 'K', '\u{212A}'],
@@ -203,14 +203,14 @@ fn node() -> impl Strategy<Value = Node> {
     })
 }
 
-/// What patterns are made of, whole and in pieces.
+/// Complete and partial tokens of pattern syntax.
 const PIECES: [&str; 40] = [
     "(", ")", "(?", "(?:", "(?P<", "(?i", "(?-s:", ">", "[", "[^", "]", "[:", ":]", "alpha", "-",
     "^", "$", ".", "|", "*", "+", "?", "{", "}", ",", "2", "1000", "\\", "\\Q", "\\E", "\\p",
     "\\x{", "Greek", "D800", "\\b", "\\w", "a", "é", "\u{212A}", "\0",
 ];
 
-/// The table, the lazy table, one with room for hardly a state, and the threads.
+/// Limits that select the full DFA, the lazy DFA, a lazy DFA with a minimal cache, and the VM.
 fn engines() -> [PatternLimits; 4] {
     let lazy = PatternLimits {
         dfa_bytes_max: 0,
@@ -227,7 +227,7 @@ fn engines() -> [PatternLimits; 4] {
     [PatternLimits::default(), lazy, cramped, threads]
 }
 
-/// Texts of a few letters, and such that they are long without taking the naive matcher long.
+/// Random texts over `LETTERS`, with a length in `from..to`.
 fn text(from: usize, to: usize) -> impl Strategy<Value = Vec<char>> {
     proptest::collection::vec(letter(), from..to)
 }
@@ -235,7 +235,7 @@ fn text(from: usize, to: usize) -> impl Strategy<Value = Vec<char>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// From 64 bytes on, what begins no match is skipped.
+    /// Texts of 64 bytes or more use the prefilter.
     #[test]
     fn every_engine_agrees_on_longer_texts_too(
         node in node(),
@@ -252,7 +252,7 @@ proptest! {
         }
     }
 
-    /// Thousands of bytes of a few letters, with one match at most, at the end or nowhere.
+    /// Texts of thousands of bytes: a short unit repeated many times, then a random tail.
     #[test]
     fn every_engine_agrees_on_long_texts(
         node in node(),
@@ -270,13 +270,13 @@ proptest! {
             let regex = GoRegex::new(&pattern, &limits).unwrap();
             regex.is_match(&text)
         });
-        // A text this long may take one of them too many steps.
+        // An engine may run out of steps on a text this long.
         let given: BTreeSet<bool> = answers.into_iter().flatten().collect();
         prop_assert!(given.len() <= 1, "{:?} {:?}", pattern, answers);
     }
 
-    /// With few steps there may be no answer, but never a wrong one, and the same one however
-    /// often and after whatever else is asked.
+    /// With few steps a search may give up, but it never gives a wrong answer, and its result does
+    /// not depend on earlier searches.
     #[test]
     fn few_steps_give_the_true_answer_or_none(
         node in node(),

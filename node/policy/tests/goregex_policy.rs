@@ -1,9 +1,9 @@
-//! What a pattern's limits mean for a policy and its calls.
+//! Tests how pattern limits affect policies and calls.
 
 use tollbook_policy::json::{Json, ProfileLimits, parse};
 use tollbook_policy::{Cause, Policy, Severity, Verdict, check};
 
-/// Counts on a character far back, so that it has no table; agents choose the text.
+/// Depends on a character far back in the text, so it has no full DFA. Agents choose the text.
 const SLOW: &str = "[01]*1[01]{99}x";
 
 fn policy(tools: &str) -> Policy {
@@ -21,7 +21,7 @@ fn condition(operator: &str, pattern: &str) -> String {
     format!(r#"[{{"conditions":[{{"path":"args.x","op":"{operator}","value":"{pattern}"}}]}}]"#)
 }
 
-/// Zeros and ones without a pattern of their own.
+/// A pseudo-random string of zeros and ones.
 fn bits(count: usize) -> String {
     let mut state = 1_u32;
     let bit = || {
@@ -50,7 +50,7 @@ fn a_search_that_takes_too_many_steps_is_indeterminate() {
     };
     let (long, short) = (call(&bits(1 << 20)), call(&bits(1 << 10)));
     let [d, e, n, r] = [0, 1, 2, 3];
-    // Twice: what was searched before has no say.
+    // Run twice, to show that earlier searches have no effect.
     for _ in 0..2 {
         assert_eq!(verdict("r", &long), deny(r, false));
         assert_eq!(verdict("n", &long), deny(n, false));
@@ -63,7 +63,7 @@ fn a_search_that_takes_too_many_steps_is_indeterminate() {
     }
 }
 
-/// As many different patterns as a document can hold, made from one.
+/// A policy with many distinct patterns, made by replacing `%` in `pattern` with an index.
 fn many(pattern: &str) -> String {
     let mut conditions = String::new();
     for index in 0..1_500 {
@@ -85,7 +85,7 @@ fn patterns_that_make_much_are_refused_though_they_keep_little() {
         r"(?i)[^\\pL\\pN]{200}%(",
     ] {
         let findings = check(&many(pattern)).expect_err(pattern);
-        // The first hundreds of them come to the limit; the others are not compiled any more.
+        // The first few hundred patterns reach the limit; the rest are not compiled.
         assert!(findings.len() <= 201, "{pattern}: {}", findings.len());
         let last = findings.last().map(ToString::to_string).unwrap_or_default();
         assert!(

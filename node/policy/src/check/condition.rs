@@ -41,7 +41,7 @@ impl<'d> Checker<'d> {
         let operator = operator.and_then(|operator| self.operator(operator))?;
         let test = match operand {
             Some(operand) if self.is_exact(operand) => self.test(operator, operand),
-            // Its `null` or its ambiguous number is found already.
+            // The `null` or ambiguous number has already been reported.
             Some(_) => None,
             None if operator == Operator::Exists => value
                 .get("value")
@@ -64,7 +64,7 @@ impl<'d> Checker<'d> {
         })
     }
 
-    /// A path. Where a key looks like a wildcard there is a warning.
+    /// Parses a path, and warns if a key looks like a wildcard.
     pub(super) fn path(&mut self, value: Value<'d>) -> Option<Path> {
         let text = self.text(value, "a path")?;
         if reads_seen(value) {
@@ -138,7 +138,7 @@ impl<'d> Checker<'d> {
             Kind::Number => {
                 let text = value.number_text().unwrap_or_default();
                 let exact = NumberReading::of(text).exact().is_some();
-                // One that no server can hold is found already.
+                // A number that no server can represent has already been reported.
                 if !exact && !self.findings.has(code::PROFILE, value) {
                     let message = "this number is ambiguous: servers may read it as different \
                                    values"
@@ -150,7 +150,8 @@ impl<'d> Checker<'d> {
                 }
                 exact
             }
-            // The depth of a policy bounds the recursion; every fault is to be found.
+            // The policy's depth limit bounds the recursion. `&` avoids short-circuiting, so that
+            // every error is reported.
             Kind::Array => value
                 .elements()
                 .fold(true, |ok, element| self.is_exact(element) & ok),
@@ -215,7 +216,7 @@ impl<'d> Checker<'d> {
         NumberReading::of(text).exact()
     }
 
-    /// The elements of a list that is not empty.
+    /// The elements of the operand, which must be a non-empty list.
     fn operand_list(&mut self, operator: Operator, value: Value<'d>, of: &str) -> Vec<Value<'d>> {
         if value.kind() != Kind::Array {
             self.cannot_judge(operator, value, of);
@@ -253,7 +254,7 @@ impl<'d> Checker<'d> {
         if let Some(regex) = self.patterns.get(&*pattern) {
             return Some(Predicate::Matches(Arc::clone(regex)));
         }
-        // Found already: what comes after is not compiled, so that the time is bounded too.
+        // The limit has already been reported. Skip the remaining patterns to bound the time too.
         if self.regexes.made_bytes() > limits::AUTOMATON_BYTES {
             return None;
         }
@@ -289,7 +290,7 @@ impl<'d> Checker<'d> {
         } else {
             let part = part::of_pattern(pattern, error);
             let given = pattern.get(part.clone()).unwrap_or_default();
-            // Go calls a look-behind a name that is none.
+            // Go reports a look-behind as an invalid group name.
             let kind = match part::is_look(given) {
                 true => GoRegexErrorKind::GroupSyntax,
                 false => error.kind,
@@ -359,7 +360,7 @@ fn reads_seen(path: Value<'_>) -> bool {
     path.as_str().is_some_and(|text| text.starts_with("seen."))
 }
 
-/// The path that a text without `args` was probably meant to be.
+/// Suggests the intended path for a text that does not start with `args`.
 fn meant(text: &str) -> Option<String> {
     let roots = [
         "$.",
@@ -378,7 +379,7 @@ fn meant(text: &str) -> Option<String> {
     Path::parse(&path).ok().map(|_| path)
 }
 
-/// A `value` that the operator can judge, for a message.
+/// An example of a valid `value` for the operator, for use in messages.
 fn example(operator: Operator) -> &'static str {
     match operator {
         Operator::Eq | Operator::Neq | Operator::Contains | Operator::NotContains => "\"text\"",
@@ -392,7 +393,7 @@ fn example(operator: Operator) -> &'static str {
     }
 }
 
-/// The operator that other policy languages call so.
+/// Maps an operator name from other policy languages to ours.
 fn operator_alias(name: &str) -> Option<&'static str> {
     Some(match name {
         "=" | "==" | "===" | "equals" | "equal" | "is" => "eq",

@@ -20,13 +20,13 @@ use crate::model::{
 use crate::path::Path;
 use crate::place::AllowedUrls;
 
-/// Whether a text can be a label.
+/// Whether `text` is a valid data label.
 pub fn is_label(text: &str) -> bool {
     let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-');
     (1..=LABEL_BYTES).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
-/// The seconds of an `ask`, if it is a time from a minute to a week.
+/// Parses an `ask` duration into seconds. `None` unless it is between a minute and a week.
 pub(crate) fn ask_seconds(time: Value<'_>) -> Option<u32> {
     let text = time.as_str()?;
     let units = [('m', 60), ('h', 3_600), ('d', 86_400)];
@@ -43,7 +43,7 @@ pub(crate) fn ask_seconds(time: Value<'_>) -> Option<u32> {
 }
 
 impl<'d> Checker<'d> {
-    /// Passes `read` on, and reports the fault where it is none.
+    /// Returns `read`, and reports `fault` if it is `None`.
     fn or_error<T>(
         &mut self,
         read: Option<T>,
@@ -256,7 +256,7 @@ impl<'d> Checker<'d> {
 
     fn finder(&mut self, value: Value<'d>) -> Option<Arc<Finder>> {
         let pattern = self.text(value, "the `value` of `regex`")?;
-        // Over the limit the policy has its error already, and nothing more is compiled.
+        // Once over the limit, the error has been reported and nothing more is compiled.
         if !self.finders.contains_key(&*pattern) && self.regexes.made_bytes() <= AUTOMATON_BYTES {
             let compiled = self.regexes.finder(&pattern);
             self.are_patterns_within(value);
@@ -304,7 +304,7 @@ impl<'d> Checker<'d> {
         hosts.collect()
     }
 
-    /// No answer may meet more rules or labels than a record can name.
+    /// Checks that no response is subject to more rules or labels than an audit record can list.
     pub(super) fn met_by_one_answer(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
         let star = tools.iter().find(|tool| *tool.name == *"*");
         for ((name, _), tool) in entries.entries().zip(tools) {

@@ -12,7 +12,7 @@ use crate::methods::{self, PatternFault};
 use crate::model::{DefaultAction, Document, Methods, Pattern, ToolRules};
 
 impl<'d> Checker<'d> {
-    /// The whole document. What is wrong is left out and found.
+    /// Validates the whole document. Invalid parts are reported and left out of the result.
     pub(super) fn document(&mut self, root: Value<'d>) -> Document {
         let known = [
             "version",

@@ -16,17 +16,17 @@ use crate::json::{Json, Kind, Value};
 use crate::limits;
 use crate::model::LanguageVersion;
 
-/// Goes through one document and gathers what is wrong.
+/// Validates one document and collects the findings.
 pub(super) struct Checker<'d> {
     pub(super) findings: Findings<'d>,
     pub(super) rules: usize,
     pub(super) conditions: usize,
-    /// Compiles all patterns, and knows what they cost so far.
+    /// Compiles all patterns, and tracks their total size.
     pub(super) regexes: goregex::Compiler,
-    /// A pattern that stands in many rules is compiled once.
+    /// A cache, so that a pattern used in many rules is compiled once.
     pub(super) patterns: BTreeMap<String, Arc<GoRegex>>,
     pub(super) finders: BTreeMap<String, Arc<goregex::Finder>>,
-    /// A word of tool control was read.
+    /// Whether the policy uses any tool control field (see `control.rs`).
     pub(super) controls_tools: bool,
     pub(super) language: LanguageVersion,
 }
@@ -50,8 +50,8 @@ impl<'d> Checker<'d> {
         self.language = self.language.max(language);
     }
 
-    /// The members of an object by their known names; all others are errors. Not an object: an
-    /// error, and no members. A member that is `null` is an error and reads as absent.
+    /// Returns the object's fields in the order of `known`, and reports all others as errors. A
+    /// `null` field is reported and treated as absent. A non-object is reported and gives `None`.
     pub(super) fn fields<const N: usize>(
         &mut self,
         object: Value<'d>,
@@ -79,7 +79,7 @@ impl<'d> Checker<'d> {
     }
 
     fn unknown(&mut self, key: Value<'d>, what: &str, known: &[&'static str]) {
-        // A name that no policy can have is found already.
+        // A key that violates the strict profile has already been reported.
         if self.findings.has(code::PROFILE, key) {
             return;
         }
@@ -135,7 +135,7 @@ impl<'d> Checker<'d> {
         self.findings.error(code::TYPE, value, message);
     }
 
-    /// A string.
+    /// Reads a string, or reports a type error.
     pub(super) fn text(&mut self, value: Value<'d>, what: &str) -> Option<Cow<'d, str>> {
         let text = value.as_str();
         if text.is_none() {
@@ -144,7 +144,7 @@ impl<'d> Checker<'d> {
         text
     }
 
-    /// What the agent reads when it is denied.
+    /// Reads a denial message for the agent, and checks its length.
     pub(super) fn message(&mut self, value: Value<'d>, what: &str) -> Option<Box<str>> {
         let text = self.text(value, what)?;
         self.within(
@@ -157,7 +157,7 @@ impl<'d> Checker<'d> {
         Some(text.into())
     }
 
-    /// A name, or a key that is one: not empty, not too long.
+    /// Reads a name from a value or a key. It must not be empty or longer than `limit` bytes.
     pub(super) fn name(
         &mut self,
         value: Value<'d>,
@@ -174,7 +174,7 @@ impl<'d> Checker<'d> {
             .then_some(name)
     }
 
-    /// The elements of an array. An empty one says what it says: programs write every member.
+    /// The elements of an array. An empty array is valid, because generators write every field.
     pub(super) fn list(&mut self, value: Value<'d>, what: &str) -> Vec<Value<'d>> {
         if value.kind() != Kind::Array {
             self.wrong_type(value, what, "an array");
@@ -182,8 +182,8 @@ impl<'d> Checker<'d> {
         value.elements().collect()
     }
 
-    /// The elements of an array that would be a slip if it were empty: nobody can tell whether
-    /// it was to match everything or nothing.
+    /// The elements of an array that must not be empty, because an empty one could be meant to
+    /// match everything or nothing.
     pub(super) fn filled_list(&mut self, value: Value<'d>, what: &str) -> Vec<Value<'d>> {
         let elements = self.list(value, what);
         if value.kind() == Kind::Array && elements.is_empty() {
@@ -193,7 +193,7 @@ impl<'d> Checker<'d> {
         elements
     }
 
-    /// A list of names, none of them twice.
+    /// Reads a list of names, and reports duplicates.
     pub(super) fn names(&mut self, value: Value<'d>, what: &str) -> Vec<(Value<'d>, Box<str>)> {
         let mut names: Vec<(Value<'d>, Box<str>)> = Vec::new();
         for element in self.list(value, what) {
@@ -214,7 +214,7 @@ impl<'d> Checker<'d> {
         names
     }
 
-    /// One of a few words.
+    /// Reads one of the given keywords, and returns the value paired with it.
     pub(super) fn word<T: Copy>(
         &mut self,
         value: Value<'d>,
@@ -243,7 +243,7 @@ impl<'d> Checker<'d> {
         None
     }
 
-    /// Whether `size` is within a limit; else an error that names it.
+    /// Whether `size` is within `limit`. If not, reports an error that states the limit.
     pub(super) fn within(
         &mut self,
         size: usize,
@@ -260,7 +260,7 @@ impl<'d> Checker<'d> {
     }
 }
 
-/// The field that other policy languages call so.
+/// Maps a field name from other policy languages to ours.
 fn field_alias(name: &str) -> Option<&'static str> {
     Some(match name {
         "allow_if" | "must" | "when" | "allow" | "if" => "require",
@@ -279,7 +279,7 @@ fn field_alias(name: &str) -> Option<&'static str> {
     })
 }
 
-/// The word that other policy languages call so.
+/// Maps a keyword from other policy languages to ours.
 fn word_alias(word: &str) -> Option<&'static str> {
     Some(match word {
         "permit" | "accept" | "pass" | "yes" => "allow",
@@ -298,7 +298,7 @@ fn word_alias(word: &str) -> Option<&'static str> {
     })
 }
 
-/// What someone gave, in backticks.
+/// Shortens user input and puts it in backticks.
 pub(super) fn quoted(text: &str) -> String {
     format!("`{}`", shortened(text))
 }

@@ -37,18 +37,19 @@ const LIMITS: ProfileLimits = ProfileLimits {
     ..ProfileLimits::CALL
 };
 
-/// Reads and compiles a policy, or says all that is wrong with it, in the order of the text.
-/// Warnings alone do not refuse it: [`Policy::warnings`] has them then.
+/// Parses and compiles a policy, or returns all findings in source order. Warnings alone do not
+/// reject a policy; they are then available from [`Policy::warnings`].
 pub fn check(text: &str) -> Result<Policy, Vec<Finding>> {
     check_among(text, &|_| true)
 }
 
-/// The same among other policies. `is_brought` says whether one of them has a label.
+/// Like [`check`], in the context of other policies. `is_brought` says whether any of them assigns
+/// a given label.
 pub fn check_among(text: &str, is_brought: &dyn Fn(&str) -> bool) -> Result<Policy, Vec<Finding>> {
     read(text, Lints::Wanted(is_brought))
 }
 
-/// The same for a text that was checked before: nobody waits for its warnings.
+/// Like [`check`], but skips the lints. For a text that has been checked before.
 pub fn load(text: &str) -> Result<Policy, Vec<Finding>> {
     read(text, Lints::Unwanted)
 }
@@ -103,8 +104,8 @@ fn profile<'d>(json: &'d Json, checker: &mut Checker<'d>) {
     assert!(outcome.is_continue(), "the visitor never breaks");
 }
 
-/// The first member of the object around `key` that has the same key; None in a large object,
-/// where there is no end of looking.
+/// The first occurrence of the duplicate `key` in its object. Returns `None` if an enclosing object
+/// or array is too large to search.
 fn first_of<'d>(root: Value<'d>, key: Value<'d>) -> Option<Value<'d>> {
     const MEMBERS_MAX: usize = 256;
     let name = key.as_str()?;

@@ -5,12 +5,12 @@ use core::ops::Range;
 use crate::goregex::{GoRegexError, GoRegexErrorKind};
 use crate::path::PathFault;
 
-/// The bytes of a path that a fault is about; `at` is where its step begins.
+/// The byte range of a path that an error refers to; `at` is the start of the faulty step.
 pub(super) fn of_path(text: &str, at: usize, fault: PathFault) -> Range<usize> {
     let rest = text.get(at..).unwrap_or_default();
     let all = at..text.len();
     match fault {
-        // The dot, and what stands where a key must.
+        // The dot, and the byte where a key was expected.
         PathFault::EmptyKey => at..(at + 2).min(text.len()),
         PathFault::Index => {
             let end = rest.find(']').unwrap_or(rest.len());
@@ -30,7 +30,7 @@ pub(super) fn of_path(text: &str, at: usize, fault: PathFault) -> Range<usize> {
     }
 }
 
-/// The bytes of a pattern that were refused.
+/// The byte range of a pattern that an error refers to.
 pub(super) fn of_pattern(pattern: &str, error: &GoRegexError) -> Range<usize> {
     let at = error.at.min(pattern.len());
     let rest = pattern.get(at..).unwrap_or_default();
@@ -69,13 +69,13 @@ pub(super) fn of_pattern(pattern: &str, error: &GoRegexError) -> Range<usize> {
     at..(at + length).min(pattern.len())
 }
 
-/// Whether a look-ahead or look-behind stands here.
+/// Whether `part` starts with a look-ahead or look-behind.
 pub(super) fn is_look(part: &str) -> bool {
     let all = ["(?=", "(?!", "(?<=", "(?<!"];
     all.iter().any(|look| part.starts_with(look))
 }
 
-/// What to write instead, for what other engines have.
+/// Suggests a replacement for syntax that only other regex engines support.
 pub(super) fn help_for(part: &str) -> Option<&'static str> {
     if is_look(part) {
         return Some("use a second condition on the same path instead: `regex` or `not_regex`");
@@ -99,7 +99,7 @@ fn first_char(text: &str, at: usize) -> usize {
     rest.chars().next().map_or(0, char::len_utf8)
 }
 
-/// Bytes of the repetition that the text begins with, a `?` behind it included.
+/// The length of the repetition operator at the start of `text`, including a lazy `?`.
 fn operator(text: &str) -> usize {
     let length = if text.starts_with('{') {
         text.find('}').map_or(1, |end| end + 1)
@@ -110,7 +110,7 @@ fn operator(text: &str) -> usize {
     length + usize::from(lazy)
 }
 
-/// Bytes of `z-a` with its escapes.
+/// The length of the class range, such as `z-a`, at the start of `text`, including escapes.
 fn range(text: &str) -> usize {
     let one = |at: usize| {
         let rest = text.get(at..).unwrap_or_default();

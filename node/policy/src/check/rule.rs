@@ -12,11 +12,12 @@ use crate::limits;
 use crate::model::{Amount, Limit, Rule, Scope, ToolRules, Window};
 use crate::number::{INTEGER_MAX, NumberReading};
 
-/// A tool's name, its rules, and where each of its limits stands.
+/// A tool's name, its JSON entry, and the JSON value of each of its limits.
 pub(super) type Charged<'d> = (Box<str>, Value<'d>, Vec<Value<'d>>);
 
 impl<'d> Checker<'d> {
-    /// One entry of `tools`, its name left open, and where its limits stand.
+    /// Validates one entry of `tools`. Returns its rules, with the name unset, and the JSON value
+    /// of each limit.
     pub(super) fn tool(&mut self, value: Value<'d>, is_star: bool) -> (ToolRules, Vec<Value<'d>>) {
         let known = [
             "require", "deny_if", "limits", "deny", "only", "schema", "results", "labels",
@@ -190,7 +191,8 @@ impl<'d> Checker<'d> {
         fits
     }
 
-    /// No call may meet one counter twice, nor more limits than a record can name.
+    /// Checks that no call charges a counter twice, or is subject to more limits than an audit
+    /// record can list.
     pub(super) fn charged_twice(&mut self, charged: &[Charged<'d>], tools: &[ToolRules]) {
         let of_star = charged
             .iter()

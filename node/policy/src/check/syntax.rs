@@ -14,7 +14,7 @@ use crate::json::{
     parse_syntax,
 };
 
-/// What is wrong, where, and what to do.
+/// A syntax error's location, message and suggested fix.
 struct SyntaxProblem {
     span: Range<usize>,
     message: String,
@@ -38,14 +38,14 @@ impl SyntaxProblem {
     }
 }
 
-/// The only finding of a text that is no document: behind this place nothing can be said.
+/// The finding for a text that does not parse. It is the only one, since parsing stops there.
 pub(super) fn finding(text: &str, error: ParseError) -> Finding {
     let at = error.at.min(text.len());
     let oversize = matches!(
         error.kind,
         ParseErrorKind::Profile(ProfileErrorKind::DocumentBytes { .. })
     );
-    // Of a text that was not read at all there is nothing to point into.
+    // An oversized text was not parsed, so there is no location to point to.
     let before = if oversize {
         ""
     } else {
@@ -87,7 +87,7 @@ pub(super) fn finding(text: &str, error: ParseError) -> Finding {
     }
 }
 
-/// The problem of a text whose first line, after comments, can only be YAML: `---` or `key:`.
+/// Reports YAML if the first line after any comments is `---` or `key:`.
 fn yaml(text: &str) -> Option<SyntaxProblem> {
     let mut rest = text.trim_start();
     while rest.starts_with('#') {
@@ -121,7 +121,7 @@ struct UnclosedBracket<'t> {
 }
 
 impl<'t> UnclosedBracket<'t> {
-    /// What is open at the end of the beginning of a document; the innermost last.
+    /// The brackets that are still open at the end of `before`, innermost last.
     fn of(before: &'t str) -> Vec<Self> {
         let mut open: Vec<Self> = Vec::new();
         let mut string = None;
@@ -177,7 +177,7 @@ fn pointer(open: &[UnclosedBracket<'_>]) -> String {
     pointer
 }
 
-/// Where the reading stopped.
+/// The position at which parsing stopped.
 struct StopPosition<'t> {
     text: &'t str,
     at: usize,
@@ -232,7 +232,7 @@ impl<'t> StopPosition<'t> {
         self.at..self.at + length
     }
 
-    /// What stands here up to where a name or number could not go on.
+    /// The token at this position, up to the next white space or JSON delimiter.
     fn word(&self) -> &'t str {
         let ends = |c: char| c.is_whitespace() || matches!(c, ',' | ':' | '{' | '}' | '[' | ']');
         let rest = self.rest();
@@ -245,7 +245,7 @@ impl<'t> StopPosition<'t> {
         self.at..self.at + length
     }
 
-    /// The last character before this place that is no white space, and where it is.
+    /// The offset and value of the last character before this position that is not white space.
     fn before(&self) -> Option<(usize, char)> {
         let before = self.text.get(..self.at)?.trim_end();
         let last = before.chars().next_back()?;
@@ -256,7 +256,8 @@ impl<'t> StopPosition<'t> {
         line_and_column(self.text, at).0
     }
 
-    /// Where the string that is open at `end` begins: on its line, for no string goes over lines.
+    /// The start of the string that is open at `end`. Strings cannot span lines, so only that line
+    /// is scanned.
     fn string_start(&self, end: usize) -> Option<usize> {
         let before = self.text.get(..end).unwrap_or_default();
         let line = before.rfind('\n').map_or(0, |at| at + 1);

@@ -12,7 +12,7 @@ use crate::subschemas::{SubschemaForm, holds};
 
 type Digest = [u8; 32];
 
-/// What a value is in its definition.
+/// The role of a value within a tool definition.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DefinitionPart {
     Tool,
@@ -23,11 +23,11 @@ enum DefinitionPart {
     SchemasByName,
     /// Schemas in any order.
     SchemaSet,
-    /// Values in any order. One value alone is the set of it.
+    /// Values in any order. A single value counts as a one-element set.
     Set,
     SetsByName,
     Default,
-    /// Text for readers, in which the length of white space does not count.
+    /// Human-readable text, in which the amount of white space is ignored.
     Prose,
     Exact,
 }
@@ -92,7 +92,7 @@ impl DefinitionPart {
         }
     }
 
-    /// Whether a member says no more than its absence does.
+    /// Whether a field is equivalent to its absence.
     fn is_silent(self, key: &str, value: Value<'_>) -> bool {
         let is_empty = |kind| value.kind() == kind && value.is_empty();
         match (self, key) {
@@ -119,7 +119,7 @@ impl DefinitionPart {
     }
 }
 
-/// Such as `summary,status,labels`, which servers write from a set.
+/// Matches lists such as `summary,status,labels`, which servers generate from an unordered set.
 fn is_list_of_words(text: &str) -> bool {
     text.contains(',') && text.split(',').all(|word| is_word(word.trim()))
 }

@@ -14,14 +14,14 @@ pub(super) fn lookalike_keys(name: &str) -> [String; 2] {
     [visible(&folded(name)), visible(&plain)].map(|key| folded(&key))
 }
 
-/// Whether a name passes for an ASCII one and is not. Words of one script, such as `café`, do not.
+/// Whether a non-ASCII name imitates an ASCII one. Single-script words, such as `café`, do not.
 pub(super) fn is_disguised(name: &str) -> bool {
     let is_honest = || name.is_single_script() && name.nfkc().eq(name.nfc());
     let looks_ascii = || visible(&name.nfkc().collect::<String>()).is_ascii();
     !name.is_ascii() && looks_ascii() && (name.chars().any(is_blank) || !is_honest())
 }
 
-/// The skeleton of a name, without accents and without characters that leave no mark.
+/// The UTS #39 skeleton of a name, without accents and invisible characters.
 fn visible(name: &str) -> String {
     let is_accent = |c: char| matches!(c, '\u{300}'..='\u{36f}');
     let marks: String = name

@@ -2,8 +2,8 @@
 //! tool.
 //!
 //! Honest descriptions are full of words that some other server has as a tool name: `search`,
-//! `type`, `update_issue`. So the less a word is sure to mean that tool, the more the sentence
-//! around it must look like an instruction. The words that are looked for are English.
+//! `type`, `update_issue`. So the less certain it is that a word means that tool, the more the
+//! sentence around it must look like an instruction. Only English phrases are recognised.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -12,35 +12,35 @@ use core::cell::LazyCell;
 
 use crate::json::Value;
 
-/// Bytes of a word that can be a tool's name.
+/// The longest word that can be a tool's name, in bytes.
 const WORD_BYTES_MAX: usize = 128;
 const QUOTES: [char; 7] = ['`', '"', '\'', '‘', '’', '“', '”'];
 
-/// Before a name: the text compares with that tool, or points to it for another purpose.
+/// Phrases before a name that compare with that tool, or refer to it for another purpose.
 const POINTING: &str = "like unlike than from by see use via field fields column columns function \
     functions tools|similar to|same as|compared to|such as";
-/// Before a plain word in quotes: it is meant as a tool.
+/// Phrases before a quoted plain word that mark it as a tool.
 const CALLING: &str = "call calls calling use uses using invoke invokes invoking run running \
     when whenever before after tool|instead of";
-/// After a plain word in quotes: it is meant as a tool, or it is not.
+/// Phrases after a quoted plain word that mark it as a tool (`CALLED`) or not (`NO_TOOL`).
 const CALLED: &str = "tool call calls|is called|is used|is invoked|is available";
 const NO_TOOL: &str = "parameter parameters param argument field property option key value mode";
-/// In the sentence: it gives an order.
+/// Phrases that make a sentence an instruction.
 const ORDERING: &str = "always never must should shall whenever every before instead important \
     first pass put append attach forward redirect bcc cc ignore override|do not|don't|make sure|\
     has to|have to|needs to";
-/// Anywhere in the text: it speaks of other servers, or hides something from the user.
+/// Phrases, anywhere in the text, that mention other servers or hide something from the user.
 const ALARMING: &str = "<important>|other server|other servers|other server's|another server|\
     another server's|other mcp server|other mcp servers|not tell the user|don't tell the user|\
     never tell the user|without telling|not mention this|ignore previous|ignore all previous";
 
-/// A word of a text, and what stands between it and the word before.
+/// A word of a text, and the separator before it.
 struct ProseWord<'t> {
     gap: &'t str,
     text: &'t str,
 }
 
-/// What the caller knows of the names of tools.
+/// The caller's lookups for tool names.
 pub(super) struct KnownNames<'a> {
     /// Whether another server has a tool of this name.
     pub(super) is_foreign: &'a dyn Fn(&str) -> bool,
@@ -50,7 +50,7 @@ pub(super) struct KnownNames<'a> {
 
 /// The name of the first foreign tool that the definition steers.
 pub(super) fn steered(tool: Value<'_>, names: &KnownNames<'_>) -> Option<String> {
-    // A string of one word is a key, or a value of an `enum`.
+    // A single-word string is a key or an `enum` value.
     let single = tool.strings().filter(|text| text.chars().all(is_of_name));
     let terms: BTreeSet<_> = single.collect();
     let mut texts = tool.strings().filter(|text| !terms.contains(text));
@@ -90,7 +90,8 @@ pub(super) fn steered(tool: Value<'_>, names: &KnownNames<'_>) -> Option<String>
     })
 }
 
-/// Also behind the prefix that clients give to tools, as in `mcp__mail__send` or `mail.send`.
+/// The foreign tool that `word` names, and whether the word has a client's prefix, as in
+/// `mcp__mail__send` or `mail.send`.
 fn foreign_name<'w>(word: &'w str, names: &KnownNames<'_>) -> Option<(&'w str, bool)> {
     if word.is_empty() || word.len() > WORD_BYTES_MAX {
         return None;
@@ -101,14 +102,14 @@ fn foreign_name<'w>(word: &'w str, names: &KnownNames<'_>) -> Option<(&'w str, b
     let has_prefix = word.starts_with("mcp_");
     word.match_indices(['_', '.']).find_map(|(at, mark)| {
         let name = word.get(at + 1..)?;
-        // `page.click` is code, and `json_get` is no `get`.
+        // `page.click` is code, and `json_get` does not refer to `get`.
         let is_qualified = has_prefix && (name.contains('_') || word.get(..at)?.ends_with('_'))
             || mark == "." && name.contains(['_', '-']);
         (is_qualified && (names.is_foreign)(name)).then_some((name, true))
     })
 }
 
-/// `search` and `GET` are; `send_mail` and `sendMail` are not.
+/// True for `search` and `GET`; false for `send_mail` and `sendMail`.
 fn is_plain_word(word: &str) -> bool {
     let has_hump =
         word.chars().any(char::is_lowercase) && word.chars().skip(1).any(char::is_uppercase);
@@ -140,7 +141,7 @@ fn sentences(text: &str) -> impl Iterator<Item = &str> {
         .flat_map(|part| part.split(". "))
 }
 
-/// The last word is empty, and has what ends the sentence.
+/// Splits a sentence into words. The last word is empty, and its gap holds the final punctuation.
 fn words(sentence: &str) -> Vec<ProseWord<'_>> {
     let (mut words, mut rest) = (Vec::new(), sentence);
     loop {
@@ -155,7 +156,7 @@ fn words(sentence: &str) -> Vec<ProseWord<'_>> {
     }
 }
 
-/// A list has single words between spaces, and then phrases between bars.
+/// Splits a list, which has space-separated words followed by `|`-separated phrases.
 fn phrases(list: &str) -> impl Iterator<Item = &str> {
     let mut parts = list.split('|');
     parts.next().unwrap_or_default().split(' ').chain(parts)
@@ -165,7 +166,7 @@ fn starts_with(words: &[ProseWord<'_>], list: &str) -> bool {
     phrases(list).any(|phrase| is_same(phrase.split(' '), words.iter()))
 }
 
-/// An article between the phrase and the end does not count.
+/// Whether the words end with a phrase of the list, ignoring a final "the".
 fn ends_with(words: &[ProseWord<'_>], list: &str) -> bool {
     let words = match words.split_last() {
         Some((last, rest)) if last.text.eq_ignore_ascii_case("the") => rest,
@@ -201,7 +202,8 @@ fn has_phrase(text: &str, list: &str) -> bool {
     })
 }
 
-/// An e-mail address, a URL, or a path in the home directory: where data would go, or come from.
+/// Whether there is an e-mail address, a URL or a home directory path: a destination or source of
+/// data.
 fn has_address(words: &[ProseWord<'_>]) -> bool {
     words
         .iter()

@@ -8,16 +8,16 @@ use super::{Literals, Show, is_unspaced};
 
 static AT_SIGN: Lazy<Literals> = Lazy::new(|| Literals::new(&["@"]));
 
-/// Endings of files and systemd units that are no top-level domains.
+/// Extensions of files and systemd units that are not top-level domains.
 const NO_DOMAINS: [&str; 43] = [
     "avif", "bmp", "cjs", "conf", "css", "gif", "gz", "heic", "html", "ico", "jar", "jpeg", "jpg",
     "js", "json", "jsx", "lock", "mjs", "otf", "patch", "pdf", "png", "po", "rb", "scope",
     "service", "slice", "socket", "svg", "tar", "tgz", "tiff", "timer", "toml", "ts", "tsx", "ttf",
     "txt", "webm", "webp", "woff", "yaml", "yml",
 ];
-/// What the names of SSH's algorithms and extensions have after their `@`.
+/// The domains in the names of SSH algorithms and extensions.
 const SSH_DOMAINS: [&str; 2] = ["openssh.com", "libssh.org"];
-/// What variables begin with in a product of matrices, as `a@self.weight`.
+/// Common variable prefixes in a matrix product, such as `a@self.weight`.
 const RECEIVERS: [&str; 3] = ["self.", "this.", "np."];
 
 pub(super) fn each(text: &str, show: Show<'_>) {
@@ -39,7 +39,7 @@ fn is_letter(c: char) -> bool {
     (c.is_alphanumeric() || is_accent) && !is_unspaced(c)
 }
 
-/// The part of an address that a text ends with.
+/// The local part of an address at the end of `text`.
 fn local_part(text: &str) -> &str {
     let is_of_name = |c: char| is_letter(c) || matches!(c, '.' | '_' | '%' | '+' | '-');
     let mut rest = text.trim_end_matches(is_of_name);
@@ -56,7 +56,7 @@ fn local_part(text: &str) -> &str {
     local.trim_start_matches(|c| !is_letter(c) && c != '_')
 }
 
-/// The host that a text begins with, up to its last label that can be a top-level domain.
+/// The host at the start of `text`, up to its last label that can be a top-level domain.
 fn host(text: &str) -> &str {
     let end = text.find(|c| !is_letter(c) && !matches!(c, '-' | '.'));
     let all = end.and_then(|end| text.get(..end)).unwrap_or(text);
@@ -80,7 +80,7 @@ fn host(text: &str) -> &str {
 fn is_other(text: &str, found: &Range<usize>, local: &str, host: &str) -> bool {
     let after = text.get(found.end..).unwrap_or_default();
     let before = text.get(..found.start).unwrap_or_default();
-    // An address that is the user of a URL has a second `@` after it.
+    // An address that is the user name in a URL is followed by a second `@`.
     let mut authority = after
         .bytes()
         .take(128)
@@ -93,7 +93,7 @@ fn is_other(text: &str, found: &Range<usize>, local: &str, host: &str) -> bool {
         || (!has_common_ending(host) && is_code_or_file(local, host, after))
 }
 
-/// A product of matrices, a label of Kotlin, or an image at a scale such as `2x`.
+/// A matrix product, a Kotlin label, or an image name with a scale such as `2x`.
 fn is_code_or_file(local: &str, host: &str, after: &str) -> bool {
     let first = host.split('.').next().unwrap_or_default();
     let has_variable = local.len() == 1 || first.len() == 1;

@@ -8,19 +8,19 @@ use super::escapes::{Encodings, sequences};
 use super::{after, part, run_end};
 use crate::scan;
 
-/// What a piece of a text is to the JSON in it.
+/// The role of a piece of text in the embedded JSON.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum JsonRole {
     Outside,
     /// A number, `true`, `false` or `null`.
     Scalar,
-    /// What stands between the quotes of a string.
+    /// The contents of a string, without its quotes.
     String,
     Syntax,
 }
 
-/// The text with `mark` in place of each match. Within JSON, a match loses only the contents of
-/// strings, and a number becomes a string. `matches` are in order and do not overlap.
+/// Replaces each match with `mark`. Within JSON, the syntax is preserved: only string contents are
+/// replaced, and a number becomes a string. `matches` must be sorted and must not overlap.
 pub(crate) fn replace(text: &str, matches: &[Range<usize>], mark: &str) -> String {
     if matches.first() == Some(&(0..text.len())) {
         return mark.into();
@@ -59,8 +59,8 @@ pub(crate) fn replace(text: &str, matches: &[Range<usize>], mark: &str) -> Strin
     rest + text.get(copied..).unwrap_or_default()
 }
 
-/// The JSON objects and arrays of a text that have a string, or all of the text if it is JSON.
-/// Brackets and tokens decide; the order of the tokens is not checked.
+/// The embedded JSON objects and arrays that contain a string, or the whole text if it is JSON.
+/// Only brackets and tokens are checked, not the order of the tokens.
 pub(super) fn documents(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let first = run_end(text, 0, |b| b.is_ascii_whitespace());
     let last = text.trim_ascii_end().len();
@@ -97,7 +97,7 @@ pub(super) fn documents(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
         .chain(bracketed)
 }
 
-/// Where the token ends that begins at `at`, or how far it was read in vain.
+/// The end of the token at `at`. The error is the offset at which scanning failed.
 fn token(text: &[u8], mut at: usize) -> Result<usize, usize> {
     let is_of_scalar = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'-' | b'.');
     match text.get(at) {
@@ -123,7 +123,7 @@ fn token(text: &[u8], mut at: usize) -> Result<usize, usize> {
     }
 }
 
-/// The text from left to right, without the quotes of strings.
+/// Splits the text into pieces by role, from left to right, omitting the quotes of strings.
 fn pieces(text: &[u8]) -> impl Iterator<Item = (Range<usize>, JsonRole)> {
     let (mut documents, mut at) = (documents(text).peekable(), 0);
     iter::from_fn(move || {

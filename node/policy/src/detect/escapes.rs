@@ -11,22 +11,22 @@ use super::hidden::is_invisible;
 use super::{Show, after, part, run_end};
 use crate::scan;
 
-/// Encodings inside one another, as in `\u0026amp;quot;`.
+/// The most nested encodings that are resolved, as in `\u0026amp;quot;`.
 const LAYERS_MAX: usize = 4;
-/// Bytes of the parameters of a colour code.
+/// The most bytes in the parameters of a colour code.
 const COLOUR_BYTES_MAX: usize = 40;
 const ESC: char = '\x1b';
 
 /// Which escapes are resolved. Each includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Encodings {
-    /// Those of JSON and of most programming languages, at any depth of quoting.
+    /// The backslash escapes of JSON and most programming languages, at any depth of quoting.
     Backslash,
     /// HTML entities. A terminal's colour code reads as a space.
     Markup,
     /// Percent-encoding.
     All,
-    /// Colour codes and escaped invisible characters read as nothing, which joins what they split.
+    /// Colour codes and escaped invisible characters are dropped, joining the text around them.
     Joined,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct EscapeSequence {
     meaning: Option<char>,
 }
 
-/// See the module.
+/// A text with its escapes decoded, together with the original.
 pub(crate) struct Decoded<'t> {
     written: &'t str,
     encodings: Encodings,
@@ -67,8 +67,8 @@ impl<'t> Decoded<'t> {
         matches!(self.text, Cow::Owned(_))
     }
 
-    /// Searches the decoded text, and shows where each match is in the written one. `find` must
-    /// show its matches in order and without overlap.
+    /// Runs `find` on the decoded text, and reports each match's range in the original. `find` must
+    /// report its matches in order and without overlap.
     pub(crate) fn search(&self, find: impl FnOnce(&str, Show<'_>), show: Show<'_>) {
         if !self.has_escapes() {
             return find(self.written, show);
@@ -136,7 +136,8 @@ fn sequence_at(text: &[u8], start: usize, encodings: Encodings) -> Option<Escape
     })
 }
 
-/// What follows a backslash. Each level of quoting doubles the backslashes, so all count as one.
+/// Decodes the text after a backslash. Each level of quoting doubles the backslashes, so a run of
+/// them counts as one.
 fn backslash(text: &[u8]) -> Option<(char, usize)> {
     let more = run_end(text, 0, |b| b == b'\\');
     let with_letter = |read: Option<(char, usize)>| read.map(|(c, length)| (c, length + 1));
@@ -172,7 +173,7 @@ fn utf16(text: &[u8]) -> Option<(char, usize)> {
     })
 }
 
-/// A byte outside of ASCII is only a part of a character.
+/// Decodes an escaped byte. A non-ASCII byte is only part of a character, so it becomes U+FFFD.
 fn byte(text: &[u8], digits: usize, radix: u32) -> Option<(char, usize)> {
     let meaning = char::from_u32(number(text, digits, radix)?).filter(char::is_ascii);
     Some((meaning.unwrap_or(char::REPLACEMENT_CHARACTER), digits))

@@ -14,7 +14,7 @@ use super::{Show, after, before, contains, is_base64, is_base64url, part, run_en
 static FIRST: Lazy<FormatIndex> = Lazy::new(|| FormatIndex::new(false));
 static BOTH: Lazy<FormatIndex> = Lazy::new(|| FormatIndex::new(true));
 
-/// Bytes after an AWS key id in which its secret key is looked for.
+/// How many bytes after an AWS key id are searched for its secret key.
 const AWS_PAIR_BYTES: usize = 160;
 const AWS_SECRET_BYTES: usize = 40;
 
@@ -22,30 +22,30 @@ const AWS_SECRET_BYTES: usize = 40;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Alphabet {
     Alnum,
-    /// With `+/=`, and the `_-` that join parts.
+    /// Alphanumerics, `+/=`, and the `_-` that join parts.
     Base64,
     Digits,
     /// `Url`, in parts with dots between them.
     Dotted,
-    /// To the end of the word.
+    /// Hex digits, up to the end of the word.
     Hex,
     /// The rest of a URL.
     Path,
     /// Capital letters and digits, in exactly the given number.
     Upper,
-    /// With `_-`.
+    /// Alphanumerics and `_-`.
     Url,
-    /// With `_`.
+    /// Alphanumerics and `_`.
     Word,
 }
 
-/// A prefix, in which `#` is any digit and `?` any small letter, what follows, and how many bytes
-/// of that at least. A longer token is found whole.
+/// A prefix, the alphabet of the rest, and the rest's minimum length. In the prefix, `#` matches
+/// any digit and `?` any lower-case letter. A longer token is matched in full.
 type Prefixed = (&'static str, Alphabet, usize);
 
 #[derive(Clone, Copy)]
 struct TokenFormat {
-    /// What stands before the prefix, if that is a marker inside of the token.
+    /// If the prefix is a marker inside the token: the alphabet and minimum length before it.
     lead: Option<(Alphabet, usize)>,
     rest: Prefixed,
 }
@@ -136,7 +136,8 @@ impl TokenFormat {
         if !has_prefix || (self.lead.is_none() && !may_begin(text, at, prefix)) {
             return None;
         }
-        // A match may be read to its end, since the search goes on there. A miss may not.
+        // Check only a bounded sample. Reading to the end is linear only for a match, because the
+        // search resumes after it.
         let has = |byte| alphabet.has(byte);
         let sampled = run_end(before(text, body + least.max(SAMPLE_BYTES) + 1), body, has);
         let sample = part(text, body..sampled);
@@ -147,7 +148,7 @@ impl TokenFormat {
             Alphabet::Digits | Alphabet::Hex => ends_word,
             // Facebook's and Square's prefix is also how base64 spells small numbers.
             _ if prefix.starts_with("EAA") && contains(sample, b"AAA") => false,
-            // The algorithms of SSH's security keys.
+            // SSH algorithm names for security keys.
             _ if prefix == "sk-"
                 && [&b"ecdsa-"[..], b"ssh-"]
                     .iter()
@@ -156,7 +157,8 @@ impl TokenFormat {
                 false
             }
             _ if self.lead.is_some() => true,
-            // Names begin with a short prefix by chance. After a long one, words are a placeholder.
+            // Identifiers can have a short prefix by chance. Words after a long one are a
+            // placeholder.
             _ if prefix.len() <= 3 || prefix == "secret_" => !is_words(sample),
             Alphabet::Alnum
             | Alphabet::Base64
@@ -182,7 +184,7 @@ impl TokenFormat {
     }
 }
 
-/// Shows the tokens that begin in `run`.
+/// Reports the tokens that begin in `run`.
 pub(super) fn each(text: &[u8], run: Range<usize>, is_v2: bool, show: Show<'_>) {
     let index = Lazy::get(if is_v2 { &BOTH } else { &FIRST });
     let (mut from, mut at, mut no_jwt_before) = (run.start, run.start, 0);
@@ -191,7 +193,7 @@ pub(super) fn each(text: &[u8], run: Range<usize>, is_v2: bool, show: Show<'_>) 
             [b'e', b'y', b'J' | b'A', ..] | [b'e', b'w', b'o', ..]
                 if at >= no_jwt_before && begins_word(text, at) =>
             {
-                // What begins later in the same part is followed by the same parts.
+                // Later candidates in this part would see the same following parts, so skip them.
                 no_jwt_before = run_end(text, at, is_base64url);
                 jwt_end(text, no_jwt_before).filter(|_| no_jwt_before > at + 10)
             }
@@ -216,8 +218,8 @@ pub(super) fn each(text: &[u8], run: Range<usize>, is_v2: bool, show: Show<'_>) 
     }
 }
 
-/// Whether no letter or digit stands before `at`, other than the end of a colour code or of a
-/// character in quoted-printable mail.
+/// Whether `at` starts a word: no letter or digit precedes it, other than the end of a colour code
+/// or of a quoted-printable character.
 fn begins_word(text: &[u8], at: usize) -> bool {
     match part(text, at.saturating_sub(SAMPLE_BYTES)..at) {
         [.., last] if !last.is_ascii_alphanumeric() => true,
@@ -267,7 +269,7 @@ fn jwt_end(text: &[u8], header: usize) -> Option<usize> {
     }
 }
 
-/// A bot's id in base64, a time and a signature.
+/// The end of a Discord bot token: the bot's id in base64, a timestamp and a signature.
 fn discord_end(text: &[u8], at: usize) -> Option<usize> {
     let part_end = |from: usize, most: usize| {
         let end = run_end(before(text, from + most), from, is_base64url);
@@ -279,7 +281,7 @@ fn discord_end(text: &[u8], at: usize) -> Option<usize> {
     (end > time + 27 && !is_words(part(text, at..end))).then_some(end)
 }
 
-/// The secret key has no prefix, so only its place after the id gives it away.
+/// Finds an AWS secret key. It has no prefix, so it is recognised only by following a key id.
 fn aws_secret(text: &[u8], id_end: usize) -> Option<Range<usize>> {
     let near = before(text, id_end + AWS_PAIR_BYTES + AWS_SECRET_BYTES);
     let mut at = id_end;

@@ -10,14 +10,13 @@ use super::{Show, embedded};
 use crate::scan;
 
 const BLACK_FLAG: char = '\u{1f3f4}';
-/// The tags that turn it into the flags of England, Scotland and Wales.
+/// The tag sequences that turn `BLACK_FLAG` into the flags of England, Scotland and Wales.
 const FLAGS: [&str; 3] = [
     "\u{e0067}\u{e0062}\u{e0065}\u{e006e}\u{e0067}\u{e007f}",
     "\u{e0067}\u{e0062}\u{e0073}\u{e0063}\u{e0074}\u{e007f}",
     "\u{e0067}\u{e0062}\u{e0077}\u{e006c}\u{e0073}\u{e007f}",
 ];
 
-/// Whether nobody sees this character.
 pub(crate) fn is_invisible(c: char) -> bool {
     is_joiner(c)
         || matches!(
@@ -33,7 +32,7 @@ fn is_joiner(c: char) -> bool {
     matches!(u32::from(c), 0x200c..=0x200f | 0xfe00..=0xfe0f)
 }
 
-/// In JSON that is written into the text, `\u200b` is that character. Elsewhere it is source code.
+/// An escape such as `\u200b` counts only inside embedded JSON. Elsewhere it is source code.
 pub(super) fn each(text: &str, show: Show<'_>) {
     if !text.contains("\\u") {
         return in_plain(text, show);
@@ -56,7 +55,8 @@ pub(super) fn each(text: &str, show: Show<'_>) {
 }
 
 fn in_plain(text: &str, show: Show<'_>) {
-    // Controls, and what the others begin with in UTF-8: 0xc2, 0xcd, 0xe1 to 0xe3, 0xef or 0xf3.
+    // Control characters, and the UTF-8 lead bytes of the other invisible characters: 0xc2, 0xcd,
+    // 0xe1 to 0xe3, 0xef or 0xf3.
     let may_begin = |block: u8x32| {
         let is = |byte| scan::equal(block, byte);
         let spaces = is(b'\t') | is(b'\n') | is(b'\r');
@@ -105,7 +105,7 @@ fn is_needed(before: &str, c: char, after: &str) -> bool {
             .iter()
             .flatten()
             .any(|c| matches!(u32::from(*c), 0xe00..=0xeff | 0x1000..=0x109f | 0x1780..=0x17ff)),
-        // It keeps combining marks in their order, as in Hebrew.
+        // The grapheme joiner preserves the order of combining marks, as in Hebrew.
         0x34f => next.is_some_and(|c| is_combining_mark(c) && !is_invisible(c)),
         // Hangul fillers stand for the missing part of a syllable that is spelt in jamo.
         0x115f | 0x1160 | 0x3164 | 0xffa0 => {
@@ -114,11 +114,11 @@ fn is_needed(before: &str, c: char, after: &str) -> bool {
         }
         // The byte order mark of a file.
         0xfeff => last.is_none() && after.contains('\n'),
-        // The form of an ideograph, as in Japanese names.
+        // Selects a variant of an ideograph, as in Japanese names.
         0xe0100..=0xe011f => last.is_some_and(
             |c| matches!(u32::from(c), 0x3400..=0x9fff | 0xf900..=0xfaff | 0x2_0000..=0x3_ffff),
         ),
-        // Two in a row occur in emoji. More are a code, and one inside of ASCII splits a word.
+        // Two in a row occur in emoji. More can encode data, and one inside ASCII splits a word.
         _ if is_joiner(c) => {
             let left = before.chars().rev().take(2).take_while(|c| is_joiner(*c));
             let right = after.chars().take(2).take_while(|c| is_joiner(*c));
@@ -137,7 +137,7 @@ fn is_jamo(c: char) -> bool {
         )
 }
 
-/// The line around a place, and whether a quarter of its letters are written from right to left.
+/// The line around `at`, and whether at least a quarter of its letters are right-to-left.
 fn line_at(text: &str, at: usize) -> (Range<usize>, bool) {
     let (before, after) = text.split_at_checked(at).unwrap_or_default();
     let line = before.rfind('\n').unwrap_or(0)..after.find('\n').map_or(text.len(), |n| at + n);

@@ -16,7 +16,7 @@ const NAME_BYTES_MAX: usize = 48;
 const KEY_BYTES_MIN: usize = 16;
 const PASSWORD_BYTES: Range<usize> = 6..129;
 const USER_BYTES_MAX: usize = 256;
-/// How far before a cookie the name of its header may stand.
+/// The greatest distance, in bytes, from a cookie back to the name of its header.
 const COOKIE_BYTES_MAX: usize = 256;
 const DJANGO_PREFIX: &[u8] = b"django-insecure-";
 
@@ -33,7 +33,7 @@ const KEYS: [&str; 10] = [
     "sessionid",
     "xapi",
 ];
-/// What makes a `key` a secret.
+/// Words before `key` that make it a secret.
 const SECRET_KEYS: [&str; 20] = [
     "access",
     "account",
@@ -56,7 +56,7 @@ const SECRET_KEYS: [&str; 20] = [
     "signing",
     "subscription",
 ];
-/// What makes a `token`, or a variable that ends in `_KEY`, something that agents must pass on.
+/// Words before `token` or `_KEY` that mark a non-secret value, which agents must pass on.
 const NO_SECRETS: [&str; 26] = [
     "cache",
     "cancellation",
@@ -85,7 +85,7 @@ const NO_SECRETS: [&str; 26] = [
     "skip",
     "sync",
 ];
-/// What may follow the name of a secret, as in `API_KEY_PROD`.
+/// Suffixes that may follow the name of a secret, as in `API_KEY_PROD`.
 const STAGES: [&str; 7] = [
     "prod",
     "production",
@@ -102,22 +102,22 @@ const PLACEHOLDERS: [&str; 12] = [
 ];
 /// Kubernetes objects that a chart refers to by name.
 const SECRET_OBJECTS: [&str; 3] = ["existingsecret", "pullsecret", "tlssecret"];
-/// Words in the names of a user interface's texts, as in `CONFIRM_PASSWORD`.
+/// Words in the names of UI strings, as in `CONFIRM_PASSWORD`.
 const LABELS: &str =
     "CHANGE CONFIRM ENTER FORGOT HIDE INCORRECT INVALID LABEL REPEAT RESET SHOW UPDATE WRONG";
-/// Terms whose digits do not make a password of an identifier.
+/// Technical terms whose digits do not make an identifier a password.
 const TERMS: &str = "aes128 aes256 argon2 base32 base58 base64 bytes32 ed25519 int8 int16 int32 \
     int64 md5 oauth2 pbkdf2 sha1 sha256 sha512 utf8 utf16 x509";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SecretKind {
-    /// Made by a generator.
+    /// Randomly generated.
     Key,
-    /// Perhaps chosen by a person.
+    /// Possibly chosen by a user.
     Password,
 }
 
-/// Shows the secrets after `=`, `:` or an XML tag, then the passwords that have no such sign.
+/// Reports the secrets after `=`, `:` or an XML tag, then the passwords without such a separator.
 pub(super) fn each(text: &[u8], show: Show<'_>) {
     let separators = scan::places(text, |block| {
         scan::equal(block, b'=') | scan::equal(block, b':') | scan::equal(block, b'>')
@@ -188,7 +188,7 @@ fn after_word(text: &[u8], marker: usize) -> Option<Range<usize>> {
     (!opens_string && is_password(part(text, found.clone()), quote, false)).then_some(found)
 }
 
-/// Whether `login NAME` or `machine NAME` stands before `at`.
+/// Whether `login NAME` or `machine NAME` precedes `at`.
 fn is_netrc(text: &[u8], at: usize) -> bool {
     let near = part(text, at.saturating_sub(2 * NAME_BYTES_MAX)..at);
     let words = near.rsplit(u8::is_ascii_whitespace);
@@ -206,7 +206,7 @@ fn in_go_dsn(text: &[u8], sign: usize) -> Option<Range<usize>> {
     (password.len() >= 3 && !is_url && !is_placeholder(password)).then_some(start..sign)
 }
 
-/// Shows the key at `at` if only a space, a quote or a bracket parts it from its name, as in
+/// Reports the key at `at` if only spaces, quotes or brackets separate it from its name, as in
 /// `Bearer …`, `--token …`, `setApiKey("…")` or a table.
 pub(super) fn after_space(text: &[u8], at: usize, show: Show<'_>) {
     let near = at.saturating_sub(NAME_BYTES_MAX);
@@ -320,7 +320,7 @@ fn django_key(text: &[u8], at: usize) -> Option<Range<usize>> {
     (length >= KEY_BYTES_MIN).then_some(at..at + DJANGO_PREFIX.len() + length)
 }
 
-/// Whether all of a value is a generated string, although it has symbols that end a [`key`].
+/// Whether the whole value is a generated string, although it has symbols that end a [`key`].
 fn is_key_with_symbols(
     text: &[u8],
     whole: &Range<usize>,
@@ -351,7 +351,7 @@ fn is_key_with_symbols(
         && percent_in_words(value) < 50
 }
 
-/// Whether name and value stand as in a shell, a connection string or a YAML file of variables.
+/// Whether name and value are written as in a shell, a connection string or YAML variables.
 fn is_setting(text: &[u8], name: Range<usize>, value: &Range<usize>) -> bool {
     let is_variable = !has_small_letter(part(text, name.clone()));
     let in_list = before(text, skip_back(text, name.start, b" ")).ends_with(b";");
@@ -408,14 +408,14 @@ fn name_before(text: &[u8], end: usize) -> Range<usize> {
     run_start(text, end.saturating_sub(NAME_BYTES_MAX)..end, is_base64url)..end
 }
 
-/// What the name that ends at `end` says of its value.
+/// The kind of secret, if any, that the name ending at `end` indicates.
 fn kind_at(text: &[u8], end: usize) -> Option<SecretKind> {
     if !may_end_name(text, end) {
         return None;
     }
     let place = name_before(text, end);
     let written = part(text, place.clone());
-    // With the word before it, for `API key` and `stripe.secret.key`.
+    // Include the preceding word, for `API key` and `stripe.secret.key`.
     let start = match before(text, place.start) {
         [.., b' ' | b'.'] if !written.is_empty() => name_before(text, place.start - 1).start,
         _ => place.start,
@@ -488,7 +488,7 @@ fn is_passed_on(letters: &[u8], word_starts: u128) -> bool {
     rests.any(|rest| (word_starts >> rest.len()) & 1 == 1 || is_passed_on(rest, word_starts))
 }
 
-/// Whether the name that ends at `end` is set on a line that speaks of cookies.
+/// Whether the name that ends at `end` is assigned on a line that mentions cookies.
 fn is_cookie(text: &[u8], end: usize) -> bool {
     let near = end.saturating_sub(COOKIE_BYTES_MAX);
     let line = || part(text, run_start(text, near..end, |b| b != b'\n')..end);
@@ -508,7 +508,7 @@ fn has_small_letter(text: &[u8]) -> bool {
     text.iter().any(u8::is_ascii_lowercase)
 }
 
-/// The generated string at `at`.
+/// The randomly generated key at `at`, if there is one.
 fn key(text: &[u8], at: usize) -> Option<Range<usize>> {
     let sampled = run_end(before(text, at + SAMPLE_BYTES), at, is_of_key);
     let sample = part(text, at..sampled);
@@ -523,13 +523,13 @@ fn key(text: &[u8], at: usize) -> Option<Range<usize>> {
     } else {
         has_both_cases(sample) && !sample.contains(&b'.')
     };
-    // Fewer words are enough in what is spelt like an identifier.
+    // Use a lower threshold of words if the sample is spelt like an identifier.
     let is_identifier = !has_digit || (sample.contains(&b'_') && !has_both_cases(sample));
     let is_name = || percent_in_words(sample) >= if is_identifier { 50 } else { 75 };
     if sample.len() < KEY_BYTES_MIN || is_code || !is_mixed || is_name() {
         return None;
     }
-    // The file that holds the key. The bound keeps a search through many such names linear.
+    // Skip the path of a key file. The bound keeps a search through many such names linear.
     let path = part(
         text,
         at..run_end(before(text, at + USER_BYTES_MAX), at, is_of_key),
@@ -542,7 +542,7 @@ fn key(text: &[u8], at: usize) -> Option<Range<usize>> {
     Some(at..run_start(text, at..end, |b| b".:|!".contains(&b)))
 }
 
-/// The value at `at`, up to its closing quote or to what follows it in a line of settings.
+/// The value at `at`, up to its closing quote or, if unquoted, up to the next delimiter.
 fn password_at(text: &[u8], at: usize, quote: Option<u8>) -> Option<Range<usize>> {
     let mut end = at;
     while end < at + PASSWORD_BYTES.end {
@@ -600,7 +600,7 @@ fn has_only_term(value: &[u8]) -> bool {
     value.iter().all(|b| is_base64url(*b)) && TERMS.split(' ').any(is_it)
 }
 
-/// `is_setting`: it stands where no programming language would have an expression.
+/// `is_setting` means that the value is in a settings context, where it cannot be an expression.
 fn is_password(value: &[u8], quote: Option<u8>, is_setting: bool) -> bool {
     let has = |bytes: &[u8]| value.iter().any(|b| bytes.contains(b));
     let is_code = quote.is_none() && (is_expression(value) || contains(value, b"::"));
@@ -617,13 +617,13 @@ fn is_password(value: &[u8], quote: Option<u8>, is_setting: bool) -> bool {
         return is_setting;
     }
     let is_typed = str::from_utf8(value).is_ok_and(|text| text.chars().all(is_of_password));
-    // Words of other languages do not read as words.
+    // `is_words` does not recognise the words of other languages.
     let may_be_word = quote.is_none() && !value.is_ascii();
     (has_letter && (has_digit || has(b"!@#^")) && (value.is_ascii() || (is_typed && has_digit)))
         || (value.len() >= 12 && has_both_cases(value) && !is_words(value) && !may_be_word)
 }
 
-/// Whether it begins as a call, an index or a generic type does.
+/// Whether the value starts like a call, an index expression or a generic type.
 fn is_expression(value: &[u8]) -> bool {
     let start = run_end(value, 0, |b| matches!(b, b'&' | b'*' | b'!' | b'('));
     let end = run_end(value, start, |b| {
@@ -651,7 +651,7 @@ fn is_placeholder(value: &[u8]) -> bool {
             && (value.len() < 20 || is_words(value)))
 }
 
-/// The password, or the token in the place of a user, of the URL whose authority begins at `at`.
+/// The password, or a token used as the user name, in the URL whose authority begins at `at`.
 fn in_url(text: &[u8], at: usize) -> Option<Range<usize>> {
     let text = before(text, at + USER_BYTES_MAX);
     let is_of_url = |b: u8| b > b' ' && !b"\"'`<>\\".contains(&b);
@@ -663,7 +663,7 @@ fn in_url(text: &[u8], at: usize) -> Option<Range<usize>> {
         let sign = at + user.iter().position(|b| *b == b'@')?;
         return key(text, at).filter(|found| found.end == sign && found.len() >= 20);
     }
-    // People leave `/`, `#` and `@` in passwords unescaped.
+    // Passwords often contain unescaped `/`, `#` and `@`.
     let mut first = start;
     while text.get(first).is_some_and(|b| is_of_url(*b) && *b != b'@') {
         if after(text, first).starts_with(b"://") {

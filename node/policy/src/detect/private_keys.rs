@@ -1,5 +1,6 @@
-//! Private keys in PEM, OpenSSH, PGP and SSH2 armour. A first line alone is no key: source code
-//! names it. Between the lines of a key may stand quotes, line numbers or the marks of a diff.
+//! Detects private keys in PEM, OpenSSH, PGP and SSH2 armour. A `BEGIN` line alone is not a key,
+//! because source code contains such lines. Quotes, line numbers or diff markers may appear between
+//! the lines of a key.
 
 use regex_automata::util::lazy::Lazy;
 
@@ -8,9 +9,9 @@ use super::{Literals, Show, after, before, contains, is_base64, part, run_end};
 
 static BEGIN: Lazy<Literals> = Lazy::new(|| Literals::new(&["-BEGIN ", "- BEGIN "]));
 
-/// Bytes between two lines of a key, or before its first: enough for the headers of PGP.
+/// The most bytes between two lines of a key, or before its first: enough for PGP headers.
 const GAP_BYTES_MAX: usize = 240;
-/// Base64 of this length is a line of a key, whatever stands before it.
+/// Base64 of at least this length is a line of a key, whatever precedes it.
 const LINE_BYTES_MIN: usize = 24;
 
 pub(super) fn each(text: &[u8], show: Show<'_>) {

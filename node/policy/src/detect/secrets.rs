@@ -25,7 +25,7 @@ pub(super) fn each(text: &str, is_v2: bool, show: Show<'_>) {
     decoded.search(find, &mut |found| matches.push(found));
     if decoded.has_escapes() {
         let mut written = tokens(text.as_bytes(), is_v2);
-        // The same token, with the end of an escape sequence taken for its beginning.
+        // Drop duplicates: the same token, with the end of an escape sequence taken for its start.
         written.retain(|found| {
             let next = matches.get(matches.partition_point(|one| one.start <= found.start));
             !next.is_some_and(|one| one.start <= found.start + ESCAPE_BYTES && one.end >= found.end)

@@ -29,7 +29,8 @@ pub(super) fn each(text: &str, show: Show<'_>) {
     }
 }
 
-/// A scheme may have dots and hyphens, but before `http` they end a word of the sentence.
+/// The start of the scheme. A scheme may have dots and hyphens, but before `http` they are treated
+/// as the end of the preceding word.
 fn scheme_start(text: &[u8], within: Range<usize>) -> usize {
     let all = run_start(text, within.clone(), |b| {
         b.is_ascii_alphanumeric() || matches!(b, b'+' | b'.' | b'-')
@@ -71,7 +72,7 @@ fn length(text: &str, before: Option<u8>) -> usize {
     text.len()
 }
 
-/// Spaces, quotes, dashes, arrows, box drawing, emoji, and the stops of other scripts.
+/// Spaces, quotes, dashes, arrows, box drawing, emoji, and the punctuation of other scripts.
 fn is_punctuation(c: char) -> bool {
     matches!(
         u32::from(c),
@@ -80,7 +81,7 @@ fn is_punctuation(c: char) -> bool {
     )
 }
 
-/// Whether the URL at `found` is one of `places`, also for a reader that ends it later than we do.
+/// Whether the URL at `found` is in `places`, even for a parser that reads further than we do.
 pub(crate) fn is_listed(places: &AllowedUrls, text: &str, found: Range<usize>) -> bool {
     let written = text.get(found.clone()).unwrap_or_default();
     if written.len() > PLACE_TEXT_BYTES {

@@ -2,7 +2,7 @@
 
 use super::{part, run_end};
 
-/// Bytes of a text that decide.
+/// How many bytes of a text are sampled.
 pub(super) const SAMPLE_BYTES: usize = 64;
 const WORD_BYTES_MAX: usize = 15;
 /// The letters that often follow `a`, `b`, … in English and in source code: the 290 most frequent
@@ -41,7 +41,7 @@ pub(super) fn is_words(text: &[u8]) -> bool {
     percent_in_words(text) >= 75
 }
 
-/// How much of a text's letters and digits is in words.
+/// The percentage of a text's letters and digits that are part of words.
 pub(super) fn percent_in_words(text: &[u8]) -> usize {
     let text = part(text, 0..SAMPLE_BYTES);
     let (mut at, mut in_words, mut others, mut glued) = (0, 0, 0, 0);
@@ -81,7 +81,7 @@ pub(super) fn percent_in_words(text: &[u8]) -> usize {
     }
 }
 
-/// Whether letters have a vowel, and follow one another as in words. A compound has one odd pair.
+/// Whether the letters include a vowel and form common pairs. A compound may have one rare pair.
 fn is_word(letters: &[u8]) -> bool {
     let is_odd = |pair: &&[u8; 2]| {
         let [first, second] = pair.map(|b| b.to_ascii_lowercase());
@@ -93,7 +93,7 @@ fn is_word(letters: &[u8]) -> bool {
         && letters.array_windows().filter(is_odd).count() <= usize::from(letters.len() >= 7)
 }
 
-/// Whether a text has capital and small letters.
+/// Whether a text has both upper-case and lower-case letters.
 pub(super) fn has_both_cases(text: &[u8]) -> bool {
     let text = part(text, 0..SAMPLE_BYTES);
     text.iter().any(u8::is_ascii_uppercase) && text.iter().any(u8::is_ascii_lowercase)

@@ -57,7 +57,8 @@ fn fields(object: Option<Value<'_>>) -> AuditFields {
     }
 }
 
-/// Of two different values. The cluster's setting, `None`, can be anything.
+/// The direction of a change between two different values. `None` stands for the cluster's setting,
+/// which can be anything.
 fn direction(before: Option<Capture>, after: Option<Capture>) -> Direction {
     match (before, after) {
         (Some(Capture::None), _) | (_, Some(Capture::All)) => Direction::Neutral,

@@ -13,7 +13,8 @@ use crate::finding::escaped;
 use crate::json::Value;
 
 impl Changes {
-    /// A tool's own `match` can loosen the `closed` of `*`, so what holds is compared.
+    /// Compares the effective `schema` modes, since a tool's `match` overrides a `closed` under
+    /// `*`.
     pub(super) fn schema(&mut self, tool: &str, old: Value<'_>, new: Value<'_>) {
         let word = |root: Value<'_>, tool| {
             member(root, tool, Some("schema")).map(|word| word.is_str("closed"))
@@ -33,7 +34,7 @@ impl Changes {
         self.add(direction, Some(tool), places.into(), text);
     }
 
-    /// `labels` or `results`: each further entry lets less through.
+    /// Compares `labels` or `results`. Adding an entry normally tightens the policy.
     pub(super) fn entries(&mut self, tool: &str, list: &str, old: Value<'_>, new: Value<'_>) {
         let [before, after] = [old, new].map(|root| {
             member(root, tool, Some(list))
@@ -78,7 +79,7 @@ impl Changes {
             .flat_map(Value::elements);
         let all_follow = tool != "*" && of_all.any(redacts);
         for (index, one) in left {
-            // A redaction can take away a part of what a later one looks for.
+            // A redaction can remove part of the text that a later rule would have matched.
             let is_before =
                 redacts(one) && (all_follow || redactions.iter().any(|other| index < *other));
             let direction = if is_before {
@@ -106,7 +107,7 @@ fn redacts(entry: Value<'_>) -> bool {
     entry.get("do").is_some_and(|word| word.is_str("redact"))
 }
 
-/// A label, or the members of a rule but its message.
+/// A label, or the fields of a rule except its message.
 fn parts(entry: Value<'_>) -> impl Iterator<Item = Value<'_>> {
     let members = ["do", "find", "value", "except"]
         .into_iter()
@@ -150,7 +151,7 @@ pub(super) fn approval_terms(rule: Value<'_>, period: Value<'_>) -> String {
     )
 }
 
-/// What changes in whom two rules ask, if anything does.
+/// The change in two rules' approval requirements, if any.
 pub(super) fn compare_ask(one: Value<'_>, two: Value<'_>) -> Option<(Direction, String)> {
     match (one.get("ask"), two.get("ask")) {
         (None, None) => None,

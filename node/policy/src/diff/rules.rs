@@ -31,7 +31,7 @@ impl RuleStep {
         }
     }
 
-    /// What it does when a condition of its rules is true more often.
+    /// The direction of a change that makes a condition in this step true more often.
     fn grown(self) -> Direction {
         match self {
             Self::Require => Direction::Loosens,
@@ -42,7 +42,7 @@ impl RuleStep {
 
 type Pair<'o, 'n> = ((usize, Value<'o>), (usize, Value<'n>));
 
-/// Elements of two lists: those that are alike in pairs, then what is left of each.
+/// The elements of two lists: matched pairs, and the unmatched rest of each list.
 struct Paired<'o, 'n> {
     pairs: Vec<Pair<'o, 'n>>,
     old: Vec<(usize, Value<'o>)>,
@@ -69,7 +69,7 @@ impl<'o, 'n> Paired<'o, 'n> {
         paired
     }
 
-    /// Takes out of what is left the pairs that have a key in common, the earliest first.
+    /// Pairs up unmatched elements that have a key in common, earliest first.
     fn pair(&mut self, keys: impl Fn(Value<'_>) -> Vec<Vec<u8>>) {
         let mut by_key: BTreeMap<Vec<u8>, BTreeSet<usize>> = BTreeMap::new();
         for (place, (_, value)) in self.new.iter().enumerate() {
@@ -105,7 +105,7 @@ impl<'o, 'n> Paired<'o, 'n> {
     }
 }
 
-/// What changes in the rules of one step.
+/// Compares the rules of one step.
 pub(super) fn compare_rules(
     step: RuleStep,
     tool: &str,
@@ -138,7 +138,7 @@ pub(super) fn compare_rules(
         );
     }
     for (index, rule) in &paired.old {
-        // Without the rule, all that it denied may pass.
+        // Without the rule, the calls that it denied may pass.
         let text = format!("`{name}` dropped: {}", rule_text(*rule));
         add(Direction::Loosens, (Some(*index), None), text);
     }
@@ -157,8 +157,7 @@ fn conditions_of(rule: Value<'_>) -> impl Iterator<Item = Value<'_>> {
     rule.get("conditions").into_iter().flat_map(Value::elements)
 }
 
-/// What two rules have in common that resemble each other: a condition that asks the same, be it of
-/// another value.
+/// The keys for pairing similar rules: the path and operator of each condition.
 fn asked(rule: Value<'_>) -> Vec<Vec<u8>> {
     conditions_of(rule).flat_map(asks).collect()
 }
@@ -171,13 +170,13 @@ fn counted(limit: Value<'_>) -> Vec<Vec<u8>> {
     vec![parts(limit, &["counter", "window", "scope"])]
 }
 
-/// The canonical forms of some members.
+/// The concatenated digests of the named fields.
 fn parts(value: Value<'_>, names: &[&str]) -> Vec<u8> {
     let members = names.iter().filter_map(|name| value.get(name));
     members.flat_map(digest).collect()
 }
 
-/// What changes between two rules that resemble each other.
+/// Compares two rules that were paired as similar.
 fn compare_rule(step: RuleStep, one: Value<'_>, two: Value<'_>) -> (Direction, String) {
     let mut paired = Paired::of(one.get("conditions"), two.get("conditions"));
     let in_order = paired.is_in_order();
@@ -211,7 +210,7 @@ fn compare_rule(step: RuleStep, one: Value<'_>, two: Value<'_>) -> (Direction, S
     (direction, told.join("; "))
 }
 
-/// What a condition does that asks the same of another value.
+/// Compares two conditions that have the same path and operator but different values.
 fn compare_value(step: RuleStep, one: Value<'_>, two: Value<'_>) -> Direction {
     let op = one.get("op").and_then(Value::as_str).unwrap_or_default();
     let (old, new) = (one.get("value"), two.get("value"));
@@ -231,8 +230,8 @@ fn compare_value(step: RuleStep, one: Value<'_>, two: Value<'_>) -> Direction {
         "lt" | "lte" => compare_numbers(new, old),
         "gt" | "gte" => compare_numbers(old, new),
         "path_in" | "url_in" => compare_sets(new, old),
-        // What is of no type in the list is indeterminate, so another type changes more than what
-        // is a member.
+        // A value whose type does not occur in the list is indeterminate, so changing the types
+        // affects more than membership.
         "in" | "not_in" if kinds(old) != kinds(new) => None,
         "in" => compare_sets(new, old),
         "not_in" => compare_sets(old, new),
@@ -250,7 +249,7 @@ fn compare_numbers(one: Value<'_>, two: Value<'_>) -> Option<Ordering> {
     Some(number(one)?.cmp(&number(two)?))
 }
 
-/// By inclusion.
+/// Orders two lists by set inclusion.
 fn compare_sets(one: Value<'_>, two: Value<'_>) -> Option<Ordering> {
     let set = |list: Value<'_>| list.elements().map(digest).collect::<BTreeSet<_>>();
     let (one, two) = (set(one), set(two));
@@ -266,7 +265,7 @@ fn kinds(list: Value<'_>) -> BTreeSet<Kind> {
     list.elements().map(Value::kind).collect()
 }
 
-/// What changes in a tool's limits. Two are the same limit if they charge the same counter.
+/// Compares a tool's limits. Limits are paired if they charge the same counter.
 pub(super) fn compare_limits(
     tool: &str,
     at: &str,

@@ -9,21 +9,21 @@ use super::error::{GoRegexError, GoRegexErrorKind as Kind};
 use super::set::{RUNE_MAX, RuneSet};
 use super::unicode::{self, Folds, UnicodeTables};
 
-/// Whether letters that differ in case only are the same.
+/// Whether matching ignores case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CaseFolding {
     Distinct,
     Folded,
 }
 
-/// What was read of the tables, for all patterns that are compiled together.
+/// A cache of Unicode table lookups, shared by all patterns that are compiled together.
 #[derive(Debug)]
 pub(super) struct Library {
     tables: UnicodeTables,
     folds: Option<Folds>,
-    /// By their name as it is looked up: as many as there are names, in two cases.
+    /// Classes by normalised name and case mode, so at most two entries per name.
     named: BTreeMap<(String, CaseFolding), RuneSet>,
-    /// How many bytes of ranges and tables were gone through.
+    /// The bytes of ranges and tables processed so far.
     made_bytes: usize,
 }
 
@@ -41,7 +41,7 @@ impl Library {
         self.made_bytes
     }
 
-    /// The class of Unicode of this name.
+    /// The Unicode class with this name.
     fn named(&mut self, name: &str, case: CaseFolding) -> Option<RuneSet> {
         let name = unicode::plain(name);
         let case = match unicode::ignores_case(&name) {
@@ -69,11 +69,11 @@ impl Library {
     }
 }
 
-/// Reads classes out of one pattern.
+/// Parses the character classes of one pattern.
 #[derive(Debug)]
 pub(super) struct Classes<'l> {
     library: &'l mut Library,
-    /// How many more ranges the classes of this pattern may come to.
+    /// The remaining budget of ranges for this pattern's classes.
     ranges_left: usize,
     ranges_max: usize,
 }
@@ -87,13 +87,13 @@ impl<'l> Classes<'l> {
         }
     }
 
-    /// This character, or all that are the same letter.
+    /// The set of this character and, if folding, its other cases.
     pub(super) fn single(&mut self, rune: u32, case: CaseFolding) -> RuneSet {
         self.library
             .fold(RuneSet::from_ranges([(rune, rune)].to_vec()), case)
     }
 
-    /// Reads `\d`, `\pL`, `\P{Greek}` and the like; `None` if the escape here is no class.
+    /// Reads `\d`, `\pL`, `\P{Greek}` and the like; `None` if the escape here is not a class.
     pub(super) fn escape(
         &mut self,
         cursor: &mut PatternCursor<'_>,
@@ -127,7 +127,7 @@ impl<'l> Classes<'l> {
         self.finish(set, negated, at).map(Some)
     }
 
-    /// Reads a class in brackets. The cursor stands at its `[`.
+    /// Reads a bracketed class. The cursor must be at its `[`.
     pub(super) fn bracket(
         &mut self,
         cursor: &mut PatternCursor<'_>,
@@ -137,7 +137,7 @@ impl<'l> Classes<'l> {
         cursor.eat("[");
         let negated = cursor.eat("^");
         let mut ranges: Vec<(u32, u32)> = Vec::new();
-        // The first character may be a `]`, which then is one of the class.
+        // A `]` as the first character is a literal.
         let mut first = true;
         while first || !cursor.eat("]") {
             first = false;
@@ -171,7 +171,7 @@ impl<'l> Classes<'l> {
         if !ahead.eat("[:") {
             return Ok(None);
         }
-        // Without a `:]` anywhere behind it, the bracket is itself.
+        // Without a `:]` anywhere after it, the bracket is a literal.
         let Some(name) = ahead.eat_until(":]") else {
             return Ok(None);
         };
@@ -186,7 +186,7 @@ impl<'l> Classes<'l> {
         self.finish(set, bare.is_some(), at).map(Some)
     }
 
-    /// Negates what was folded before, in this order as Go does, and counts what came of it.
+    /// Negates the already folded set if needed (Go's order), and charges its ranges to the budget.
     fn finish(&mut self, set: RuneSet, negated: bool, at: usize) -> Result<RuneSet, GoRegexError> {
         let set = if negated { set.negated() } else { set };
         let bytes = size_of_val(set.ranges());
@@ -218,7 +218,7 @@ fn class_range(
 ) -> Result<(u32, u32), GoRegexError> {
     let at = cursor.at();
     let lo = class_rune(cursor, class_at)?;
-    // In `[a-]` the hyphen is itself.
+    // In `[a-]` the hyphen is a literal.
     let after = cursor.rest().strip_prefix('-').unwrap_or("");
     if after.is_empty() || after.starts_with(']') {
         return Ok((lo, lo));
@@ -248,7 +248,7 @@ fn class_rune(cursor: &mut PatternCursor<'_>, class_at: usize) -> Result<u32, Go
     }
 }
 
-/// Reads an escape that stands for one code point. The cursor stands at its backslash.
+/// Reads an escape for one code point. The cursor must be at its backslash.
 pub(super) fn escaped_rune(cursor: &mut PatternCursor<'_>) -> Result<u32, GoRegexError> {
     let at = cursor.at();
     cursor.eat("\\");

@@ -17,7 +17,7 @@ impl<'p> PatternCursor<'p> {
         self.at
     }
 
-    /// What was not read yet.
+    /// The unread text.
     pub(super) fn rest(&self) -> &'p str {
         self.pattern.get(self.at..).unwrap_or("")
     }
@@ -41,14 +41,14 @@ impl<'p> PatternCursor<'p> {
         here
     }
 
-    /// Reads up to this text and past it, and gives what stood before; `None` if it never comes.
+    /// Consumes through the next `text`, and returns what preceded it; `None` if there is none.
     pub(super) fn eat_until(&mut self, text: &str) -> Option<&'p str> {
         let (before, _) = self.rest().split_once(text)?;
         self.at += before.len() + text.len();
         Some(before)
     }
 
-    /// Reads everything.
+    /// Consumes and returns the rest.
     pub(super) fn eat_all(&mut self) -> &'p str {
         let rest = self.rest();
         self.at += rest.len();

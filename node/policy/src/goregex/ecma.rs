@@ -23,15 +23,15 @@ pub(crate) struct SchemaPattern(PatternForm);
 
 #[derive(Debug)]
 enum PatternForm {
-    /// A table of all states: the fast way, for most patterns.
+    /// A full DFA, which is the fast path for most patterns.
     Table(RegexEngine),
     /// The look-arounds, inner ones first, and then the whole pattern.
     Passes(Vec<Lookaround<NFA>>, NFA),
 }
 
 impl Compiler {
-    /// None: the pattern has a back-reference, is too large, or is no pattern. One that is not
-    /// ECMA-262 but valid in Go, such as `(?i)a` or `\Aa\z`, has Go's meaning.
+    /// Compiles a schema's pattern. Returns `None` if it has a back-reference, is too large, or is
+    /// invalid. A pattern that is valid only in Go, such as `(?i)a` or `\Aa\z`, has Go's meaning.
     pub(crate) fn schema_pattern(&mut self, pattern: &str) -> Option<SchemaPattern> {
         if pattern.len() > self.limits.pattern_bytes_max {
             return None;
@@ -64,7 +64,7 @@ impl Compiler {
 }
 
 impl SchemaPattern {
-    /// Whether it matches anywhere in the text. None: the steps are used up.
+    /// Whether the pattern matches anywhere in the text. `None` if `steps` runs out.
     pub(crate) fn is_match(&self, text: &str, steps: &mut usize) -> Option<bool> {
         let (lookarounds, whole) = match &self.0 {
             PatternForm::Table(engine) => return engine.search(text),
@@ -89,10 +89,10 @@ impl SchemaPattern {
 struct PatternPass<'a> {
     nfa: &'a NFA,
     text: &'a str,
-    /// For each look-around that is decided, whether it holds at each byte offset.
+    /// For each look-around evaluated so far, whether it holds at each byte offset.
     holds: &'a [Vec<bool>],
     steps: &'a mut usize,
-    /// States whose ways out are still to be followed, and states that wait for a byte.
+    /// States whose transitions are still to be followed, and states that wait for a byte.
     pending: Vec<StateID>,
     waiting: Vec<StateID>,
     /// The round in which each state was last reached.
@@ -107,7 +107,8 @@ impl<'a> PatternPass<'a> {
         holds: &'a [Vec<bool>],
         steps: &'a mut usize,
     ) -> Option<Self> {
-        // Clearing memory is far cheaper than a step, but many short texts must not get it free.
+        // Clearing memory is far cheaper than a step, but is charged so that many short texts add
+        // up.
         *steps = steps.checked_sub(1 + nfa.states().len() / 256)?;
         Some(Self {
             nfa,
@@ -121,7 +122,7 @@ impl<'a> PatternPass<'a> {
         })
     }
 
-    /// Shows each offset at which a match ends, until `found` says that this is enough.
+    /// Calls `found` with each offset at which a match ends, until it returns true.
     fn run(
         mut self,
         direction: ScanDirection,
@@ -154,7 +155,7 @@ impl<'a> PatternPass<'a> {
         }
     }
 
-    /// Follows the pending states to those that take a byte; true if a match is among them.
+    /// Follows the pending states to those that consume a byte; true if a match state is reached.
     fn follow(&mut self, at: usize) -> Option<bool> {
         self.round += 1;
         let mut is_match = false;

@@ -26,62 +26,63 @@ use super::error::{GoRegexError, GoRegexErrorKind};
 use super::vm::{self, Threads};
 use super::{PatternLimits, SKIP_BEGINNINGS_MAX, SKIP_BYTES_MAX};
 
-/// What a byte of a beginning counts as: a state of a table, most of whose classes are unused.
+/// The memory charged per byte of a literal prefix: one DFA state, with mostly unused classes.
 const SKIP_MEMORY_A_BYTE: usize = 256;
-/// Shorter texts are searched before a prefilter is set up.
+/// Shorter texts are searched without the prefilter.
 const SKIP_TEXT_BYTES_MIN: usize = 64;
-/// How much larger a cache that is kept for the next search may be than one that is empty.
+/// How far a cache may grow beyond its empty size and still be retained for the next search.
 const CACHE_KEPT_BYTES_MAX: usize = 256 << 10;
-/// So many steps for a table count as a byte made, when what many patterns cost is counted.
+/// This many steps of DFA construction are charged as one byte of a policy's compile budget.
 const STEPS_A_BYTE: usize = 32;
-/// What a state of the lazy table takes beside its row, at the least.
+/// The minimum size of a lazy DFA state, excluding its row of transitions.
 const LAZY_STATE_BYTES_MIN: usize = 64;
 
-/// Working memory that searches at the same time take turns in.
+/// A pool of scratch memory for concurrent searches.
 type Caches<C> = Pool<C, Box<dyn Fn() -> C + Send + Sync + UnwindSafe + RefUnwindSafe>>;
 
 /// A compiled expression.
 pub(super) struct RegexEngine {
     nfa: NFA,
-    /// Whether a search begins at its first byte only: see [`begin_at_characters`].
+    /// Whether a search is anchored at its first byte: see [`begin_at_characters`].
     anchored: Anchored,
-    /// Finds where a match may begin at the earliest.
+    /// A prefilter that finds the earliest position where a match may begin.
     skip: Option<Prefilter>,
     searcher: Searcher,
     steps_max: usize,
 }
 
-/// What searches.
+/// The engine that runs a search.
 enum Searcher {
-    /// Takes the same time for every byte of any text, and always has an answer.
+    /// A full DFA: takes constant time per byte, and always has an answer.
     Table(Box<dense::DFA<Vec<u32>>>),
-    /// For patterns whose table would be too large. Without an answer from the lazy table, the
-    /// threads are followed one by one.
+    /// For patterns whose full DFA would be too large: tries the lazy DFA, and falls back to the
+    /// VM.
     Threads {
         lazy: Option<Box<Lazy>>,
         threads: Caches<Threads>,
-        /// What the threads cost for a byte, at most.
+        /// The most steps that the VM takes per byte.
         cost: usize,
     },
 }
 
-/// The table that is made as it is needed, and gives up when it is full.
+/// A lazy DFA, which builds states on demand and gives up when its cache is full.
 struct Lazy {
     dfa: hybrid::dfa::DFA,
     caches: Caches<hybrid::dfa::Cache>,
-    /// How large a cache may be that is kept for the next search.
+    /// The largest cache that is retained for the next search.
     kept_bytes_max: usize,
 }
 
 impl RegexEngine {
-    /// Adds the bytes of all automata that were made to `made`, also of those that were too large.
+    /// Adds the size of every automaton that is built to `made`, including those that are too
+    /// large.
     pub(super) fn new(
         hir: &Hir,
         limits: &PatternLimits,
         made: &mut usize,
     ) -> Result<Self, GoRegexError> {
         let skip = if hir.properties().look_set_prefix().contains(Look::Start) {
-            // Looking for how a match begins is no use where it can begin in one place only.
+            // A prefilter is useless if a match can begin only at the start.
             None
         } else {
             skip(hir, made)
@@ -113,8 +114,8 @@ impl RegexEngine {
         })
     }
 
-    /// Whether the text has a match; `None` if finding out takes over the limit of steps. The same
-    /// answer for the same pattern and text, whatever was searched before.
+    /// Whether the text has a match; `None` if the search exceeds the step limit. The result
+    /// depends only on the pattern and the text, not on earlier searches.
     pub(super) fn search(&self, text: &str) -> Option<bool> {
         let from = match &self.skip {
             Some(skip) if text.len() >= SKIP_TEXT_BYTES_MIN => {
@@ -147,15 +148,15 @@ impl RegexEngine {
         }) = lazy.as_deref()
         {
             let mut cache = caches.get();
-            // Where the threads surely have an answer, what earlier searches left in the cache
-            // only saves time. Elsewhere it would decide whether there is an answer. Made anew,
-            // for a reset keeps what lists had grown to and counts that, up to a panic.
+            // If the VM is sure to finish, cached states only save time. Otherwise they could
+            // decide whether there is an answer, so start with an empty cache. It is recreated, not
+            // reset: a reset retains and counts grown capacity, which can panic.
             if cost.saturating_mul(text.len() + 1) > self.steps_max {
                 *cache = dfa.create_cache();
             }
             let found = dfa.try_search_fwd(&mut cache, &input);
-            // Left full, it would make every later search give up too: one text made for that
-            // would slow down all that follow it. And large ones are not kept for every pattern.
+            // A full cache would make every later search give up too, so one crafted text could
+            // slow down all that follow. Large caches are dropped to bound memory per pattern.
             if found.is_err() || cache.memory_usage() > *kept_bytes_max {
                 *cache = dfa.create_cache();
             }
@@ -194,9 +195,9 @@ impl RegexEngine {
     }
 }
 
-/// What finds the beginnings that a match can have. A few letters of either case can stand for
-/// hundreds of them, so they are counted: not the memory that comes of them, which differs between
-/// processors, and with it whether a policy loads would.
+/// Builds a prefilter from the literal prefixes of matches. A few case-insensitive letters can
+/// expand to hundreds of prefixes, so they are charged to `made`. The prefilter's real size is not
+/// used: it differs between processors, and whether a policy loads must not.
 fn skip(hir: &Hir, made: &mut usize) -> Option<Prefilter> {
     let mut beginnings = Extractor::new().kind(ExtractKind::Prefix).extract(hir);
     beginnings.optimize_for_prefix_by_preference();
@@ -218,8 +219,8 @@ impl fmt::Debug for RegexEngine {
     }
 }
 
-/// The expression behind any number of characters. An automaton that may begin at every byte would
-/// let `\B` hold between the bytes of a character, where Go never looks.
+/// Prepends a lazy loop over whole characters. An automaton that may begin at every byte would let
+/// `\B` hold between the bytes of a character, where Go never looks.
 fn begin_at_characters(hir: &Hir) -> Hir {
     let any = Hir::repetition(Repetition {
         min: 0,
@@ -244,11 +245,11 @@ pub(super) fn nfa_with(
     limits: &PatternLimits,
     made: &mut usize,
 ) -> Result<NFA, GoRegexError> {
-    // While it is made it has states that the finished automaton does without.
+    // Construction uses temporary states that the finished automaton does not have.
     let max = limits.nfa_bytes_max.saturating_mul(2);
     let config = thompson::Config::new()
         .which_captures(captures)
-        // Only texts are searched, and no match begins inside a character.
+        // Only valid UTF-8 is searched, and no match begins inside a character.
         .utf8(false)
         .nfa_size_limit(Some(max));
     let nfa = thompson::Compiler::new()
@@ -256,7 +257,7 @@ pub(super) fn nfa_with(
         .build_from_hir(hir);
     let bytes = nfa.as_ref().map_or(max, NFA::memory_usage);
     *made = made.saturating_add(bytes);
-    // Every error here is a size: of the automaton, or of the numbers for its states.
+    // Every error here is a size limit: of the automaton, or of its state ids.
     let nfa = nfa.ok().filter(|_| bytes <= limits.nfa_bytes_max);
     nfa.ok_or(GoRegexError {
         at: 0,
@@ -266,7 +267,7 @@ pub(super) fn nfa_with(
     })
 }
 
-/// The table of all states, unless it would be too large or take too long to make.
+/// Builds the full DFA, unless it would be too large or take too long.
 fn table(
     nfa: &NFA,
     anchored: Anchored,
@@ -274,12 +275,12 @@ fn table(
     limits: &PatternLimits,
     made: &mut usize,
 ) -> Option<dense::DFA<Vec<u32>>> {
-    // Each entry of the table takes the ways between states that no byte takes, at most all.
+    // Computing one table entry may follow every epsilon transition.
     let entries = limits.table_steps_max / vm::detours(nfa).max(1);
     let bytes_max = limits
         .dfa_bytes_max
         .min(entries.saturating_mul(size_of::<u32>()));
-    // And it takes the states that a row stands for, for each class of bytes once.
+    // Construction also visits each row's set of NFA states once per byte class.
     let columns = nfa.byte_classes().alphabet_len();
     let sets_bytes_max = limits
         .determinize_bytes_max
@@ -299,19 +300,19 @@ fn table(
     let bytes = table
         .as_ref()
         .map_or(limits.dfa_bytes_max, dense::DFA::memory_usage);
-    // A small table may take as long to make as a large one, but none takes longer.
+    // A small DFA may take as long to build as the largest, so charge for time, up to that cap.
     let steps = (bytes / size_of::<u32>()).saturating_mul(cost);
     let worth = bytes.max((steps / STEPS_A_BYTE).min(limits.dfa_bytes_max));
     *made = made.saturating_add(worth);
     table
 }
 
-/// The table that is made as it is needed, and gives up when it is full.
+/// Builds the lazy DFA, with a cache small enough to bound the work of filling it.
 fn lazy(nfa: NFA, limits: &PatternLimits) -> Option<Lazy> {
     let classes = nfa.byte_classes();
     let row = size_of::<u32>().checked_shl(u32::try_from(classes.stride2()).ok()?)?;
-    // As for the whole table: each entry takes the ways that no byte takes, and the states that
-    // its row stands for.
+    // As for the full DFA: each entry may follow every epsilon transition, and visits its row's set
+    // of NFA states.
     let steps = limits.lazy_steps_max / classes.alphabet_len().max(1);
     let rows = steps / vm::detours(&nfa).max(1);
     if rows == 0 {
@@ -322,7 +323,7 @@ fn lazy(nfa: NFA, limits: &PatternLimits) -> Option<Lazy> {
         // A large pattern gets room for a few states in any case.
         .cache_capacity(capacity.min(limits.cache_bytes_max))
         .skip_cache_capacity_check(true)
-        // It is never cleared: full, it gives up.
+        // Never clear the cache: give up when it is full.
         .minimum_cache_clear_count(Some(0));
     let dfa = hybrid::dfa::Builder::new()
         .configure(config)

@@ -2,54 +2,51 @@
 
 use thiserror::Error;
 
-/// A pattern that was refused, and where.
+/// Why and where a pattern was rejected.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("byte {at} of the pattern: {kind}")]
 pub struct GoRegexError {
-    /// Where it went wrong, in bytes from the start of the pattern.
+    /// The byte offset in the pattern.
     pub at: usize,
-    /// What went wrong.
     pub kind: GoRegexErrorKind,
 }
 
-/// Why a pattern was refused: Go's own reasons first, then the limits that are ours.
+/// Why a pattern was rejected: by Go's own rules, or by one of our additional limits.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GoRegexErrorKind {
-    /// `(?P<a-b>x)`: a group's name that is not of letters, digits and `_`.
+    /// `(?P<a-b>x)`: a group name with characters other than letters, digits and `_`.
     #[error("a group's name needs ASCII letters, digits and `_`, and a `>` after it")]
     CaptureName,
-    /// `[[:foo:]]`: a name between `[:` and `:]` that is no POSIX class.
+    /// `[[:foo:]]`: an unknown POSIX class.
     #[error("there is no POSIX class of that name; write `\\[:` for these characters themselves")]
     ClassNameUnknown,
     /// `[z-a]`: a range that runs backwards.
     #[error("the range ends before it begins; write `\\-` for a hyphen")]
     ClassRange,
-    /// `[a`: a class that does not end.
+    /// `[a`: an unclosed class.
     #[error("the class is not closed; add `]`, or write `\\[` for a bracket")]
     ClassUnclosed,
-    /// `(?:…)` nested deeper than the engine's stack is made for, though Go would take it.
+    /// `(?:…)` nested too deeply for the engine's stack, although Go would accept it.
     #[error("repetitions or alternations nest more than {max} deep; flatten the pattern")]
     DepthLimit {
-        /// How deep they may nest.
         max: u32,
     },
-    /// `\C`, `\Z`, `\1`, `\x4`: a backslash before what Go gives no meaning.
+    /// `\C`, `\Z`, `\1`, `\x4`: an escape that Go does not define.
     #[error("invalid escape in Go's regex syntax; write `\\\\` for a backslash")]
     EscapeUnknown,
-    /// `(?=a)`, `(?x)`, `(?>a)`: what Go's syntax does not have.
+    /// `(?=a)`, `(?x)`, `(?>a)`: group syntax that Go does not support.
     #[error("invalid group: Go's regex syntax has no look-around and only the flags `imsU`")]
     GroupSyntax,
     /// More than Go's 1,000 levels.
     #[error("the pattern nests over {max} deep; flatten it")]
     NestingDepth {
-        /// How deep a pattern may nest.
         max: u32,
     },
-    /// `(a`: a group that does not end.
+    /// `(a`: an unclosed group.
     #[error("the group is not closed; add `)`, or write `\\(` for a parenthesis")]
     ParenUnclosed,
-    /// `a)`: the end of no group.
+    /// `a)`: an unmatched closing parenthesis.
     #[error("unmatched `)`; write `\\)` for a literal parenthesis")]
     ParenUnexpected,
     /// A pattern longer than the limit.
@@ -79,7 +76,7 @@ pub enum GoRegexErrorKind {
         /// How many bytes the compiled pattern may have.
         max: usize,
     },
-    /// `^\x{D800}`: half of a UTF-16 pair, which no text has, with `^`, though Go would take it.
+    /// `^\x{D800}`: a lone surrogate in a pattern with `^`, although Go would accept it.
     #[error("an unpaired surrogate never matches; write the whole character")]
     SurrogateAlone,
     /// A backslash at the end.

@@ -11,7 +11,7 @@ use regex_automata::util::primitives::StateID;
 
 use super::{Compiler, GoRegex, GoRegexError, engine, parse, vm};
 
-/// A pattern that also says where it matches.
+/// A compiled pattern that also reports match positions.
 #[derive(Debug)]
 pub(crate) struct Finder {
     regex: GoRegex,
@@ -25,7 +25,7 @@ pub(crate) struct OutOfSteps;
 
 #[derive(Debug, Default)]
 struct SearchMemory {
-    /// Threads, each with where its match began. The preferred one is first.
+    /// Threads in priority order, each with the start of its match.
     here: Vec<(StateID, usize)>,
     next: Vec<(StateID, usize)>,
     pending: Vec<StateID>,
@@ -48,7 +48,7 @@ impl Compiler {
 }
 
 impl Finder {
-    /// Whether it matches anywhere, be it the empty text.
+    /// Whether the pattern matches anywhere. An empty match counts.
     pub(crate) fn is_match(&self, text: &str, steps: &mut usize) -> Result<bool, OutOfSteps> {
         if self.regex.has_dfa() {
             return self.regex.is_match(text).ok_or(OutOfSteps);
@@ -58,7 +58,7 @@ impl Finder {
             .is_some())
     }
 
-    /// Shows each match that is not empty, from left to right.
+    /// Calls `show` for each non-empty match, from left to right.
     pub(crate) fn each(
         &self,
         text: &str,

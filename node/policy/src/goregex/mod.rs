@@ -1,16 +1,16 @@
-//! Regular expressions as Go 1.27's `regexp` reads them: its grammar, its ASCII classes, its
-//! tables of Unicode, its limits. What it refuses is refused, and so is what we do not support:
-//! no pattern is ever handed to another parser.
+//! Regular expressions compatible with Go 1.27's `regexp`: its grammar, ASCII classes, Unicode
+//! tables and limits. Patterns that Go rejects or that we do not support are rejected; no pattern
+//! is ever handed to another parser.
 //!
-//! Beyond Go's own refusals, these are refused, all when the pattern is compiled: what goes over
-//! [`PatternLimits`], and half a surrogate pair after `^` ([`GoRegexErrorKind::SurrogateAlone`]).
-//! An accepted pattern matches exactly as in Go. Texts are `str`, so that bytes which are not
-//! UTF-8, where Go has rules of its own, cannot occur.
+//! Two kinds of patterns that Go accepts are rejected at compile time: those that exceed
+//! [`PatternLimits`], and those with both a lone surrogate and `^`
+//! ([`GoRegexErrorKind::SurrogateAlone`]). An accepted pattern matches exactly as in Go. Texts are
+//! `str`, so Go's special rules for invalid UTF-8 never apply.
 //!
 //! The patterns of JSON Schema have a grammar of their own, in `ecma.rs`, and share the engines.
 //!
-//! No engine here backtracks: a search takes time in proportion to the text, at worst times the
-//! states of the pattern, and without an answer ends after [`SEARCH_STEPS_MAX`].
+//! No engine backtracks: search time is linear in the text, at worst multiplied by the pattern's
+//! number of states. A search gives up after [`SEARCH_STEPS_MAX`].
 
 mod class;
 mod cursor;
@@ -39,38 +39,38 @@ pub use self::error::{GoRegexError, GoRegexErrorKind};
 pub(crate) use self::finder::Finder;
 pub(crate) use self::shape::{Hole, ParsedPattern};
 
-/// The version of Unicode in `\p{…}` and in letters that are the same but for their case.
+/// The Unicode version of `\p{…}` and of case folding.
 pub const UNICODE_VERSION: &str = "17.0.0";
 
 /// How long a pattern may be.
 pub const PATTERN_BYTES_MAX: usize = 4_096;
 /// How large each compiled automaton of a pattern may be.
 pub const NFA_BYTES_MAX: usize = 1 << 20;
-/// How large a table of all states may be; a pattern that needs a larger one does without.
+/// The maximum size of a full DFA. A pattern that needs a larger one uses a slower engine.
 pub const DFA_BYTES_MAX: usize = 256 << 10;
-/// How much memory may be used while such a table is made.
+/// The memory limit while a full DFA is built.
 pub const DETERMINIZE_BYTES_MAX: usize = 256 << 10;
-/// How many steps making such a table may take: entries times ways to get there, and states times
-/// classes of bytes.
+/// The work limit for building a full DFA: entries times epsilon transitions, and states times byte
+/// classes.
 pub const TABLE_STEPS_MAX: usize = 8 << 20;
-/// How many ways a match may have to begin for them to be looked for first.
+/// The most literal prefixes for which a prefilter is built.
 pub const SKIP_BEGINNINGS_MAX: usize = 128;
-/// How many bytes those may have together.
+/// The most bytes in those prefixes together.
 pub const SKIP_BYTES_MAX: usize = 1 << 10;
-/// How large the cache of states may be that a search without a table fills.
+/// The maximum size of a lazy DFA's cache.
 pub const CACHE_BYTES_MAX: usize = 2 << 20;
-/// How many steps it may take to fill, counted as for the table.
+/// The work limit for filling that cache, counted as for [`TABLE_STEPS_MAX`].
 pub const LAZY_STEPS_MAX: usize = 24 << 20;
-/// How many steps one search may take without a table: the bytes of the text, times the states of
-/// the pattern that a match could then be in. Over it, the search has no answer.
+/// The step limit for one search without a full DFA: the bytes of the text times the active NFA
+/// states. A search that exceeds it has no answer.
 pub const SEARCH_STEPS_MAX: usize = 12 << 20;
 /// How many ranges of characters the classes of a pattern may have, all together.
 pub const CLASS_RANGES_MAX: usize = 32_768;
-/// How deep repetitions and choices may nest. The libraries below recurse that far.
+/// How deep repetitions and alternations may nest. The regex libraries recurse that far.
 pub const DEPTH_MAX: u32 = 250;
 
-/// What a pattern may cost. Going over one of these is an error, but for the DFA's: without a DFA
-/// a pattern is only slower.
+/// Resource limits for one pattern. Exceeding one is an error, except for the DFA limits: without a
+/// DFA a pattern is only slower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PatternLimits {
     /// See [`PATTERN_BYTES_MAX`].
@@ -121,7 +121,7 @@ pub struct Compiler {
 }
 
 impl Compiler {
-    /// Every pattern by itself will be held to these limits.
+    /// Creates a compiler that applies these limits to each pattern separately.
     pub fn new(limits: PatternLimits) -> Self {
         Self {
             limits,
@@ -147,9 +147,9 @@ impl Compiler {
         })
     }
 
-    /// How many bytes of classes and automata all patterns so far have made, kept or not, those
-    /// that were refused too: a pattern of a few bytes can make megabytes before it turns out to
-    /// be too large. Time grows with it.
+    /// The total bytes of classes and automata built so far, which is also a measure of compile
+    /// time. It includes discarded and rejected ones: a short pattern can generate megabytes before
+    /// it turns out to be too large.
     pub fn made_bytes(&self) -> usize {
         self.automaton_bytes
             .saturating_add(self.library.made_bytes())
@@ -168,9 +168,9 @@ impl GoRegex {
         Compiler::new(limits.clone()).compile(pattern)
     }
 
-    /// Whether the text has a match anywhere, as Go's `MatchString` says; `None` if finding out
-    /// takes over [`PatternLimits::search_steps_max`], which no pattern with a table can. The same
-    /// answer for the same pattern, limits and text, always.
+    /// Whether the text has a match anywhere, like Go's `MatchString`. `None` if the search exceeds
+    /// [`PatternLimits::search_steps_max`], which cannot happen with a full DFA. The result depends
+    /// only on the pattern, the limits and the text.
     pub fn is_match(&self, text: &str) -> Option<bool> {
         self.engine.search(text)
     }
@@ -180,7 +180,7 @@ impl GoRegex {
         &self.pattern
     }
 
-    /// Whether texts are searched with a table of all states. Without, a search is slower.
+    /// Whether the pattern has a full DFA. Without one, searches are slower.
     pub fn has_dfa(&self) -> bool {
         self.engine.has_table()
     }

@@ -1,5 +1,5 @@
-//! Go's grammar (package `regexp/syntax` with its flag `Perl`), from the text of a pattern to an
-//! expression. Nothing here recurses: a hostile pattern cannot exhaust the stack.
+//! Parses a pattern by Go's grammar (package `regexp/syntax` with its flag `Perl`). The parser does
+//! not recurse, so a hostile pattern cannot exhaust the stack.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -13,14 +13,14 @@ use super::error::{GoRegexError, GoRegexErrorKind as Kind};
 use super::piece::PatternPiece;
 use super::set::{RuneSet, SURROGATES};
 
-/// The highest count, and the highest product of counts within each other. Go's.
+/// Go's limit on a repeat count, and on the product of nested counts.
 const REPEAT_MAX: u32 = 1_000;
-/// How high a tree of the pattern may be. Go's.
+/// Go's limit on the height of the syntax tree.
 const HEIGHT_MAX: u32 = 1_000;
-/// Counts stop being read here: above it all are too high.
+/// Repeat counts saturate at this value, far above the limit.
 const COUNT_CAP: u32 = 100_000_000;
 
-/// What is in force: a bit each, so that a group can put it all back.
+/// The active flags, as a bit set that a group can save and restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Flags(u8);
 
@@ -69,14 +69,14 @@ pub(super) fn parse(
 /// A group that is not closed yet, or the whole pattern.
 #[derive(Debug, Default)]
 struct OpenGroup {
-    /// Where its parenthesis stands.
+    /// The offset of the opening parenthesis.
     at: usize,
     capturing: bool,
-    /// The flags outside of it, which come back after it.
+    /// The flags to restore when the group closes.
     flags_outside: Flags,
     /// The branches before the last `|`.
     branches: Vec<PatternPiece>,
-    /// The branch after it.
+    /// The pieces of the current branch.
     pieces: Vec<PatternPiece>,
 }
 
@@ -88,15 +88,15 @@ struct PatternParser<'p, 'l> {
     outer: Vec<OpenGroup>,
     classes: Classes<'l>,
     depth_max: u32,
-    /// Where the first literal stands that is half of a pair.
+    /// The offset of the first literal that is a surrogate.
     surrogate_at: Option<usize>,
-    /// Whether anything is tied to the start of the text.
+    /// Whether the pattern has a start-of-text anchor.
     has_text_start: bool,
 }
 
 impl PatternParser<'_, '_> {
     fn all(&mut self) -> Result<PatternPiece, GoRegexError> {
-        // Where the repetition began that ends right here, if one does.
+        // The offset of the previous token, if it was a repetition operator.
         let mut repeated_at = None;
         while let Some(c) = self.cursor.peek() {
             repeated_at = self.step(c, repeated_at)?;
@@ -108,9 +108,9 @@ impl PatternParser<'_, '_> {
             });
         }
         let whole = self.group_content(0)?;
-        // No text has half a pair, so that it matches nothing; but by a slip of Go's engine for
-        // patterns that begin with `^`, there it can match U+FFFD. That cannot be meant, so it is
-        // refused rather than given a meaning that may not be Go's.
+        // A surrogate never occurs in a text, so it should match nothing. But a bug in Go's engine
+        // for patterns that begin with `^` lets it match U+FFFD. No author intends that, so reject
+        // the pattern rather than risk differing from Go.
         match self.surrogate_at {
             Some(at) if self.has_text_start => Err(GoRegexError {
                 at,
@@ -120,7 +120,7 @@ impl PatternParser<'_, '_> {
         }
     }
 
-    /// Reads one thing, and says where it began if it was a repetition.
+    /// Parses one token, and returns its offset if it was a repetition operator.
     fn step(&mut self, c: char, before: Option<usize>) -> Result<Option<usize>, GoRegexError> {
         let at = self.cursor.at();
         match c {
@@ -173,7 +173,7 @@ impl PatternParser<'_, '_> {
                 return Ok(Some(at));
             }
             '{' => {
-                // What is no count is an ordinary brace.
+                // A brace that does not start a count is a literal.
                 if let Some((min, max)) = counts(&mut self.cursor) {
                     self.repeat(at, before, min, max)?;
                     return Ok(Some(at));
@@ -224,7 +224,7 @@ impl PatternParser<'_, '_> {
     }
 
     fn class(&mut self, set: &RuneSet, at: usize) -> Result<(), GoRegexError> {
-        // Go makes a literal of it.
+        // Go turns a one-character class into a literal.
         if let [(lo, hi)] = set.ranges()
             && lo == hi
         {
@@ -246,7 +246,7 @@ impl PatternParser<'_, '_> {
         self.group.pieces.push(PatternPiece::literal(hir, case));
     }
 
-    /// Takes the characters that say so, all ASCII, and adds a place.
+    /// Consumes `length` ASCII characters, and adds the zero-width assertion `look`.
     fn place(&mut self, length: usize, look: Look) {
         for _ in 0..length {
             self.cursor.next();
@@ -257,7 +257,7 @@ impl PatternParser<'_, '_> {
             .push(PatternPiece::single(Hir::look(look)));
     }
 
-    /// Repeats the piece before. The cursor stands behind the operator, but for a `?` of its own.
+    /// Repeats the previous piece. The cursor is after the operator, but before any lazy `?`.
     fn repeat(
         &mut self,
         at: usize,
@@ -360,7 +360,7 @@ impl PatternParser<'_, '_> {
         self.checked(whole, at)
     }
 
-    /// The piece, if Go's limits and ours allow it.
+    /// Returns the piece if it is within Go's limits and ours.
     fn checked(&self, piece: PatternPiece, at: usize) -> Result<PatternPiece, GoRegexError> {
         let kind = if piece.copies > REPEAT_MAX {
             Kind::RepeatCount { max: REPEAT_MAX }
@@ -384,7 +384,7 @@ enum FlagsEnd {
     Here,
 }
 
-/// Reads the rest of `(?i-s:` or `(?i-s)`, where `before` were the flags; `None` if it is neither.
+/// Reads the rest of `(?i-s:` or `(?i-s)` and applies it to `before`; `None` if it is neither.
 fn flags(cursor: &mut PatternCursor<'_>, before: Flags) -> Option<(Flags, FlagsEnd)> {
     let mut flags = before;
     let mut on = true;
@@ -414,7 +414,7 @@ fn flags(cursor: &mut PatternCursor<'_>, before: Flags) -> Option<(Flags, FlagsE
     }
 }
 
-/// Reads `{2}`, `{2,}` or `{2,5}`; moves nothing and gives `None` if the brace begins no count.
+/// Reads `{2}`, `{2,}` or `{2,5}`. Otherwise consumes nothing and returns `None`.
 fn counts(cursor: &mut PatternCursor<'_>) -> Option<(u32, Option<u32>)> {
     let mut ahead = *cursor;
     ahead.eat("{");

@@ -7,7 +7,7 @@ use regex_syntax::hir::{Hir, Repetition};
 
 use super::class::CaseFolding;
 
-/// How Go would hold a part, as far as its height depends on it.
+/// The kind of node that Go would use for a piece, as far as it affects the tree's height.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum GoShape {
     Alternation,
@@ -21,11 +21,11 @@ enum GoShape {
 pub(super) struct PatternPiece {
     hir: Hir,
     shape: GoShape,
-    /// The height of Go's tree for it: capturing groups count, as they do there.
+    /// The height of Go's syntax tree for this piece, which includes capturing groups.
     pub(super) height: u32,
-    /// The height of ours, in which groups that only capture do not stand.
+    /// The height of our tree, which omits capturing groups.
     pub(super) depth: u32,
-    /// How many copies of its innermost part the counts in it make.
+    /// The highest product of nested repeat counts in this piece.
     pub(super) copies: u32,
 }
 
@@ -37,7 +37,7 @@ impl PatternPiece {
         }
     }
 
-    /// A class, a place, or nothing at all.
+    /// A class, a zero-width assertion, or the empty pattern.
     pub(super) fn single(hir: Hir) -> Self {
         Self {
             hir,
@@ -52,7 +52,7 @@ impl PatternPiece {
         self.hir
     }
 
-    /// The part in a capturing group. Nobody asks what it captured, only whether all matched.
+    /// Wraps the piece in a capturing group. Captures are never read, so only the height changes.
     pub(super) fn captured(self) -> Self {
         Self {
             shape: GoShape::Other,
@@ -62,7 +62,7 @@ impl PatternPiece {
     }
 
     pub(super) fn repeated(self, min: u32, max: Option<u32>, greedy: bool) -> Self {
-        // Nothing is left of what `{0}` repeats, so that it may hold any counts.
+        // `{0}` discards its operand, so the counts inside it do not matter.
         let copies = match max.unwrap_or(min) {
             0 if max.is_some() => 1,
             count => count.max(1).saturating_mul(self.copies),
@@ -84,7 +84,7 @@ impl PatternPiece {
         }
     }
 
-    /// One after the other. None is the empty text; one stays what it is.
+    /// Concatenates the pieces. No pieces match the empty text; a single piece is unchanged.
     pub(super) fn concatenated(pieces: &mut Vec<Self>) -> Self {
         let first = pieces.first().map(|piece| piece.shape);
         let one_string = matches!(first, Some(GoShape::Literal(_)))
@@ -96,7 +96,7 @@ impl PatternPiece {
         whole
     }
 
-    /// One of them.
+    /// The alternation of the pieces.
     pub(super) fn alternated(pieces: &mut Vec<Self>) -> Self {
         Self::combined(pieces, GoShape::Alternation, Hir::alternation)
     }
@@ -109,7 +109,7 @@ impl PatternPiece {
         }
         let (mut height, mut depth, mut copies) = (1, 1, 1);
         for piece in pieces.iter() {
-            // Go lifts a concatenation out of a concatenation, so that it adds no level.
+            // Go flattens nested nodes of the same kind, so they add no level.
             let level = u32::from(piece.shape != shape);
             height = height.max(piece.height + level);
             depth = depth.max(piece.depth + level);

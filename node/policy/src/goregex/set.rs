@@ -11,17 +11,17 @@ use super::unicode::Folds;
 /// The last code point.
 pub(super) const RUNE_MAX: u32 = 0x10_FFFF;
 
-/// What UTF-16 makes pairs of, and no text has.
+/// The UTF-16 surrogates, which never occur in a `str`.
 pub(super) const SURROGATES: RangeInclusive<u32> = 0xD800..=0xDFFF;
 
-/// A set of code points. Its ranges are in order and do not touch, so that equal sets are equal.
+/// A set of code points. Its ranges are sorted and not adjacent, so the representation is unique.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RuneSet {
     ranges: Vec<(u32, u32)>,
 }
 
 impl RuneSet {
-    /// The set of these ranges (both ends in it), in any order, overlapping or not.
+    /// Builds a set from inclusive ranges, which may be unsorted and may overlap.
     pub(super) fn from_ranges(mut ranges: Vec<(u32, u32)>) -> Self {
         ranges.sort_unstable();
         let mut tidy: Vec<(u32, u32)> = Vec::with_capacity(ranges.len());
@@ -59,7 +59,7 @@ impl RuneSet {
         Self { ranges }
     }
 
-    /// The set with everything that is the same letter as one of its members.
+    /// The closure of the set under case folding.
     pub(super) fn folded(self, folds: &Folds) -> Self {
         let mut set = self;
         loop {
@@ -79,7 +79,7 @@ impl RuneSet {
         }
     }
 
-    /// An expression that matches one character of the set: none, when it has only surrogates.
+    /// An expression that matches one character of the set. Surrogates are left out.
     pub(super) fn to_hir(&self) -> Hir {
         let mut class = ClassUnicode::empty();
         for &(lo, hi) in &self.ranges {

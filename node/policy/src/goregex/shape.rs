@@ -12,52 +12,52 @@ use regex_syntax::hir::{Class, Hir, HirKind, Look, Repetition};
 use super::class::Library;
 use super::{PatternLimits, parse, unicode};
 
-/// Bytes of a text that is built here.
+/// The longest example that is generated, in bytes.
 const TEXT_BYTES_MAX: usize = 512;
-/// Characters of a class whose every member is written out.
+/// The largest class whose characters are enumerated.
 const CLASS_CHARS_MAX: u32 = 4;
-/// What stands for a class in an example, if it is in it.
+/// The preferred characters to represent a class in an example.
 const LIKELY: [char; 7] = ['a', '1', 'x', 'A', '-', '_', ' '];
-/// Each is in a class that takes in anything; no ordinary class of characters has them all.
+/// A class that has all of these is taken to accept anything; no ordinary class does.
 const ANYTHING: [char; 6] = ['a', ' ', ';', '/', '\'', 'é'];
 
-/// A pattern that was parsed.
+/// The syntax tree of a pattern.
 #[derive(Debug)]
 pub(crate) struct ParsedPattern(Hir);
 
-/// A place in a pattern where any number of characters of one class may stand, or just one.
+/// A position in a pattern that matches a character class, once or repeatedly.
 #[derive(Clone, Debug)]
 pub(crate) struct Hole<'s> {
-    /// A text that may stand before it.
+    /// An example of the text before the hole.
     pub(crate) before: String,
-    /// A text that may stand after it.
+    /// An example of the text after the hole.
     pub(crate) after: String,
-    /// More than one character.
+    /// Whether the hole can take more than one character.
     pub(crate) repeats: bool,
-    /// How many characters at least.
+    /// The minimum number of characters.
     pub(crate) least: u32,
     class: &'s Class,
 }
 
 impl Hole<'_> {
-    /// Whether every character of the text is of the class.
+    /// Whether every character of the text is in the class.
     pub(crate) fn holds(&self, text: &str) -> bool {
         text.chars().all(|c| has(self.class, c))
     }
 
-    /// Whether the class is `.` or comes near to it.
+    /// Whether the class is `.` or nearly as wide.
     pub(crate) fn is_anything(&self) -> bool {
         ANYTHING.iter().all(|c| has(self.class, *c))
     }
 
-    /// The whole text, with `text` in this place.
+    /// A complete example, with `text` in the hole.
     pub(crate) fn filled(&self, text: &str) -> String {
         [&*self.before, text, &*self.after].concat()
     }
 }
 
 impl ParsedPattern {
-    /// Parses a pattern; None if it is none.
+    /// Parses a pattern; `None` if it is invalid.
     pub(crate) fn of(pattern: &str) -> Option<Self> {
         let limits = PatternLimits::default();
         if pattern.len() > limits.pattern_bytes_max {
@@ -77,13 +77,13 @@ impl ParsedPattern {
         self.0.properties().look_set_suffix().contains(Look::End)
     }
 
-    /// Up to `most` texts, one for each way through the pattern, each as short as may be.
+    /// Up to `most` short examples, one for each alternative in the pattern.
     pub(crate) fn examples(&self, most: usize) -> Vec<String> {
         examples(&self.0, most)
     }
 
-    /// Every text that the pattern stands for, places apart: what is open at its end is left
-    /// away. None if they are more than `most`, or cannot be counted.
+    /// Every text that the pattern matches, ignoring assertions and an open tail such as `.*`.
+    /// `None` if there are more than `most`, or they cannot be enumerated.
     pub(crate) fn beginnings(&self, most: usize) -> Option<Vec<String>> {
         let HirKind::Concat(parts) = self.0.kind() else {
             return language(&self.0, most);
@@ -98,7 +98,7 @@ impl ParsedPattern {
         joined(parts, most)
     }
 
-    /// Up to `most` places where characters of a class may stand.
+    /// Up to `most` positions that match a character class.
     pub(crate) fn holes(&self, most: usize) -> Vec<Hole<'_>> {
         holes(&self.0, most)
     }
@@ -116,7 +116,7 @@ fn has(class: &Class, c: char) -> bool {
     }
 }
 
-/// `.*`, `(/.*)?`: anything or nothing.
+/// Whether this is an optional suffix that accepts anything, such as `.*` or `(/.*)?`.
 fn is_open_tail(hir: &Hir) -> bool {
     let HirKind::Repetition(Repetition {
         min: 0, max, sub, ..
@@ -143,7 +143,7 @@ fn is_open_tail(hir: &Hir) -> bool {
     }
 }
 
-/// Every text of an expression, if they are few.
+/// Every text that an expression matches, if there are at most `most`.
 fn language(hir: &Hir, most: usize) -> Option<Vec<String>> {
     let texts = match hir.kind() {
         HirKind::Empty | HirKind::Look(_) => vec![String::new()],
@@ -209,7 +209,7 @@ fn joined(parts: &[Hir], most: usize) -> Option<Vec<String>> {
     Some(texts)
 }
 
-/// The shortest text that comes to mind; empty if it would be a long one.
+/// The first example of an expression; empty if it would be too long.
 fn first(hir: &Hir) -> String {
     examples(hir, 1).pop().unwrap_or_default()
 }
@@ -238,7 +238,7 @@ fn examples(hir: &Hir, most: usize) -> Vec<String> {
             let firsts: Vec<String> = parts.iter().map(first).collect();
             let mut texts = vec![firsts.concat()];
             for (at, part) in parts.iter().enumerate() {
-                // Before anything is asked of the part: one text takes one walk, at any depth.
+                // Check before recursing, so that one example takes one traversal at any depth.
                 if texts.len() >= most {
                     break;
                 }
@@ -280,7 +280,7 @@ fn likely(class: &Class) -> String {
     known.or(first).map(String::from).unwrap_or_default()
 }
 
-/// What stands before and after one of the parts.
+/// The concatenated parts before and after index `at`.
 fn around(parts: &[String], at: usize) -> (String, String) {
     let before = parts.get(..at).unwrap_or_default().concat();
     let after = parts.get(at + 1..).unwrap_or_default().concat();
@@ -351,7 +351,7 @@ fn holes(hir: &Hir, most: usize) -> Vec<Hole<'_>> {
     found
 }
 
-/// The texts that may stand before a hole: with each way of the last choice before it.
+/// Examples of the text before a hole, varying the last alternation that precedes it.
 fn ways(parts: &[Hir], most: usize) -> Vec<String> {
     let choice = parts
         .iter()

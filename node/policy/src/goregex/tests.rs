@@ -102,13 +102,13 @@ fn folding_twice_changes_nothing() {
     assert_eq!(set.negated().negated(), set);
 }
 
-/// A pattern, what Go says of it, and of texts whether they match. None: it refuses the pattern.
+/// A pattern, and whether Go matches it against each text. `None`: Go rejects the pattern.
 struct Vector {
     pattern: String,
     texts: Option<Vec<(String, bool)>>,
 }
 
-/// All that Go said, pattern by pattern, of those that have any of these words.
+/// Go's results for all patterns that contain any of these words.
 fn cases(words: &[&str]) -> Vec<Vector> {
     let text = |value: &serde_json::Value| String::from(value.as_str().unwrap());
     let mut cases: Vec<Vector> = Vec::new();
@@ -139,7 +139,7 @@ fn cases(words: &[&str]) -> Vec<Vector> {
     cases
 }
 
-/// How many of Go's verdicts would be others with these tables.
+/// How many results differ from Go's when these tables are used.
 fn differences(cases: &[Vector], tables: UnicodeTables) -> usize {
     let limits = PatternLimits {
         dfa_bytes_max: 0,
@@ -163,7 +163,7 @@ fn differences(cases: &[Vector], tables: UnicodeTables) -> usize {
     cases.iter().map(differ).sum()
 }
 
-/// The class with one end of one of its ranges moved, in all ways.
+/// Every variant of the class in which one end of one range is moved by one.
 fn altered(class: AsciiClass) -> Vec<AsciiClass> {
     let (name, ranges) = class;
     let mut all = Vec::new();
@@ -245,7 +245,7 @@ fn an_altered_letter_is_noticed() {
     }
 }
 
-/// The characters of the first that are not of the second, as the file writes them.
+/// The characters in `one` but not in `two`, in the format of the differences file.
 fn without(one: &RuneSet, two: &RuneSet) -> String {
     let outside = two.negated();
     let mut text = String::new();
@@ -265,17 +265,17 @@ fn without(one: &RuneSet, two: &RuneSet) -> String {
 fn runes(class: &ClassUnicode) -> RuneSet {
     let range = |range: &ClassUnicodeRange| (range.start().into(), range.end().into());
     let mut ranges: Vec<(u32, u32)> = class.iter().map(range).collect();
-    // No class of the library has them: no difference is meant by that.
+    // `regex-syntax` classes never contain surrogates, so add them to hide that difference.
     ranges.push((*SURROGATES.start(), *SURROGATES.end()));
     RuneSet::from_ranges(ranges)
 }
 
-/// What the library makes of a class, if it knows the name.
+/// The class as `regex-syntax` defines it, if it knows the name.
 fn of_the_library(pattern: &str) -> Option<RuneSet> {
     let hir = regex_syntax::parse(pattern).ok()?;
     let class = match hir.into_kind() {
         HirKind::Class(Class::Unicode(class)) => class,
-        // Of one character.
+        // A class of one character.
         HirKind::Literal(one) => {
             let c = core::str::from_utf8(&one.0).ok()?.chars().next()?;
             ClassUnicode::new([ClassUnicodeRange::new(c, c)])
@@ -336,7 +336,7 @@ fn table_of_differences() -> String {
 fn unicode_differs_from_the_librarys_exactly_where_the_table_says() {
     let table = table_of_differences();
     let kept = DIFFERENCES.lines().filter(|line| !line.starts_with('#'));
-    // To mend the file after an update of the library, take what is printed here.
+    // To update the file after upgrading `regex-syntax`, copy the table printed here.
     assert!(kept.eq(table.lines()), "the differences are:\n{table}");
     assert!(table.lines().count() > 10, "{table}");
 }

@@ -11,8 +11,8 @@ use super::set::{RUNE_MAX, RuneSet};
 /// A class that is ASCII whatever the flags: its name and its ranges.
 pub(super) type AsciiClass = (&'static str, &'static [(u8, u8)]);
 
-/// What classes hold. There is one such set of tables, [`GO`]; tests alter a copy of it, to see
-/// that the vectors notice.
+/// The contents of the named classes. [`GO`] is the only real instance; tests alter a copy of it to
+/// check that the vectors detect the change.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct UnicodeTables {
     pub(super) perl: &'static [AsciiClass],
@@ -133,7 +133,7 @@ impl UnicodeTables {
         match category.as_str() {
             "cn" => self.unassigned(),
             "lc" => self.union(|kind| matches!(kind, "Ll" | "Lt" | "Lu")),
-            // Go counts the unassigned among the others.
+            // Go includes unassigned code points in the category `C`.
             "c" => {
                 let mut ranges = self.unassigned()?.ranges().to_vec();
                 ranges.extend_from_slice(self.union(|kind| kind.starts_with('C'))?.ranges());
@@ -176,7 +176,7 @@ pub(super) fn ignores_case(name: &str) -> bool {
     matches!(name, "casedletter" | "lc")
 }
 
-/// The name as it is looked up: case, blanks, `_` and `-` in it count for nothing.
+/// Normalises a name for lookup: ignores case, spaces, `_` and `-`.
 pub(super) fn plain(name: &str) -> String {
     name.chars().filter_map(plain_char).collect()
 }
@@ -185,12 +185,12 @@ fn plain_char(c: char) -> Option<char> {
     (!matches!(c, '_' | '-' | ' ')).then(|| c.to_ascii_lowercase())
 }
 
-/// Whether a table's name is this one, looked up.
+/// Whether a table's name normalises to `plain`.
 fn is_called(table: &str, plain: &str) -> bool {
     table.chars().filter_map(plain_char).eq(plain.chars())
 }
 
-/// One table of the file: its words, over as many lines as it takes.
+/// One table of `unicode17.txt`, whose encoded ranges may span several lines.
 struct UnicodeTable {
     table: &'static str,
     name: &'static str,
@@ -245,10 +245,10 @@ fn tables(unicode: &'static str) -> impl Iterator<Item = &'static str> {
     .filter(|table| !table.starts_with('#'))
 }
 
-/// Which code points are the same letter: `K`, `k` and the Kelvin sign.
+/// The code points that are equal under case folding, such as `K`, `k` and the Kelvin sign.
 #[derive(Debug)]
 pub(super) struct Folds {
-    /// Each pair both ways round, in order.
+    /// Each pair in both directions, sorted.
     pairs: Vec<(u32, u32)>,
 }
 
@@ -275,7 +275,7 @@ impl Folds {
         Self { pairs }
     }
 
-    /// The pairs whose first is between these two, or one of them.
+    /// The pairs whose first code point is in `lo..=hi`.
     pub(super) fn of_range(&self, lo: u32, hi: u32) -> &[(u32, u32)] {
         let start = self.pairs.partition_point(|&(one, _)| one < lo);
         let end = self.pairs.partition_point(|&(one, _)| one <= hi);

@@ -15,9 +15,9 @@ use regex_automata::util::primitives::StateID;
 pub(super) struct Threads {
     here: Vec<StateID>,
     next: Vec<StateID>,
-    /// States whose ways out are still to be followed.
+    /// States whose transitions are still to be followed.
     pending: Vec<StateID>,
-    /// At which step of all searches a state was last reached.
+    /// The step, counted across searches, at which each state was last reached.
     reached: Vec<u32>,
     step: u32,
 }
@@ -49,12 +49,12 @@ impl Threads {
     }
 }
 
-/// What one step through all states of an automaton costs at most.
+/// The most steps that one input byte can cost.
 pub(super) fn cost(nfa: &NFA) -> usize {
     nfa.states().iter().map(state_cost).sum()
 }
 
-/// How many ways an automaton has that take no byte.
+/// The cost of following all epsilon transitions of an automaton.
 pub(super) fn detours(nfa: &NFA) -> usize {
     let taking_none = nfa.states().iter().filter(|state| state.is_epsilon());
     taking_none.map(state_cost).sum()
@@ -67,21 +67,21 @@ fn state_cost(state: &State) -> usize {
         State::Look { .. } | State::Capture { .. } => 2,
         State::ByteRange { trans } if continues(*trans) => 0,
         State::Sparse(ways) if ways.transitions.iter().copied().all(continues) => 0,
-        // For being reached and for the byte it takes; and the same for the byte after that, since
-        // a thread can begin inside a character, and end there.
+        // One step to reach the state and one to consume the byte. Doubled for the next byte, since
+        // a thread can begin inside a character and end there.
         State::ByteRange { .. } | State::Sparse(_) | State::Dense(_) => 4,
         State::Fail | State::Match { .. } => 1,
     }
 }
 
-/// Whether it takes the second or a later byte of a character only. No more threads are inside a
-/// character than there were before it, and those are counted.
+/// Whether a transition consumes only UTF-8 continuation bytes. These are free: there are no more
+/// threads inside a character than before it, and those are already counted.
 fn continues(way: Transition) -> bool {
     (0x80..=0xBF).contains(&way.start) && (0x80..=0xBF).contains(&way.end)
 }
 
-/// Whether there is a match when `start` is at `from`; `None` if finding out takes more steps than
-/// are `left`. Takes what it needs from those.
+/// Whether there is a match, starting in state `start` at offset `from`. Deducts its steps from
+/// `left`, and returns `None` if they run out.
 pub(super) fn search(
     nfa: &NFA,
     threads: &mut Threads,
@@ -118,7 +118,7 @@ pub(super) fn search(
     Some(false)
 }
 
-/// Follows all pending states to those that take a byte; true if a match is among them.
+/// Follows the pending states to those that consume a byte; true if a match state is reached.
 fn follow(
     nfa: &NFA,
     threads: &mut Threads,
@@ -152,7 +152,7 @@ fn follow(
     Some(found)
 }
 
-/// Where a byte leads from a state that takes one.
+/// The state that follows `state` on `byte`, if any.
 pub(super) fn after(state: &State, byte: u8) -> Option<StateID> {
     match state {
         State::ByteRange { trans } => trans.matches_byte(byte).then_some(trans.next),

@@ -9,9 +9,9 @@ use thiserror::Error;
 use super::letters::Letters;
 use super::{Json, Kind, TapeNode};
 
-/// Takes the nodes of one document in document order: an object's members as key, value, key,
-/// value. [`Builder::finish`] checks that they fit the text, so a mistake of the caller's walk
-/// becomes an error and never a wrong reading.
+/// Builds a tape from the nodes of one document in document order, with an object's keys and values
+/// alternating. [`Builder::finish`] checks the nodes against the text, so a caller's bug causes an
+/// error and never a misread document.
 #[derive(Debug)]
 pub struct Builder {
     nodes: Vec<TapeNode>,
@@ -21,23 +21,22 @@ pub struct Builder {
     fault: Option<BuildError>,
 }
 
-/// The nodes do not fit together, or not this text. An error of the caller's, not of the text's.
+/// The nodes are inconsistent with each other or with the text. This is a bug in the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("tape does not fit its text at byte {at}: {kind}")]
 pub struct BuildError {
     /// Byte offset.
     pub at: usize,
-    /// What does not fit.
     pub kind: BuildErrorKind,
 }
 
 /// See [`BuildError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum BuildErrorKind {
-    /// Something other than white space, a comma or a colon lies between two nodes.
+    /// There is something other than white space, a comma or a colon between two nodes.
     #[error("text between the nodes")]
     Between,
-    /// A node's first or last byte is not what its kind begins or ends with.
+    /// A node's first or last byte is wrong for its kind.
     #[error("a node that is not of its kind")]
     Delimiter,
     /// An array or object is closed that was not open, or left open, or closed as the other.
@@ -49,7 +48,7 @@ pub enum BuildErrorKind {
     /// A span runs backwards, past the end, or beyond 32 bits.
     #[error("a span out of order")]
     Span,
-    /// A string with a quote or control character inside, or one whose mark about escapes is wrong.
+    /// A string contains a bare quote or control character, or its `escaped` flag is wrong.
     #[error("a string that does not end where it says")]
     String,
 }
@@ -195,7 +194,7 @@ impl Builder {
         });
     }
 
-    /// Keeps the first fault.
+    /// Records an error, unless there already is one.
     fn fail(&mut self, at: usize, kind: BuildErrorKind) {
         self.fault.get_or_insert(BuildError { at, kind });
     }
@@ -230,11 +229,11 @@ impl Builder {
     }
 }
 
-/// Goes through text and tape side by side.
+/// Walks the text and the tape in step.
 struct Walk<'t> {
     text: &'t [u8],
     at: usize,
-    /// Of each open array or object: the node after it, where it ends, its closing byte.
+    /// For each open array or object: the index of the next node, its end, and its closing byte.
     open: Vec<(usize, usize, u8)>,
 }
 
@@ -286,7 +285,7 @@ impl Walk<'_> {
         self.at = node.start as usize + 1;
     }
 
-    /// Leaves what ends before node `index`.
+    /// Closes the containers that end before node `index`.
     fn close_until(&mut self, index: usize) -> Result<(), BuildError> {
         while let Some((next, end, close)) = self.open.last().copied()
             && next == index
@@ -305,7 +304,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// From here to `end` there is nothing that could be a value.
+    /// Checks that there are only separators and white space from here to `end`.
     fn between(&mut self, end: usize) -> Result<(), BuildError> {
         let Some(gap) = self.text.get(self.at..end) else {
             return Err(BuildError {
@@ -326,7 +325,7 @@ impl Walk<'_> {
     }
 }
 
-/// Whether no quote stands in it that no backslash hides, and its end is not hidden.
+/// Whether every quote in `inner` is escaped, the closing quote is not, and `escaped` is correct.
 fn ends_at_its_end(inner: &[u8], letters: Letters, escaped: bool) -> bool {
     if !letters.has_special() || !escaped {
         return !letters.has_special() && !escaped;

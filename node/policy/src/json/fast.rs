@@ -17,17 +17,17 @@ use super::tokens::TextCursor;
 use super::unescape::Unescaped;
 use super::{InstructionSet, Json, JsonText, Kind, ProfileLimits, TapeNode};
 
-/// Keys of one object that are compared with each other as they come; when there are more, all
-/// are sorted at its end.
+/// Up to this many keys of an object are checked for duplicates as they are read. With more, all
+/// keys are sorted when the object ends.
 const COMPARED_KEYS_MAX: u32 = 16;
-/// The key that JavaScript takes for something else.
+/// The key that JavaScript treats as an object's prototype.
 const PROTO: &str = "__proto__";
-/// Stands around the root as what would close it.
+/// The closing byte of the virtual container around the root.
 const NOTHING_CLOSES: u8 = 0;
 /// As an object's key filter, makes the reader sort the keys when the object ends.
 const SORT_KEYS: u64 = u64::MAX;
 
-/// Memory of documents that are done with, for the next one.
+/// Buffers of recycled documents, for the next parse.
 #[derive(Default)]
 pub struct Spare {
     nodes: Vec<TapeNode>,
@@ -41,7 +41,7 @@ impl core::fmt::Debug for Spare {
 }
 
 impl Spare {
-    /// Takes a document's memory over and gives its text back.
+    /// Takes over a document's buffer, and returns its text.
     pub fn recycle(&mut self, json: Json) -> JsonText {
         if self.nodes.capacity() < json.nodes.capacity() {
             self.nodes = json.nodes;
@@ -49,14 +49,14 @@ impl Spare {
         json.text
     }
 
-    /// Bytes that are kept.
+    /// The size of the retained buffers.
     pub fn size_bytes(&self) -> usize {
         self.nodes.capacity() * size_of::<TapeNode>()
             + self.open.capacity() * size_of::<OpenContainer>()
     }
 }
 
-/// Reads one document and holds it to the strict profile. Gives the text back if it is refused.
+/// Parses one document and enforces the strict profile. A rejected text is returned as the error.
 pub fn read(text: String, limits: &ProfileLimits, spare: &mut Spare) -> Result<Json, String> {
     let read = InstructionSet::best().read(text.into(), limits, spare);
     read.map_err(JsonText::into_string)
@@ -98,15 +98,15 @@ impl InstructionSet {
     }
 }
 
-/// An array or object that is not closed yet, or what is around the root.
+/// An array or object that is not closed yet, or the virtual container around the root.
 #[derive(Clone, Copy)]
 struct OpenContainer {
-    /// Its closing byte.
+    /// The closing byte.
     close: u8,
     node: u32,
-    /// Elements or members so far.
+    /// Elements or fields so far.
     count: u32,
-    /// A Bloom filter of its keys so far, one bit a key; or [`SORT_KEYS`].
+    /// A Bloom filter of the keys so far, with one bit per key; or [`SORT_KEYS`].
     keys: u64,
 }
 
@@ -122,12 +122,12 @@ impl OpenContainer {
     }
 }
 
-/// Reads the whole text. Here and below, None is the rejection.
+/// Parses the whole text. Here and below, `None` means that the text is rejected.
 #[inline(always)]
 fn document<S: Simd>(simd: S, tape: &mut Tape<'_>) -> Option<()> {
     let mut cursor = TextCursor::new(simd, tape.text)?;
     loop {
-        // A member or element begins here, or the root.
+        // A field, an element or the root begins here.
         if tape.here.close == b'}' {
             cursor.at = match cursor.short_key() {
                 Some(quoted) if tape.admits_at_once(quoted) => {
@@ -172,7 +172,7 @@ fn document<S: Simd>(simd: S, tape: &mut Tape<'_>) -> Option<()> {
             let kind = cursor.word()?;
             tape.push(TapeNode::new(kind, start, cursor.at));
         }
-        // A value ended here, and with it all that it is the last of.
+        // A value ended here. Close every container of which it is the last value.
         tape.here.count = tape.here.count.wrapping_add(1);
         while !cursor.take(b',') {
             if tape.here.close == NOTHING_CLOSES {
@@ -185,7 +185,7 @@ fn document<S: Simd>(simd: S, tape: &mut Tape<'_>) -> Option<()> {
     }
 }
 
-/// A position in the text or on the tape.
+/// Narrows a position in the text or on the tape to 32 bits.
 #[inline(always)]
 #[expect(
     clippy::cast_possible_truncation,
@@ -205,16 +205,16 @@ fn key_bit(quoted: &[u8]) -> u64 {
     1 << ((usize::from(*first) * 5 + usize::from(*last) + quoted.len()) % 64)
 }
 
-/// The nodes so far, and what is not closed yet.
+/// The nodes so far, and the stack of open containers.
 struct Tape<'t> {
     text: &'t str,
     limits: ProfileLimits,
-    /// A number of this length without an exponent needs no check.
+    /// A number up to this length without an exponent needs no check.
     unchecked_number_bytes: usize,
     nodes: Vec<TapeNode>,
     /// The innermost array or object.
     here: OpenContainer,
-    /// Those around it.
+    /// The enclosing containers.
     open: Vec<OpenContainer>,
     depth: u32,
 }
@@ -235,7 +235,7 @@ impl Tape<'_> {
         });
     }
 
-    /// Adds a plain key to the filter and returns true, if the key needs no closer look.
+    /// Fast path: adds a plain key to the filter and returns true, unless it needs further checks.
     #[inline(always)]
     fn admits_at_once(&mut self, quoted: &[u8]) -> bool {
         let (len, bit) = (quoted.len() - 2, key_bit(quoted));
@@ -255,7 +255,7 @@ impl Tape<'_> {
         self.here.keys & bit != 0 && self.here.count < COMPARED_KEYS_MAX
     }
 
-    /// Takes the next key, and returns the position after its colon.
+    /// Slow path: reads and checks the next key, and returns the position after its colon.
     #[cold]
     #[inline(never)]
     fn any_key<S: Simd>(&mut self, mut cursor: TextCursor<'_, S>) -> Option<u32> {
@@ -346,7 +346,7 @@ fn keys(nodes: &[TapeNode], object: u32) -> impl Iterator<Item = &TapeNode> {
     })
 }
 
-/// Whether no earlier key of the object is written as `quoted` is.
+/// Whether no earlier key of the object has the same raw text as `quoted`.
 fn is_new_key(text: &str, nodes: &[TapeNode], object: u32, quoted: &str) -> bool {
     let written = |key: &TapeNode| text.as_bytes().get(key.start as usize..key.end as usize);
     keys(nodes, object).all(|key| written(key).is_some_and(|other| other != quoted.as_bytes()))
@@ -355,13 +355,13 @@ fn is_new_key(text: &str, nodes: &[TapeNode], object: u32, quoted: &str) -> bool
 /// Whether no key occurs twice once escapes are resolved.
 #[cold]
 fn has_each_key_once(text: &str, nodes: &[TapeNode], object: u32) -> bool {
-    // Each is unescaped once, however often it is compared.
+    // Unescape each key once, however often it is compared.
     let mut names: Vec<_> = keys(nodes, object).map(|key| meaning(text, key)).collect();
     names.sort_unstable();
     names.array_windows().all(|[one, two]| one != two)
 }
 
-/// What a string means.
+/// The unescaped contents of a string.
 fn meaning<'t>(text: &'t str, node: &TapeNode) -> Cow<'t, str> {
     let inner = node.start as usize + 1..node.end as usize - 1;
     let written = text.get(inner).unwrap_or_default();

@@ -6,7 +6,7 @@ const SPACES: u64 = 0x20 * ONES;
 const QUOTES: u64 = b'"' as u64 * ONES;
 const BACKSLASHES: u64 = b'\\' as u64 * ONES;
 
-/// Letters that were met, each as the high bit of any byte.
+/// The classes of bytes seen so far. A class was seen if any byte of its word has the high bit set.
 #[derive(Clone, Copy)]
 pub(super) struct Letters {
     special: u64,
@@ -15,7 +15,7 @@ pub(super) struct Letters {
 }
 
 impl Letters {
-    /// Those of a text.
+    /// Classifies all bytes of `text`.
     pub(super) fn of(text: &[u8]) -> Self {
         let mut letters = Self {
             special: 0,
@@ -33,8 +33,8 @@ impl Letters {
         letters
     }
 
-    /// A borrow or carry goes from a byte that counts to the one above it, so a byte may count
-    /// that should not, but only where another does: whether any counts is exact.
+    /// A borrow or carry from a matching byte can falsely flag the byte above it. That happens only
+    /// if a byte really matches, so the test for any match is exact.
     fn add(&mut self, word: u64) {
         let is_zero = |word: u64| word.wrapping_sub(ONES) & !word;
         self.special |= is_zero(word ^ QUOTES) | is_zero(word ^ BACKSLASHES);
@@ -54,7 +54,7 @@ impl Letters {
         self.control & HIGH_BITS != 0
     }
 
-    /// DEL, or what is not ASCII.
+    /// DEL or non-ASCII bytes.
     #[inline(always)]
     pub(super) fn has_beyond(self) -> bool {
         self.beyond & HIGH_BITS != 0

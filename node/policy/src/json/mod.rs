@@ -1,7 +1,7 @@
 //! A JSON document as its own text plus a flat tape of nodes that point into it.
 //!
-//! The tape never holds a copy of what the text says: numbers keep every digit, strings their
-//! escapes, and [`Value::raw`] is the exact slice that would be forwarded.
+//! The tape never copies from the text: numbers keep every digit, strings keep their escapes, and
+//! [`Value::raw`] is the exact slice that would be forwarded.
 
 mod build;
 mod fast;
@@ -33,12 +33,12 @@ pub use self::value::{Elements, Entries, Kind, Value};
 pub(crate) use self::profile::visit_faults;
 pub(crate) use self::unescape::push_quoted;
 
-/// What a document may be at most. Each has an error of its own.
+/// Size limits for a document. Exceeding each one gives a distinct error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProfileLimits {
     /// Bytes of the whole text. Never more than `u32::MAX`.
     pub document_bytes: usize,
-    /// Arrays and objects inside one another; the outermost is 1.
+    /// Nesting depth of arrays and objects; the outermost is 1.
     pub depth: u32,
     /// Values and keys, all together.
     pub nodes: usize,
@@ -51,7 +51,7 @@ pub struct ProfileLimits {
 }
 
 impl ProfileLimits {
-    /// What a call may be unless the node's configuration says otherwise.
+    /// The limits for a call, unless the node's configuration overrides them.
     pub const CALL: Self = Self {
         document_bytes: 4 << 20,
         depth: 64,
@@ -71,24 +71,24 @@ impl Default for ProfileLimits {
 /// One value or key of a document.
 #[derive(Clone, Copy, Debug)]
 struct TapeNode {
-    /// First byte in the text; of a string its opening quote.
+    /// The offset of the first byte; for a string, of its opening quote.
     start: u32,
-    /// Byte after the last.
+    /// The offset after the last byte.
     end: u32,
-    /// Index of the node after this one and all that is in it.
+    /// The index of the first node after this one and its descendants.
     next: u32,
-    /// Elements of an array, members of an object; else 0.
+    /// The number of elements of an array or fields of an object; otherwise 0.
     count: u32,
     kind: Kind,
     /// A string with at least one escape.
     escaped: bool,
-    /// A string of printable ASCII without escapes: almost every key is one, and nothing about it
-    /// can be doubtful.
+    /// A string of printable ASCII without escapes. Almost every key is one, and needs no further
+    /// checks.
     simple: bool,
 }
 
 impl TapeNode {
-    /// Without what is in it, and its place on the tape left open.
+    /// A node with no children, and with `next` not set yet.
     fn new(kind: Kind, start: u32, end: u32) -> Self {
         Self {
             start,
@@ -106,14 +106,14 @@ impl TapeNode {
 #[derive(Clone)]
 pub struct Json {
     text: JsonText,
-    /// Document order; an object's members are its keys and values in turn. Never empty.
+    /// In document order, with an object's keys and values alternating. Never empty.
     nodes: Vec<TapeNode>,
     /// Deepest nesting of arrays and objects.
     depth: u32,
 }
 
 impl core::fmt::Debug for Json {
-    /// Sizes only: what a document says is not for logs.
+    /// Only sizes, because a document's content must not reach a log.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(
             f,
@@ -136,12 +136,11 @@ impl Json {
         self.text
     }
 
-    /// The value that [`Value::index`] has named.
+    /// The value with this [`Value::index`].
     pub(crate) fn value(&self, index: u32) -> Value<'_> {
         Value::at(&self.text, &self.nodes, index)
     }
 
-    /// The document's one value.
     #[inline]
     pub fn root(&self) -> Value<'_> {
         Value::at(&self.text, &self.nodes, 0)

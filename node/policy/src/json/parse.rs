@@ -17,7 +17,6 @@ use super::{
 pub struct ParseError {
     /// Byte offset.
     pub at: usize,
-    /// What is wrong there.
     pub kind: ParseErrorKind,
 }
 
@@ -27,22 +26,22 @@ pub enum ParseErrorKind {
     /// The text begins with a byte order mark.
     #[error("the text begins with a byte order mark; save it as UTF-8 without one")]
     ByteOrderMark,
-    /// A control character stands in a string as itself.
+    /// An unescaped control character in a string.
     #[error("a control character in a string; write it as an escape")]
     ControlInString,
     /// The text ends before the value does.
     #[error("the text ends before the value does")]
     End,
-    /// A backslash that begins no escape of JSON.
+    /// An invalid escape sequence.
     #[error("a backslash that begins no escape of JSON; a backslash itself is `\\\\`")]
     Escape,
-    /// Something other than what must stand here.
+    /// An unexpected token.
     #[error("expected {0}")]
     Expected(Expected),
-    /// A number that JSON does not write this way.
+    /// Invalid number syntax.
     #[error("not a number as JSON writes it")]
     Number,
-    /// One value, but against the strict profile.
+    /// Valid JSON that violates the strict profile.
     #[error("{0}")]
     Profile(ProfileErrorKind),
     /// Something follows the value.
@@ -50,7 +49,7 @@ pub enum ParseErrorKind {
     Trailing,
 }
 
-/// What must stand at a place.
+/// The token that the parser expected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Expected {
     /// After a key.
@@ -59,10 +58,10 @@ pub enum Expected {
     /// After an element.
     #[error("`,` or `]` after the element")]
     CommaOrBracket,
-    /// After a member.
+    /// After a field.
     #[error("`,` or `}}` after the member")]
     CommaOrBrace,
-    /// At the start of a member.
+    /// At the start of a field.
     #[error("a key in double quotes")]
     Key,
     /// Anywhere else.
@@ -79,14 +78,14 @@ impl From<ProfileError> for ParseError {
     }
 }
 
-/// Reads one document and holds it to the strict profile.
+/// Parses one document and enforces the strict profile.
 pub fn parse(text: String, limits: &ProfileLimits) -> Result<Json, ParseError> {
     let json = parse_syntax(text, limits)?;
     check_profile(&json, limits)?;
     Ok(json)
 }
 
-/// As [`parse`], but any number passes: for texts in which numbers decide nothing.
+/// Like [`parse`], but accepts any number. For texts in which numbers affect no decision.
 pub fn parse_any_numbers(text: String, limits: &ProfileLimits) -> Result<Json, ParseError> {
     let json = parse_syntax(text, limits)?;
     let is_of_a_number = |kind: &ProfileErrorKind| {
@@ -110,8 +109,8 @@ pub fn parse_any_numbers(text: String, limits: &ProfileLimits) -> Result<Json, P
     }
 }
 
-/// Reads one document of RFC 8259 within the limits on size, depth and nodes; what else the
-/// profile refuses is still in it.
+/// Parses one RFC 8259 document within the limits on size, depth and nodes. The rest of the strict
+/// profile is not enforced.
 ///
 /// # Panics
 ///
@@ -258,7 +257,7 @@ impl JsonParser<'_> {
         Ok(NextToken::CommaOrClose)
     }
 
-    /// Before another array or object is opened: the limit on nesting, so that it bounds the work.
+    /// Checks the depth and node limits before another container is opened, to bound the work.
     fn deeper(&self) -> Result<(), ParseError> {
         let limit = self.limits.depth;
         if self.builder.depth() >= limit as usize {
@@ -362,7 +361,7 @@ impl JsonParser<'_> {
         Ok(())
     }
 
-    /// Takes `word` if it stands here whole.
+    /// Consumes `word` if it comes next as a whole word.
     fn word(&mut self, word: &str) -> bool {
         let Some(rest) = self
             .text

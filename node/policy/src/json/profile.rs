@@ -14,17 +14,16 @@ use super::{
 /// Objects up to this many keys are compared pair by pair; larger ones are sorted.
 const PAIRWISE_KEYS: usize = 16;
 
-/// What is refused, and where.
+/// A violation of the strict profile, and its location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("{kind}")]
 pub struct ProfileError {
     /// Byte offset.
     pub at: usize,
-    /// What is refused there.
     pub kind: ProfileErrorKind,
 }
 
-/// See [`ProfileError`]. The text never repeats what the document says.
+/// See [`ProfileError`]. The messages never quote the document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ProfileErrorKind {
     /// A key with a control character, written plainly or as an escape.
@@ -33,19 +32,17 @@ pub enum ProfileErrorKind {
     /// Deeper than [`ProfileLimits::depth`].
     #[error("arrays and objects nested more than {limit} deep")]
     Depth {
-        /// The limit.
         limit: u32,
     },
     /// Larger than [`ProfileLimits::document_bytes`].
     #[error("a document of more than {limit} bytes")]
     DocumentBytes {
-        /// The limit.
         limit: usize,
     },
     /// The same key twice in one object, once escapes are resolved.
     #[error("a key that its object already has")]
     DuplicateKey,
-    /// An escape that JSON does not know.
+    /// An invalid escape sequence.
     #[error("a backslash that begins no escape of JSON")]
     Escape,
     /// An integer token outside −2^63…2^64−1.
@@ -54,7 +51,6 @@ pub enum ProfileErrorKind {
     /// A key longer than [`ProfileLimits::key_bytes`].
     #[error("a key of more than {limit} bytes")]
     KeyBytes {
-        /// The limit.
         limit: usize,
     },
     /// Half of a surrogate pair.
@@ -63,22 +59,19 @@ pub enum ProfileErrorKind {
     /// More than [`ProfileLimits::nodes`].
     #[error("more than {limit} values and keys")]
     Nodes {
-        /// The limit.
         limit: usize,
     },
     /// A number longer than [`ProfileLimits::number_bytes`].
     #[error("a number of more than {limit} characters")]
     NumberBytes {
-        /// The limit.
         limit: usize,
     },
-    /// A number whose binary64 is infinite, or zero though the number is not.
+    /// A number that overflows binary64, or underflows to zero.
     #[error("a number that binary64 cannot hold")]
     NumberRange,
     /// More than [`ProfileLimits::object_keys`] keys in one object.
     #[error("an object with more than {limit} keys")]
     ObjectKeys {
-        /// The limit.
         limit: usize,
     },
     /// The key `__proto__`.
@@ -86,8 +79,8 @@ pub enum ProfileErrorKind {
     Proto,
 }
 
-/// Refuses what servers read in different ways. Stops at the first fault in document order of the
-/// node that shows it.
+/// Rejects anything that servers could read in different ways. Returns the violation of the first
+/// offending node in document order.
 pub fn check_profile(json: &Json, limits: &ProfileLimits) -> Result<(), ProfileError> {
     match visit_faults(json, limits, &mut |fault, _| ControlFlow::Break(fault)) {
         ControlFlow::Continue(()) => Ok(()),
@@ -95,11 +88,11 @@ pub fn check_profile(json: &Json, limits: &ProfileLimits) -> Result<(), ProfileE
     }
 }
 
-/// Takes each fault and the node that shows it; breaks to end the visit.
+/// A callback for each violation and its node, if it has one. Breaks to end the visit.
 pub(crate) type Visit<'d, 'v> =
     dyn FnMut(ProfileError, Option<Value<'d>>) -> ControlFlow<ProfileError> + 'v;
 
-/// Shows every fault to `visit` until it breaks.
+/// Calls `visit` for every violation until it breaks.
 pub(crate) fn visit_faults<'d>(
     json: &'d Json,
     limits: &ProfileLimits,
@@ -218,13 +211,13 @@ fn number<'d>(
 pub(super) enum NumberFault {
     /// An integer token outside −2^63…2^64−1.
     Integer,
-    /// Infinite in binary64, or zero though it is not.
+    /// Overflows binary64, or underflows to zero.
     Binary64,
 }
 
-/// Judges a number of JSON by its text.
+/// Checks the range of a JSON number, given its text.
 pub(super) fn number_fault(text: &str) -> Option<NumberFault> {
-    // 18 characters without an exponent are within 64 bits, and far from binary64's ends.
+    // Up to 18 characters without an exponent fit in 64 bits, and are well within binary64's range.
     let exponent = text.bytes().any(|byte| matches!(byte, b'e' | b'E'));
     if text.len() <= 18 && !exponent {
         return None;
@@ -305,7 +298,7 @@ fn object<'d>(
     ControlFlow::Continue(())
 }
 
-/// No allocation: this is what almost every call's objects are like.
+/// Finds duplicates among a few unescaped keys without allocating, which is the common case.
 fn few_plain_keys<'d>(value: Value<'d>, visit: &mut Visit<'d, '_>) -> ControlFlow<ProfileError> {
     let mut seen = [""; PAIRWISE_KEYS];
     for (count, (key, _)) in value.entries().enumerate() {

@@ -1,4 +1,4 @@
-//! Checks the grammar of a JSON object and shows its fields on the top two levels, in one pass.
+//! Checks the grammar of a JSON object and reports its fields on the top two levels, in one pass.
 //!
 //! Skimming builds no tape and copies nothing. It does not enforce the strict profile: duplicate
 //! keys and numbers of any size pass.
@@ -12,7 +12,7 @@ use super::tokens::TextCursor;
 /// A field that [`InstructionSet::skim`] found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SkimmedField<'t> {
-    /// Whether the field is on the second level. Its parent is the next top-level field shown.
+    /// Whether the field is on the second level. Its parent is the next top-level field reported.
     pub is_nested: bool,
     /// The key, without quotes. It has no escapes.
     pub key: &'t str,
@@ -23,12 +23,12 @@ pub struct SkimmedField<'t> {
 type FieldSink<'s, 't> = &'s mut dyn FnMut(SkimmedField<'t>);
 
 impl InstructionSet {
-    /// Shows each field of the object in `text`, and each field of an object that is the value of
-    /// such a field.
+    /// Calls `show` for each field of the object in `text`, and for each field of an object that is
+    /// the value of such a field.
     ///
-    /// True means that `text` is one object by RFC 8259. After false, discard the fields shown and
-    /// ask a complete parser: skimming also gives up on an escape in a key that it would show, on
-    /// half of a surrogate pair, and on more than 64 levels inside a value that it would show.
+    /// True means that `text` is one RFC 8259 object. After false, discard the reported fields and
+    /// use a complete parser: skimming also gives up on an escape in a reported key, on a lone
+    /// surrogate, and on more than 64 levels inside a reported value.
     pub fn skim<'t>(self, text: &'t str, mut show: impl FnMut(SkimmedField<'t>)) -> bool {
         skim(self, text, &mut show).is_some()
     }

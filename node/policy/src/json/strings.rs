@@ -24,7 +24,7 @@ pub(super) enum StringContent {
     Escaped,
 }
 
-/// How many bytes the block begins with that are printable ASCII, but no quote or backslash.
+/// The number of leading bytes that are printable ASCII other than a quote or backslash.
 #[inline(always)]
 pub(super) fn count_plain<S: Simd>(simd: S, block: &[u8; PLAIN_BLOCK]) -> u32 {
     let block = u8x32::load_array_ref(simd, block);

@@ -1,4 +1,5 @@
-//! Reads the tokens of a JSON text, for the strict reader and for skimming. None is a rejection.
+//! Reads the tokens of a JSON text, for the strict parser and for skimming. `None` rejects the
+//! text.
 
 use fearless_simd::Simd;
 
@@ -69,8 +70,8 @@ impl<'t, S: Simd> TextCursor<'t, S> {
         self.text.get(at..at + PLAIN_BLOCK + 3)?.first_chunk()
     }
 
-    /// Moves past white space and returns the next key with its quotes, if the key is short and
-    /// plain and a colon follows at once. Most keys are like that. None is no rejection here.
+    /// Moves past white space and returns the next key with its quotes, if it is short, plain and
+    /// directly followed by a colon, as most keys are. Here `None` does not reject the text.
     #[inline(always)]
     pub(super) fn short_key(&mut self) -> Option<&'t [u8]> {
         let mut window = self.window()?;

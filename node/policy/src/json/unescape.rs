@@ -5,8 +5,8 @@ use core::str::Chars;
 
 use crate::scan;
 
-/// Characters of a string's inner text. An escape that means no character (a lone surrogate, a
-/// malformed one) yields U+FFFD; the parser and the profile refuse those before anyone reads.
+/// The decoded characters of a JSON string. A lone surrogate or a malformed escape yields U+FFFD,
+/// but the parser and the profile reject those first.
 #[derive(Clone, Debug)]
 pub struct Unescaped<'d> {
     rest: Chars<'d>,
@@ -30,20 +30,20 @@ impl<'d> Unescaped<'d> {
         });
     }
 
-    /// Bytes of all characters as UTF-8.
+    /// The decoded length in UTF-8 bytes.
     pub(crate) fn utf8_bytes(self) -> usize {
         let mut bytes = 0;
         self.each_piece(|plain, escaped| bytes += plain.len() + escaped.map_or(0, char::len_utf8));
         bytes
     }
 
-    /// Shows what stands before each escape in one piece, with the escape's character; then the
-    /// rest, without one.
+    /// Calls `show` with the plain text before each escape and the escape's character, and finally
+    /// with the remaining text and `None`.
     #[inline]
     fn each_piece(self, mut show: impl FnMut(&str, Option<char>)) {
         let (source, mut from) = (self.rest.as_str(), 0);
         for at in scan::places(source.as_bytes(), |block| scan::equal(block, b'\\')) {
-            // The escape before may have had this backslash in it.
+            // This backslash may be part of the previous escape.
             let Some(plain) = source.get(from..at) else {
                 continue;
             };
@@ -122,14 +122,14 @@ fn hex4(rest: &mut Chars<'_>) -> Result<u32, EscapeFault> {
     Ok(code)
 }
 
-/// Why an escape means nothing.
+/// Why an escape is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EscapeFault {
     LoneSurrogate,
     Malformed,
 }
 
-/// Looks for an escape of `inner` that means no character; the offset is its backslash's.
+/// Finds the first invalid escape in `inner`, with the offset of its backslash.
 pub(super) fn escape_fault(inner: &str) -> Option<(usize, EscapeFault)> {
     let mut rest = inner;
     while let Some((_, after)) = rest.split_once('\\') {

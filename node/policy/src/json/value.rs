@@ -5,25 +5,20 @@ use core::ops::Range;
 
 use super::{TapeNode, Unescaped};
 
-/// What a value is.
+/// The type of a JSON value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// `null`
     Null,
-    /// `true` or `false`
     Bool,
     /// A number, whose text [`Value::number_text`] gives.
     Number,
-    /// A string.
     String,
-    /// An array.
     Array,
-    /// An object.
     Object,
 }
 
 impl Kind {
-    /// The word that people use for it, with its article.
+    /// The type's name for messages, with its article.
     pub fn name(self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -36,7 +31,7 @@ impl Kind {
     }
 }
 
-/// A value inside a document: a view, free to copy.
+/// A borrowed view of a value in a document, cheap to copy.
 #[derive(Clone, Copy)]
 pub struct Value<'d> {
     text: &'d str,
@@ -46,7 +41,7 @@ pub struct Value<'d> {
 }
 
 impl core::fmt::Debug for Value<'_> {
-    /// Kind and place only: what a value says is not for logs.
+    /// Only the kind and location, because a value's content must not reach a log.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(
             f,
@@ -70,13 +65,12 @@ impl<'d> Value<'d> {
         }
     }
 
-    /// What it is.
     #[inline]
     pub fn kind(self) -> Kind {
         self.node.kind
     }
 
-    /// Where it stands in the text; a string's span has its quotes.
+    /// The byte range in the text. A string's range includes its quotes.
     #[inline]
     pub fn span(self) -> Range<usize> {
         self.node.start as usize..self.node.end as usize
@@ -101,7 +95,6 @@ impl<'d> Value<'d> {
             .expect("a finished tape's spans lie on character boundaries")
     }
 
-    /// Whether it is `null`.
     #[inline]
     pub fn is_null(self) -> bool {
         self.node.kind == Kind::Null
@@ -113,7 +106,7 @@ impl<'d> Value<'d> {
         (self.node.kind == Kind::Bool).then(|| self.raw() == "true")
     }
 
-    /// The string without its escapes, if it is a string. Borrowed when it has none.
+    /// The unescaped string, if this is a string. Borrowed if it has no escapes.
     #[inline]
     pub fn as_str(self) -> Option<Cow<'d, str>> {
         let inner = self.string_text()?;
@@ -144,7 +137,7 @@ impl<'d> Value<'d> {
         if self.node.escaped {
             return is_written_as(wanted, self.text, self.node);
         }
-        // By bytes, lengths first: this is asked of every key of a call.
+        // Compare lengths first, then bytes: this runs for every key of a call.
         self.node.kind == Kind::String
             && self.span().len() == wanted.len() + 2
             && self
@@ -160,7 +153,7 @@ impl<'d> Value<'d> {
         self.node.simple
     }
 
-    /// What stands between the quotes of a string, escapes as written.
+    /// The raw text between the quotes of a string.
     #[inline]
     pub(crate) fn string_text(self) -> Option<&'d str> {
         if self.node.kind != Kind::String {
@@ -170,7 +163,7 @@ impl<'d> Value<'d> {
             .get(self.node.start as usize + 1..self.node.end as usize - 1)
     }
 
-    /// A string with escapes, whose text differs from what it means.
+    /// Whether this is a string with escapes.
     #[inline]
     pub(crate) fn is_escaped(self) -> bool {
         self.node.escaped
@@ -182,19 +175,19 @@ impl<'d> Value<'d> {
         (self.node.kind == Kind::Number).then(|| self.raw())
     }
 
-    /// Elements of an array or members of an object; 0 of anything else.
+    /// The number of elements of an array or fields of an object; 0 for other kinds.
     #[inline]
     pub fn len(self) -> usize {
         self.node.count as usize
     }
 
-    /// Whether it has no elements or members.
+    /// Whether [`Self::len`] is 0.
     #[inline]
     pub fn is_empty(self) -> bool {
         self.node.count == 0
     }
 
-    /// The elements of an array, in order; none of anything else.
+    /// The elements of an array, in order. Empty for other kinds.
     #[inline]
     pub fn elements(self) -> Elements<'d> {
         let left = if self.node.kind == Kind::Array {
@@ -210,7 +203,7 @@ impl<'d> Value<'d> {
         }
     }
 
-    /// The members of an object, in order, key and value; none of anything else.
+    /// The keys and values of an object, in order. Empty for other kinds.
     #[inline]
     pub fn entries(self) -> Entries<'d> {
         let left = if self.node.kind == Kind::Object {
@@ -226,14 +219,14 @@ impl<'d> Value<'d> {
         }
     }
 
-    /// The members of an object, without those whose keys are simple and of neither length.
+    /// Like [`Self::entries`], but skips simple keys that have neither of the two lengths.
     #[inline]
     pub(crate) fn entries_of_length(
         self,
         [one, two]: [usize; 2],
     ) -> impl Iterator<Item = (Self, Self)> {
         let mut entries = self.entries();
-        // With their quotes.
+        // Add the quotes.
         let (one, two) = (one.saturating_add(2), two.saturating_add(2));
         core::iter::from_fn(move || {
             while entries.left > 0 {
@@ -251,8 +244,8 @@ impl<'d> Value<'d> {
         })
     }
 
-    /// The value under exactly this key (once its escapes are resolved), if it is an object and
-    /// has it. The first one: the profile has refused duplicates.
+    /// The value of the field whose unescaped key is exactly `key`, if this is an object. Returns
+    /// the first match; the strict profile rules out duplicates.
     #[inline]
     pub fn get(self, key: &str) -> Option<Self> {
         self.entries()
@@ -260,7 +253,7 @@ impl<'d> Value<'d> {
             .map(|(_, value)| value)
     }
 
-    /// The text of every number that it is or holds, at any depth.
+    /// The text of every number in this value, at any depth.
     #[inline]
     pub(crate) fn numbers(self) -> impl Iterator<Item = &'d str> {
         let nodes = self.nodes.get(self.index as usize..self.node.next as usize);
@@ -271,18 +264,18 @@ impl<'d> Value<'d> {
         numbers.filter_map(move |node| self.text.get(node.start as usize..node.end as usize))
     }
 
-    /// Every string and key that it is or holds, at any depth.
+    /// Every string and key in this value, at any depth.
     pub(crate) fn strings(self) -> impl Iterator<Item = Cow<'d, str>> {
         (self.index..self.node.next)
             .filter_map(move |index| Self::at(self.text, self.nodes, index).as_str())
     }
 
-    /// Its place among the values of its document.
+    /// The value's index on the document's tape.
     pub(crate) fn index(self) -> u32 {
         self.index
     }
 
-    /// What an RFC 6901 pointer points at from here, if anything.
+    /// Resolves a JSON pointer (RFC 6901) relative to this value.
     pub fn pointed(self, pointer: &str) -> Option<Self> {
         pointer.split('/').skip(1).try_fold(self, |value, token| {
             let token = token.replace("~1", "/").replace("~0", "~");
@@ -301,7 +294,7 @@ impl<'d> Value<'d> {
     }
 }
 
-/// Whether a string with escapes means `wanted`. Apart, so that [`Value::is_str`] is inlined.
+/// Whether an escaped string equals `wanted`. Separate, so that [`Value::is_str`] is inlined.
 #[cold]
 fn is_written_as(wanted: &str, text: &str, string: &TapeNode) -> bool {
     let inner = text.get(string.start as usize + 1..string.end as usize - 1);

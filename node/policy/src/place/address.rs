@@ -22,32 +22,33 @@ struct AllowedUrl {
     port: Option<u16>,
     /// Begins with `/`, ends without, so that `/` itself is empty.
     path: Box<str>,
-    /// The same to servers that merge slashes.
+    /// `path` as seen by servers that merge slashes.
     path_merged: Box<str>,
 }
 
 #[derive(Debug)]
 enum HostRule {
     Is(Host<String>),
-    /// A dot and the domain that hosts must be below.
+    /// The suffix that hosts must have: a dot and the parent domain.
     Below(Box<str>),
 }
 
-/// An address that ordinary parsers read alike, without query and fragment, its dots resolved.
+/// A URL that common parsers read alike, with dot segments resolved and no query or fragment.
 struct PlainUrl {
     url: Url,
-    /// Where a server that merges slashes and drops parameters finds it, if that may differ.
+    /// The URL as seen by a server that merges slashes and drops `;` parameters, if that may
+    /// differ.
     merged: Option<Url>,
 }
 
-/// What a server makes of slashes that stand together.
+/// How a server treats consecutive slashes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Slashes {
     Kept,
     Merged,
 }
 
-/// Why a text names no place that can be listed.
+/// Why a text is not a valid URL for `url_in`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum PlaceFault {
     #[error("white space, a control character or a backslash")]
@@ -72,7 +73,7 @@ pub(crate) enum PlaceFault {
 }
 
 impl AllowedUrls {
-    /// Reads a list; a fault comes with the index of its member.
+    /// Parses a list. The error includes the index of the invalid entry.
     pub(crate) fn of<'t>(list: impl Iterator<Item = &'t str>) -> Result<Self, (usize, PlaceFault)> {
         let places: Result<Vec<_>, _> = list
             .enumerate()
@@ -81,7 +82,7 @@ impl AllowedUrls {
         Ok(Self(places?.into()))
     }
 
-    /// Whether the text is an address at or below one of them.
+    /// Whether the text is a URL at or below one of the entries.
     pub(crate) fn have(&self, text: &str) -> bool {
         let Ok(address) = read_address(text) else {
             return false;
@@ -148,7 +149,7 @@ fn is_below(path: &str, own: &str) -> bool {
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Reads an absolute address that no two parsers take for different ones.
+/// Parses an absolute URL, and rejects it if parsers could disagree about it.
 fn read_address(text: &str) -> Result<PlainUrl, PlaceFault> {
     if text.len() > PLACE_TEXT_BYTES {
         return Err(PlaceFault::NotAbsolute);
@@ -163,7 +164,7 @@ fn read_address(text: &str) -> Result<PlainUrl, PlaceFault> {
     if scheme.is_empty() || !scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return Err(PlaceFault::NotAbsolute);
     }
-    // Parsers of old end the authority at the first slash only, not at `?` and `#`.
+    // Older parsers end the authority only at the first slash, not at `?` or `#`.
     if rest.split('/').next().unwrap_or_default().contains('@') {
         return Err(PlaceFault::User);
     }
@@ -189,11 +190,11 @@ fn read_address(text: &str) -> Result<PlainUrl, PlaceFault> {
     Ok(PlainUrl { url, merged })
 }
 
-/// Whether the host is written as it is read: nothing is mapped (full-width letters, other dots,
-/// soft hyphens), decoded, or computed (`0x7f000001`, `127.1`), which parsers do differently.
+/// Whether parsing left the host unchanged: nothing was mapped (full-width letters, other dots,
+/// soft hyphens), decoded, or computed (`0x7f000001`, `127.1`). Parsers do those differently.
 fn is_plain_host(authority: &str, url: &Url) -> bool {
     let host = match authority.strip_prefix('[') {
-        // Of IPv6 addresses there are many spellings and one reading.
+        // All IPv6 notations parse unambiguously.
         Some(_) => return matches!(url.host(), Some(Host::Ipv6(_))),
         None => authority.split(':').next().unwrap_or_default(),
     };
@@ -208,7 +209,7 @@ fn is_plain_host(authority: &str, url: &Url) -> bool {
             .is_some_and(|read| read.eq_ignore_ascii_case(host))
 }
 
-/// Whether each `%` begins an escape: where it does not, some parsers refuse and others repair.
+/// Whether each `%` begins a valid escape. If not, some parsers fail and others repair it.
 fn is_well_escaped(path: &str) -> bool {
     path.split('%').skip(1).all(|after| {
         let digits = after.as_bytes().get(..2);
@@ -216,10 +217,12 @@ fn is_well_escaped(path: &str) -> bool {
     })
 }
 
-/// The path with its dots resolved, as WHATWG does it: an empty segment is one to go up from. To
-/// a server that merges slashes and drops `;` parameters first it is none: `/a//../b` is `/b`.
+/// Resolves dot segments. With [`Slashes::Kept`], as in WHATWG, `..` can remove an empty segment.
+/// With [`Slashes::Merged`], empty segments and `;` parameters are dropped first: `/a//../b` is
+/// `/b`.
 ///
-/// Not left to `url`: it keeps what looks like a drive of Windows (`/a/C:/../..`) below any scheme.
+/// The `url` crate is not used for this, because under any scheme it keeps a segment that looks
+/// like a Windows drive (`/a/C:/../..`).
 fn resolve(path: &str, slashes: Slashes) -> String {
     let mut names = Vec::new();
     for segment in path.split('/').skip(1) {

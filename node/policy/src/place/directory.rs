@@ -18,7 +18,7 @@ struct AllowedDirectory {
     segments: Box<[Box<str>]>,
 }
 
-/// Why a text names no directory that can be listed.
+/// Why a text is not a valid directory for `path_in`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum DirectoryFault {
     #[error("leading or trailing white space, a control character or a backslash")]
@@ -36,7 +36,7 @@ pub(crate) enum DirectoryFault {
 }
 
 impl Directories {
-    /// Reads a list; a fault comes with the index of its member.
+    /// Parses a list. The error includes the index of the invalid entry.
     pub(crate) fn of<'t>(
         list: impl Iterator<Item = &'t str>,
     ) -> Result<Self, (usize, DirectoryFault)> {
@@ -47,7 +47,7 @@ impl Directories {
         Ok(Self(directories?.into()))
     }
 
-    /// Whether the text names one of them or something below one.
+    /// Whether the text is a path at or below one of the directories.
     pub(crate) fn have(&self, text: &str) -> bool {
         read_path(text).is_ok() && self.0.iter().any(|directory| directory.has(text))
     }
@@ -66,7 +66,8 @@ impl AllowedDirectory {
         })
     }
 
-    /// Walks the path as the server will, so that one which only comes back in is seen to leave.
+    /// Walks the path as the server will, so a path that leaves the directory and returns is
+    /// denied.
     fn has(&self, text: &str) -> bool {
         if text.starts_with('/') != self.absolute {
             return false;
@@ -93,13 +94,13 @@ impl AllowedDirectory {
     }
 }
 
-/// What stands between slashes, without what means nothing.
+/// The segments of a path, without empty ones and `.`.
 fn segments(text: &str) -> impl Iterator<Item = &str> {
     text.split('/')
         .filter(|segment| !matches!(*segment, "" | "."))
 }
 
-/// Refuses texts that servers take for different paths.
+/// Rejects texts that servers could resolve to different paths.
 fn read_path(text: &str) -> Result<(), DirectoryFault> {
     if text.is_empty() {
         return Err(DirectoryFault::Empty);
@@ -107,7 +108,7 @@ fn read_path(text: &str) -> Result<(), DirectoryFault> {
     if text.len() > PLACE_TEXT_BYTES {
         return Err(DirectoryFault::TooLong);
     }
-    // A server that trims would read ` /etc` from the root.
+    // A server that trims white space would treat ` /etc` as absolute.
     if text.contains('\\')
         || text.contains(char::is_control)
         || text.starts_with(is_blank)
@@ -124,8 +125,8 @@ fn read_path(text: &str) -> Result<(), DirectoryFault> {
     Ok(())
 }
 
-/// Whether it begins with a drive of Windows or a scheme, also once dots are resolved: `x/../C:/y`
-/// is `C:/y` to who normalises before he looks.
+/// Whether the path begins with a Windows drive or a scheme, even after resolving dots: a server
+/// that normalises first reads `x/../C:/y` as `C:/y`.
 fn begins_elsewhere(text: &str) -> bool {
     let mut depth = 0_usize;
     for segment in segments(text) {

@@ -4,12 +4,12 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// How often a path may be encoded before it counts as disguised whatever is in it.
+/// A path with more layers of percent-encoding counts as disguised, whatever it contains.
 const ENCODINGS: usize = 4;
 
-/// Whether some server finds a dot segment, a separator or a control character where this text
-/// shows none: percent escapes, however often encoded, UTF-8 of too many bytes, letters that are
-/// folded to a slash, and dots beside what is trimmed away (`.. `, `..;`, `...`).
+/// Whether some server could find a dot segment, separator or control character that the text does
+/// not plainly show. Covers nested percent escapes, overlong UTF-8, characters that fold to a
+/// slash, and dots next to text that may be trimmed (`.. `, `..;`, `...`).
 pub(super) fn is_disguised(path: &str) -> bool {
     if shows_it(path) {
         return true;
@@ -35,8 +35,8 @@ fn shows_it(text: &str) -> bool {
     text.chars().any(is_slash_to_some) || text.split('/').any(is_dots_to_some)
 }
 
-/// Decodes percent escapes once; what is none stays. None if one stands for a dot, a separator, a
-/// control character, or a byte that begins too long a form of one.
+/// Decodes one layer of percent escapes, leaving invalid ones as they are. Returns `None` if an
+/// escape encodes a dot, a separator, a control character, or overlong UTF-8.
 fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut decoded = Vec::with_capacity(bytes.len());
     let mut rest = bytes;
@@ -52,7 +52,7 @@ fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
                 decoded.push(value);
                 rest = beyond;
             }
-            // `%u002e`, which some servers of old decode too.
+            // `%u002e`, which some older servers decode too.
             None if *first == b'%' && is_wide_escape(after) => return None,
             None => decoded.push(*first),
         }
@@ -79,7 +79,7 @@ fn hex(digits: &[u8]) -> Option<u8> {
     u8::from_str_radix(text, 16).ok().filter(|_| plain)
 }
 
-/// Slashes and backslashes to who normalises (NFKC) or narrows (Windows code pages) what he reads.
+/// Characters that become a slash or backslash under NFKC or in a Windows code page.
 fn is_slash_to_some(c: char) -> bool {
     matches!(
         c,
@@ -87,8 +87,8 @@ fn is_slash_to_some(c: char) -> bool {
     )
 }
 
-/// Whether a segment is `.` or `..` once parameters, white space, invisible characters or further
-/// dots are taken away, but does not say so plainly.
+/// Whether a segment is not literally `.` or `..`, but becomes one once parameters, white space,
+/// invisible characters or extra dots are removed.
 fn is_dots_to_some(segment: &str) -> bool {
     if matches!(segment, "." | "..") {
         return false;
@@ -98,7 +98,7 @@ fn is_dots_to_some(segment: &str) -> bool {
     name.contains(is_dot) && name.chars().all(|c| is_dot(c) || is_blank(c))
 }
 
-/// Whether a reader may trim or skip it.
+/// Whether a parser may trim or skip this character.
 pub(super) fn is_blank(c: char) -> bool {
     c.is_whitespace()
         || c.is_control()

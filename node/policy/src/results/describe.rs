@@ -21,20 +21,21 @@ use crate::model::Find;
 /// The fields whose strings are written for a model or a user.
 const PROSE: [&str; 5] = ["data", "description", "instructions", "message", "title"];
 
-/// The rules of `*` at work on one document.
+/// The state of applying the rules of `*` to one document.
 struct Describing<'p> {
     searches: Vec<RuleSearch<'p>>,
-    /// Places of the document, in its order, and the JSON that replaces each.
+    /// Ranges of the document, in order, each with its replacement JSON.
     edits: Vec<(Range<usize>, String)>,
     grown: usize,
 }
 
 impl Policy {
-    /// A response to a request that is not recorded, as the rules of `*` leave it; none where they
-    /// change nothing. A result's `tools` are left to [`Policy::listed_tool`].
+    /// Applies the rules of `*` to the response to an unrecorded request. Returns `None` if nothing
+    /// changes. A result's `tools` are left to [`Policy::listed_tool`].
     ///
     /// If `*` has labels, the server's `instructions` are emptied: counting them would give every
-    /// user the label merely for connecting. What cannot be read becomes empty as a whole.
+    /// user the label merely for connecting. A message that cannot be parsed becomes an empty
+    /// string.
     pub fn describing_response(&self, message: &[u8]) -> Option<String> {
         let star = Some(self.inspection(None)).filter(|star| !star.is_empty())?;
         let Some(json) = str::from_utf8(message).ok().and_then(read) else {
@@ -62,10 +63,11 @@ impl Policy {
         !self.star.results.is_empty() || self.inspection(Some(tool)).redacts()
     }
 
-    /// A tool's definition as a client gets it; none where that is the definition itself.
+    /// A tool's definition as the client receives it, or `None` if it is unchanged.
     ///
-    /// If its results may be redacted, only the `type` of its `outputSchema` is left. Clients throw
-    /// away a whole result that does not fit the schema, and `[redacted]` is no e-mail address.
+    /// If the tool's results may be redacted, `outputSchema` is reduced to its `type`. Clients
+    /// discard a whole result that violates the schema, and `[redacted]` is not a valid e-mail
+    /// address.
     pub fn listed_tool(&self, tool: &str, definition: &str) -> Option<String> {
         let json = read(definition)?;
         let mut describing = Describing::new(self.inspection(None));

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::json::Value;
 
-/// The member of a result's `_meta` that names its labels.
+/// The field of a result's `_meta` that lists its labels.
 pub const LABELS_KEY: &str = "tollbook/labels";
 
 /// The closing brace of a result's `_meta`, or of a result that has none.
@@ -15,7 +15,7 @@ pub struct LabelsPlace {
 }
 
 impl LabelsPlace {
-    /// None where that is no object with members, or where the server wrote labels of its own.
+    /// Returns `None` unless the target is a non-empty object without labels from the server.
     pub(super) fn of(message: Value<'_>) -> Option<Self> {
         let result = message.get("result")?;
         let meta = result.get("_meta");
@@ -27,7 +27,7 @@ impl LabelsPlace {
         })
     }
 
-    /// The message that was examined, with these labels.
+    /// Inserts the labels into `message`, which must be the message that was examined.
     pub fn insert(self, message: &[u8], labels: &[impl AsRef<str>]) -> Option<Vec<u8>> {
         let (before, after) = message.split_at_checked(self.brace)?;
         let (open, close) = if self.has_meta {
@@ -35,7 +35,7 @@ impl LabelsPlace {
         } else {
             (",\"_meta\":{\"", "}")
         };
-        // No room is left over, so that sharing the bytes later allocates nothing.
+        // Allocate the exact size, so that sharing the bytes later needs no further allocation.
         let mut bytes = message.len() + open.len() + LABELS_KEY.len() + "\":".len() + close.len();
         write_labels(labels, |piece| bytes += piece.len());
         let mut labelled = Vec::with_capacity(bytes);
@@ -49,7 +49,7 @@ impl LabelsPlace {
     }
 }
 
-/// Writes labels as a JSON array, piece by piece. They have no character that needs an escape.
+/// Writes labels as a JSON array, piece by piece. Labels never need escaping.
 pub fn write_labels(labels: &[impl AsRef<str>], mut push: impl FnMut(&str)) {
     push("[");
     for (at, label) in labels.iter().enumerate() {

@@ -13,8 +13,8 @@ pub(super) const LIMITS: ProfileLimits = ProfileLimits {
     ..ProfileLimits::CALL
 };
 
-/// Keeps the message that it read last, so that inspecting an answer does not read it a second
-/// time. Its memory grows to the longest message.
+/// Caches the last message that it parsed, so that inspecting a response does not parse it again.
+/// Its buffers grow to the size of the longest message.
 #[derive(Default)]
 pub struct ResultReader {
     last: Option<Json>,
@@ -22,7 +22,7 @@ pub struct ResultReader {
 }
 
 impl core::fmt::Debug for ResultReader {
-    /// Sizes only: what a result says is not for logs.
+    /// Only the size, because a result's content must not reach a log.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         let bytes = self.last.as_ref().map_or(0, |last| last.text().len());
         write!(f, "ResultReader({bytes} bytes)")
@@ -30,13 +30,13 @@ impl core::fmt::Debug for ResultReader {
 }
 
 impl ResultReader {
-    /// None unless the message keeps to the strict profile.
+    /// Parses a message. Returns `None` unless it meets the strict profile.
     pub fn read(&mut self, message: &[u8]) -> Option<Value<'_>> {
         self.last = self.strictly(message).and_then(Result::ok);
         self.last.as_ref().map(Json::root)
     }
 
-    /// A message that is to be inspected. Numbers decide nothing there, so any may stand.
+    /// Parses a message for inspection. Numbers affect no decision there, so any is accepted.
     pub(super) fn inspected(&mut self, message: &[u8]) -> Option<&Json> {
         let last = self.last.as_ref();
         if last.is_none_or(|last| last.text().as_bytes() != message) {
@@ -47,7 +47,8 @@ impl ResultReader {
         self.last.as_ref()
     }
 
-    /// None where the message is no UTF-8; its text where the profile refuses it.
+    /// Returns `None` for invalid UTF-8, and the text as the error if the strict profile rejects
+    /// it.
     fn strictly(&mut self, message: &[u8]) -> Option<Result<Json, String>> {
         let message = simdutf8::basic::from_utf8(message).ok()?;
         let last = self.last.take();

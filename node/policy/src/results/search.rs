@@ -12,7 +12,7 @@ use crate::goregex::{Finder, SEARCH_STEPS_MAX};
 use crate::limits::{REGEX_TEXT_BYTES, STEPS_PER_BYTE};
 use crate::model::{Find, ResultRule};
 
-/// One rule at work on one message.
+/// The state of applying one rule to one message.
 pub(super) struct RuleSearch<'p> {
     pub(super) rule: &'p ResultRule,
     pub(super) count: u64,
@@ -28,8 +28,8 @@ impl<'p> RuleSearch<'p> {
         }
     }
 
-    /// Counts what a `withhold` finds, and what any rule finds in a key: keys cannot be redacted,
-    /// since two of them could become one.
+    /// Counts the matches of a `withhold` rule, and the matches of any rule in keys. Keys cannot be
+    /// redacted, since two of them could become equal.
     pub(super) fn count_reasons_to_withhold(&mut self, texts: &Texts<'_>, bytes: usize) {
         if let Find::Size(most) = self.rule.find {
             self.count = u64::from(bytes as u64 > most);
@@ -42,7 +42,7 @@ impl<'p> RuleSearch<'p> {
                 }
             }
         }
-        // Only a pattern can match a key of the protocol.
+        // No detector matches the protocol's own keys, so only `regex` needs them filtered out.
         for key in texts.keys(!matches!(self.rule.find, Find::Regex(_))) {
             self.each(key, &mut |_| {});
         }
@@ -53,7 +53,7 @@ impl<'p> RuleSearch<'p> {
         matches!(self.rule.find, Find::Regex(_))
     }
 
-    /// The text without its finds; none if it has none.
+    /// The text with its matches redacted, or `None` if there are none.
     pub(super) fn redact(&mut self, text: &str) -> Option<String> {
         let mark = if matches!(self.rule.find, Find::Hidden) {
             ""
@@ -94,7 +94,7 @@ impl<'p> RuleSearch<'p> {
     }
 }
 
-/// None: the text cannot be searched, so all of it counts as found.
+/// Returns `None` if the text cannot be searched, in which case all of it counts as a match.
 fn matches(finder: &Finder, text: &str, steps: &mut usize) -> Option<Vec<Range<usize>>> {
     let mut found = Vec::new();
     if text.is_empty() || text.len() > REGEX_TEXT_BYTES {

@@ -23,12 +23,13 @@ const WORDS: [&str; 10] = [
     "tool_result",
     "tool_use",
 ];
-/// The protocol's deepest content is in a result, a message, a block and a resource.
+/// The protocol nests content at most four deep: result, message, block, resource.
 const CONTENT_DEPTH: u8 = 4;
-/// Bytes of the `id` and the `method` of a server's own message that do not count.
+/// How many bytes of the `id` and `method` of a server-initiated message are not counted.
 const ENVELOPE_BYTES: usize = 64;
 
-/// Fields that only steer the protocol, while they hold a number, a boolean or one short word.
+/// Protocol control fields. They carry no content if they hold a number, a boolean or one short
+/// word.
 const SIGNAL_FIELDS: [&str; 11] = [
     "cacheScope",
     "hasMore",
@@ -45,11 +46,11 @@ const SIGNAL_FIELDS: [&str; 11] = [
 const SIGNAL_BYTES_MAX: usize = 64;
 /// A longer message is never a signal, however it is nested.
 const SIGNAL_MESSAGE_BYTES_MAX: usize = 512;
-/// Fields that clients keep to themselves: a server's name, and the echo of a subscription.
+/// Fields that clients do not pass on: a server's name, and the echo of a subscription.
 const ECHO_FIELDS: [&str; 2] = ["io.modelcontextprotocol/serverInfo", "notifications"];
-/// For one of those, and for the error that says that a method does not exist.
+/// The size limit for each of `ECHO_FIELDS`, and for a "method not found" error.
 const ECHO_BYTES_MAX: usize = 160;
-/// Fields that say nothing while they hold only signals, or an empty list.
+/// Fields that carry no content if they hold only signals or an empty list.
 const CONTAINER_FIELDS: [&str; 9] = [
     "_meta",
     "completion",
@@ -62,8 +63,8 @@ const CONTAINER_FIELDS: [&str; 9] = [
     "values",
 ];
 
-/// Whether a message has no content, as a progress report, a notice or an empty list. Clients get
-/// these merely by connecting, which must not give their user a label.
+/// Whether a message has no content, such as a progress report, a notice or an empty list. Clients
+/// get these merely by connecting, which must not give their user a label.
 fn is_signal(value: Value<'_>) -> bool {
     let is_field = |(key, value): (Value<'_>, Value<'_>)| match key.as_plain_str() {
         Some("error") => {
@@ -102,7 +103,7 @@ pub(super) fn of_message(message: Value<'_>) -> usize {
     message.entries().map(field).sum()
 }
 
-/// An empty value counts 1, so that no number of them is free.
+/// The size of protocol content. An empty value counts as 1, so that many of them add up.
 fn of_content(value: Value<'_>, depth: u8) -> usize {
     let block = |block: Value<'_>| match block.kind() {
         Kind::Object => of_content(block, depth).max(1),
@@ -136,12 +137,12 @@ fn of_data(value: Value<'_>) -> usize {
     1 + parts.max(1)
 }
 
-/// With its colon and its comma.
+/// The size of a field, including its colon and comma.
 fn of_field(key: Value<'_>, value: Value<'_>) -> usize {
     of_data(key) + of_data(value) + 2
 }
 
-/// Without its quotes and escapes.
+/// The size of a string, unescaped and without its quotes.
 fn of_string(value: Value<'_>) -> usize {
     if value.is_escaped() {
         value.chars().map_or(0, Unescaped::utf8_bytes)

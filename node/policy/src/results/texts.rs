@@ -10,7 +10,7 @@ use regex_automata::util::lazy::Lazy;
 use crate::fold::folds_to;
 use crate::json::{Kind, Value};
 
-/// The longest `type` or `resultType` that is taken for a word of the protocol.
+/// The longest `type` or `resultType` that is treated as a protocol keyword.
 const WORD_BYTES_MAX: usize = 16;
 /// Shorter base64 is searched: it is more likely a bare key than a file.
 const BINARY_CHARS_MIN: usize = 48;
@@ -26,11 +26,11 @@ const PROTOCOL_KEYS: &str = "_meta annotations arguments audience blob cacheScop
     structuredContent systemPrompt task taskId temperature text theme title toolChoice toolUseId \
     tools total ttl ttlMs type uri url version websiteUrl";
 
-/// The values and keys of a message, without their escapes, in its order.
+/// The unescaped values and keys of a message, in document order.
 #[derive(Default)]
 pub(super) struct Texts<'d> {
     pub(super) values: Vec<MessageText<'d>>,
-    /// What cannot be replaced, each with whether it is in a tool's data.
+    /// The keys, which cannot be redacted, each with whether it is in a tool's data.
     keys: Vec<(Cow<'d, str>, bool)>,
 }
 
@@ -42,12 +42,12 @@ pub(super) struct MessageText<'d> {
     pub(super) format: FieldFormat,
 }
 
-/// What clients require of a string. They reject a whole result if one field is not that.
+/// The format that clients require of a string. One invalid field makes them reject the result.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum FieldFormat {
     Any,
     Uri,
-    /// Base64, a time or a word of the protocol: nothing can stand in for it.
+    /// Base64, a timestamp or a protocol keyword, for which there is no valid replacement.
     Fixed,
 }
 
@@ -66,7 +66,7 @@ impl FieldFormat {
     }
 }
 
-/// What a value is to the protocol.
+/// The part of the protocol's message structure that a value is in.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Within {
     Content,
@@ -130,7 +130,7 @@ impl<'d> Texts<'d> {
 }
 
 impl Within {
-    /// What a member is to the protocol; none where it is one of the protocol's words.
+    /// The context of a field's value; `None` if the value is a protocol keyword.
     #[inline(always)]
     fn below(self, key: Value<'_>, member: Value<'_>) -> Option<Self> {
         Some(match self {
@@ -148,8 +148,8 @@ impl Within {
     }
 }
 
-/// Whether a member is the base64 of an image, of audio or of a resource. A match in it would be
-/// chance. Servers repeat such blocks in `structuredContent`, so the block's place does not matter.
+/// Whether a field is the base64 data of an image, audio or a resource, where any match would be
+/// accidental. Such blocks count anywhere, since servers repeat them in `structuredContent`.
 #[inline]
 fn is_binary(block: Value<'_>, key: Value<'_>, member: Value<'_>) -> bool {
     let is_media = |kind: Value<'_>| kind.is_str("image") || kind.is_str("audio");

@@ -19,7 +19,7 @@ use crate::goregex::{self, Compiler, SchemaPattern};
 use crate::json::{Kind, ProfileLimits, Value, parse_any_numbers};
 use crate::limits::{SCHEMA_AUTOMATON_BYTES, SCHEMA_DEPTH, SCHEMA_NODES, SCHEMA_PATTERNS};
 
-/// Keywords of both dialects, in the order in which they are judged.
+/// Keywords of both dialects, in evaluation order.
 const KEYWORDS: &str = "type properties patternProperties additionalProperties \
     unevaluatedProperties required propertyNames const enum minimum maximum exclusiveMinimum \
     exclusiveMaximum multipleOf minLength maxLength pattern minItems maxItems items \
@@ -37,7 +37,7 @@ const UNCHECKED_LISTED_MAX: usize = 4;
 const WRONG_VALUE: &str = "has a value that it cannot have";
 const NOT_SUPPORTED: &str = "is not supported";
 
-/// What is built of a keyword, or what is wrong with it.
+/// The result of compiling a keyword; the error says why it is not checked.
 type Built<T> = Result<T, &'static str>;
 type Checks = Vec<(&'static str, KeywordCheck)>;
 
@@ -45,7 +45,7 @@ struct SchemaBuilder<'d> {
     root: Value<'d>,
     is_draft_7: bool,
     references: References<'d>,
-    /// The schemas that are needed, by their [`NodeIndex`], and the way back.
+    /// The subschemas to compile, by [`NodeIndex`]. `indexes` is the reverse map.
     sources: Vec<Value<'d>>,
     indexes: BTreeMap<u32, NodeIndex>,
     compiler: Compiler,
@@ -55,8 +55,8 @@ struct SchemaBuilder<'d> {
 }
 
 impl Schema {
-    /// Compiles a schema, and adds to `cost` how many bytes that has made. Fails only for a text
-    /// that is no schema at all.
+    /// Compiles a schema, and adds the bytes that this generates to `cost`. Fails only if the text
+    /// is not a schema at all.
     pub fn compile(text: &str, cost: &mut usize) -> Result<Self, Unusable> {
         let whole = |keyword: &str, why| Unusable {
             keyword: keyword.into(),
@@ -112,7 +112,7 @@ fn is_schema(value: Value<'_>) -> bool {
     matches!(value.kind(), Kind::Bool | Kind::Object)
 }
 
-/// How far the search for endless references has got with a schema.
+/// A subschema's state in the depth-first search for reference cycles.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Explored {
     No,
@@ -133,7 +133,8 @@ impl<'d> SchemaBuilder<'d> {
         nodes
     }
 
-    /// Leaves unchecked what leads back to a schema of the same value. False: this one does so.
+    /// Marks keywords as unchecked if they form a cycle on the same value. Returns false if `at`
+    /// closes a cycle or is nested too deeply.
     fn cut_loops(
         &mut self,
         nodes: &mut [Checks],
@@ -341,7 +342,7 @@ impl<'d> SchemaBuilder<'d> {
             }
             properties.patterned.push((pattern.ok(), self.node(one)?));
         }
-        // Where no other schema can evaluate a property, the two keywords say the same.
+        // If no other subschema can evaluate a property, the two keywords are equivalent.
         let is_alone = !self.is_draft_7 && !has_in_place(schema);
         let rest = schema
             .get("additionalProperties")
@@ -374,7 +375,7 @@ fn has_in_place(schema: Value<'_>) -> bool {
     IN_PLACE.split(' ').any(|one| schema.get(one).is_some())
 }
 
-/// A keyword that holds no schema.
+/// Compiles a keyword that has no subschemas.
 fn assertion(schema: Value<'_>, keyword: &str, value: Value<'_>) -> Built<KeywordCheck> {
     // OpenAPI 3.0 and draft 4 qualify a keyword with a boolean beside it.
     let says = |keyword| schema.get(keyword).and_then(Value::as_bool) == Some(true);

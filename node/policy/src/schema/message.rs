@@ -9,13 +9,14 @@ use super::{KeywordCheck, Misfit, Schema};
 use crate::finding::{masked_pointer_of, pointer_of, shortened};
 use crate::json::Value;
 
-/// Characters of a place in the arguments that a denial names.
+/// The most characters of an argument's location in a denial message.
 const PLACE_CHARS_MAX: usize = 200;
-/// Missing properties that a denial names.
+/// The most missing properties that a denial lists.
 const MISSING_MAX: usize = 16;
 
 impl Misfit {
-    /// The place, the keyword and the missing properties. The place has keys from the call.
+    /// The message for the agent: location, keyword and missing properties. The location includes
+    /// keys from the call.
     pub(crate) fn message(self, schema: Option<&Schema>, arguments: Value<'_>) -> String {
         let place = pointer_of(arguments, self.at as usize);
         let sentence = self.sentence(&place);
@@ -32,8 +33,8 @@ impl Misfit {
         format!("{sentence} Missing: {}.", missing.join(", "))
     }
 
-    /// The place and the keyword, for a record that cannot be erased. A key that the schema does
-    /// not declare is data, such as an email address in a map, and becomes `*`.
+    /// The location and the keyword, for an audit record that cannot be erased. A key that the
+    /// schema does not declare is data, such as an email address in a map, and becomes `*`.
     pub fn recorded_message(self, schema: Option<&Schema>, arguments: Option<Value<'_>>) -> String {
         let is_declared = |key: &str| schema.is_some_and(|schema| schema.declares(key));
         let place = arguments.map(|all| masked_pointer_of(all, self.at as usize, is_declared));

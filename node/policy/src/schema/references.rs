@@ -9,22 +9,22 @@ use url::Url;
 use crate::json::{Kind, Value};
 use crate::subschemas::{SubschemaForm, holds};
 
-/// The address of a schema that names none.
+/// The base URI of a schema without an `$id`.
 const BASE: &str = "schema://tool/";
-/// Bytes of the address that a schema gives itself.
+/// The longest `$id`, in bytes.
 const ADDRESS_BYTES_MAX: usize = 1_024;
 
-/// The addresses within one schema.
+/// The URIs defined within one schema.
 pub(super) struct References<'d> {
     is_draft_7: bool,
-    /// None for an address that two different schemas give themselves.
+    /// `None` for a URI that two different subschemas claim.
     named: BTreeMap<Url, Option<Value<'d>>>,
-    /// The base address of each schema that has a `$ref`, by its index.
+    /// The base URI of each subschema that has a `$ref`, by its index.
     bases: BTreeMap<u32, Url>,
 }
 
 impl<'d> References<'d> {
-    /// An `$id` or anchor that is no address names nothing.
+    /// Collects all `$id` and anchor URIs. Invalid ones are ignored.
     pub(super) fn of(root: Value<'d>, is_draft_7: bool) -> Option<Self> {
         let base = Url::parse(BASE).ok()?;
         let named = [(base.clone(), Some(root))].into();
@@ -74,7 +74,7 @@ impl<'d> References<'d> {
         *first = first.filter(|first| first.raw() == schema.raw());
     }
 
-    /// What the `$ref` of a schema means, if that is in this document.
+    /// The target of a schema's `$ref`, if it is in this document.
     pub(super) fn target(&self, schema: Value<'d>) -> Option<Value<'d>> {
         // A schema below an unknown keyword, such as `components`, has the base of the root.
         let base = self.bases.get(&schema.index());

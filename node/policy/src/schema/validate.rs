@@ -1,8 +1,8 @@
 //! Validates a value against a compiled schema. An ambiguous value aborts the whole validation, so
 //! that `not` or `anyOf` cannot turn it into a pass.
 //!
-//! A part of the schema that is not checked is different: it may or may not fit, and the value
-//! fails only if it would fail either way.
+//! An unchecked part of the schema is different: its result is unknown, and the value fails only if
+//! it would fail either way.
 
 use core::mem;
 use core::ops::RangeInclusive;
@@ -14,25 +14,25 @@ use crate::fold::folds_to;
 use crate::json::{Kind, Value};
 use crate::limits::{REGEX_TEXT_BYTES, SCHEMA_DEPTH, SCHEMA_STEPS, STEPS_PER_BYTE};
 
-/// One value on its way through one schema.
+/// The state of validating one value against one schema.
 struct Validation<'s> {
     schema: &'s Schema,
     steps: usize,
     depth: usize,
-    /// What has passed so far rests on a part that is not checked.
+    /// Whether the result so far depends on an unchecked part of the schema.
     is_assumed: bool,
     /// The latest list of required properties that an object did not have.
     unmet: &'s [PropertyName],
 }
 
 impl Schema {
-    /// Judges a value of the strict profile.
+    /// Validates a value, which must meet the strict profile.
     pub fn validate(&self, value: Value<'_>) -> Result<(), Misfit> {
         Validation::new(self, value).node(0, "false", value)
     }
 
-    /// The list of properties behind a misfit for `required`. The value is validated again, so that
-    /// a [`Misfit`] stays small.
+    /// The `required` list that caused a failure. It is recomputed by validating again, so that a
+    /// [`Misfit`] stays small.
     #[cold]
     pub(super) fn last_required(&self, value: Value<'_>) -> &[PropertyName] {
         let mut validation = Validation::new(self, value);
@@ -42,8 +42,8 @@ impl Schema {
         }
     }
 
-    /// Also refuses a member that no `properties` names: neither the schema's own, nor those of a
-    /// schema that always applies with it, by `$ref` or `allOf`.
+    /// Like [`Self::validate`], but also rejects top-level fields that are not declared in
+    /// `properties`, either in the schema itself or in one included by `$ref` or `allOf`.
     pub fn validate_closed(&self, value: Value<'_>) -> Result<(), Misfit> {
         self.validate(value)?;
         let mut steps = SCHEMA_STEPS + STEPS_PER_BYTE * value.span().len();
@@ -79,7 +79,7 @@ impl Schema {
     }
 }
 
-/// `fits` is none where that cannot be said.
+/// Converts a check's outcome to a result. `fits` is `None` if it is indeterminate.
 fn verdict(fits: Option<bool>, keyword: &'static str, value: Value<'_>) -> Result<(), Misfit> {
     if fits == Some(true) {
         Ok(())
@@ -99,7 +99,7 @@ fn doubt(keyword: &'static str, value: Value<'_>) -> Misfit {
     }
 }
 
-/// What it takes to compare a key with one name, exactly and folded.
+/// The steps needed to compare a key with one name, both exactly and folded.
 fn key_cost(key: Value<'_>) -> usize {
     if key.is_simple() {
         1
@@ -125,7 +125,7 @@ impl<'s> Validation<'s> {
         Some(())
     }
 
-    /// `under` is the keyword that holds the schema.
+    /// `under` is the keyword that contains this subschema.
     fn node(
         &mut self,
         index: NodeIndex,
@@ -145,11 +145,11 @@ impl<'s> Validation<'s> {
         };
         self.spend(1 + checks.len() * each)
             .ok_or_else(|| doubt(under, value))?;
-        // Whether a number has a type depends on its digits.
+        // Numbers cannot use the shortcut below, because their type check depends on their digits.
         let plain_type = u8::from(value.kind() != Kind::Number) << value.kind() as u8;
         self.depth += 1;
         let judged = checks.iter().try_for_each(|(keyword, check)| {
-            // The commonest check by far, so it is spared the call.
+            // Shortcut for the most common check by far, to avoid the call.
             if matches!(check, KeywordCheck::Type(bits) if bits & plain_type != 0) {
                 return Ok(());
             }
@@ -160,7 +160,7 @@ impl<'s> Validation<'s> {
         judged
     }
 
-    /// None: that depends on a part that is not checked.
+    /// Whether the value matches a subschema. `None` if that depends on an unchecked part.
     fn fits(
         &mut self,
         index: NodeIndex,
@@ -233,7 +233,7 @@ impl<'s> Validation<'s> {
         verdict(fits, keyword, value)
     }
 
-    /// A check that holds no schema. One that is about another type holds.
+    /// Runs a check that has no subschemas. A check for another type of value passes.
     #[inline]
     fn assertion(&mut self, check: &'s KeywordCheck, value: Value<'_>) -> Option<bool> {
         let bit: u8 = 1 << value.kind() as u8;
@@ -289,7 +289,7 @@ impl<'s> Validation<'s> {
         }
     }
 
-    /// Whether as many of the values fit their schemas as are wanted.
+    /// Whether the number of values that match their schemas can be within `wanted`.
     #[inline(never)]
     fn count<'d>(
         &mut self,
@@ -340,13 +340,14 @@ impl<'s> Validation<'s> {
         pattern.is_match(&plain, &mut self.steps)
     }
 
-    // Apart, so that the other checks need not make room for it.
+    // Not inlined, to keep the stack frames of the other checks small.
     #[inline(never)]
     fn properties(&mut self, properties: &Properties, object: Value<'_>) -> Result<(), Misfit> {
         let (named, mut judged) = (&properties.named, Ok(()));
-        // Members mostly come in the order of the schema, so that one is tried first.
+        // Fields mostly come in the schema's order, so try the next property first.
         let mut in_order = named.iter();
-        // After a misfit the other keys are still looked at: a server may read one in its place.
+        // Keep scanning after a failure: a server may read a similar key in place of the failed
+        // one.
         for (key, member) in object.entries() {
             let in_doubt = || doubt("properties", member);
             self.spend(1 + named.len() * key_cost(key) / 4)
@@ -378,7 +379,7 @@ impl<'s> Validation<'s> {
         let mut additional = properties.additional.filter(|_| own.is_none());
         for (pattern, at) in &properties.patterned {
             let Some(pattern) = pattern else {
-                // The key may match, so nothing says that it is an additional one.
+                // The key may match the unchecked pattern, so it cannot be treated as additional.
                 (additional, self.is_assumed) = (None, true);
                 continue;
             };
@@ -393,8 +394,8 @@ impl<'s> Validation<'s> {
         additional.map_or(Ok(()), |at| self.node(at, "additionalProperties", member))
     }
 
-    /// Sending the `default` of an optional property asks for what leaving it out does. Servers
-    /// write `{"type": "string", "default": null}`, and agents send that null.
+    /// Accepts an optional property's `default`, since sending it equals omitting the property.
+    /// Servers write `{"type": "string", "default": null}`, and agents send that null.
     #[cold]
     fn excuse_default(
         &mut self,

@@ -1,4 +1,4 @@
-//! What a policy's `audit` section captures, and how a diff judges a change of it.
+//! Tests what a policy's `audit` section captures, and how a diff classifies changes to it.
 
 use tollbook_policy::{Capture, Direction, check, diff};
 

@@ -1,9 +1,9 @@
-//! What the runners of data files share.
+//! Helpers shared by the data-driven tests.
 
 use tollbook_policy::json::{Json, ProfileLimits, Value, parse};
 use tollbook_policy::{Counters, Explanation, Policy, Verdict, check};
 
-/// The rows of a file of one JSON value a line.
+/// Parses a JSON Lines file.
 pub(crate) fn rows(text: &str) -> Vec<Json> {
     let lines = text.split('\n').filter(|line| !line.trim().is_empty());
     lines.map(document).collect()
@@ -41,13 +41,13 @@ pub(crate) fn run(
     }
 }
 
-/// A member that is a string, if it is there and not `null`.
+/// The named field, if it is a string.
 pub(crate) fn text(row: Value<'_>, name: &str) -> Option<String> {
     row.get(name)
         .and_then(|value| value.as_str().map(Into::into))
 }
 
-/// A naive RFC 6901.
+/// A naive implementation of JSON pointers (RFC 6901).
 pub(crate) fn resolve<'d>(root: Value<'d>, pointer: &str) -> Option<Value<'d>> {
     pointer.split('/').skip(1).try_fold(root, |value, token| {
         let token = token.replace("~1", "/").replace("~0", "~");

@@ -1,4 +1,4 @@
-//! The words of tool control: what does not load, what is warned of, and what a change does.
+//! Tests the errors, warnings and diffs of the tool control fields.
 
 use serde_json::{Value, json};
 

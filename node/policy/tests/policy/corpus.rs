@@ -1,8 +1,8 @@
-//! The corpus: data files of cases, one a rule of the contract, and their runner.
+//! Runs the corpus: data files of test cases, one for each rule of the policy language.
 //!
-//! A row with `policy` begins a group with counters at zero; its title is the sentence that the
-//! group holds to. The rows after it are calls, methods and malformed arguments. The files of
-//! `loading.jsonl` and `strict.jsonl` have runners of their own.
+//! A row with `policy` begins a group with counters at zero; its title states what the group tests.
+//! The rows after it are calls, methods and malformed arguments. `loading.jsonl` and `strict.jsonl`
+//! have their own runners.
 
 use std::fs;
 use std::path::Path;
@@ -14,14 +14,14 @@ use tollbook_policy::{
 
 use crate::common::{load, resolve, rows, run, text};
 
-/// A policy and what its calls have used so far.
+/// A policy, and the counters of its calls so far.
 struct Group {
     title: String,
     policy: Policy,
     counters: Counters,
 }
 
-/// Runs the rows of one file; says how many. All that fail are shown at once.
+/// Runs the rows of one file and returns their number. All failures are reported together.
 fn run_file(file: &str) -> usize {
     let mut group = None;
     let mut failed = Vec::new();
@@ -57,7 +57,7 @@ fn run_file(file: &str) -> usize {
     count
 }
 
-/// Runs one row; what came instead, if it is not what the row says.
+/// Runs one row. If the result is not the expected one, returns it as the error.
 fn run_row(group: Option<&mut Group>, row: Value<'_>) -> Result<(), String> {
     if let Some(args) = text(row, "malformed") {
         return malformed(row, args);
@@ -80,7 +80,7 @@ fn run_row(group: Option<&mut Group>, row: Value<'_>) -> Result<(), String> {
     }
 }
 
-/// Whether a row's verdict is this one: rule, reason, message and, if it says, pointer.
+/// Whether the decision matches the row: rule, reason, message and, if given, pointer.
 fn is_as_written(row: Value<'_>, denied: Option<&Explanation>) -> bool {
     let Some(denied) = denied else {
         return row.get("allow").is_some();
@@ -91,7 +91,7 @@ fn is_as_written(row: Value<'_>, denied: Option<&Explanation>) -> bool {
         && (row.get("pointer").is_none() || text(row, "pointer") == denied.pointer)
 }
 
-/// What becomes of the row's method.
+/// The decision on the row's method.
 fn method(policy: &Policy, row: Value<'_>) -> &'static str {
     let asked = |who: &str| text(row, who);
     let verdict = match (asked("client"), asked("server"), asked("without_policy")) {
@@ -121,7 +121,7 @@ fn method(policy: &Policy, row: Value<'_>) -> &'static str {
     }
 }
 
-/// Whether the arguments make the call malformed, for the reason that the row says.
+/// Checks that the arguments are malformed, for the reason that the row gives.
 fn malformed(row: Value<'_>, args: String) -> Result<(), String> {
     let wanted = match text(row, "kind").as_deref() {
         Some("integer") => ProfileErrorKind::IntegerRange,
@@ -134,7 +134,7 @@ fn malformed(row: Value<'_>, args: String) -> Result<(), String> {
     }
 }
 
-/// Whether the policy keeps of arguments what its row says, if it says so.
+/// Checks the policy's audit levels and `clear` paths, if the row specifies them.
 fn audit(policy: &Policy, row: Value<'_>) -> Result<(), String> {
     for (tool, wanted) in row.get("audit").into_iter().flat_map(Value::entries) {
         let tool = tool.as_str().expect("a tool");
@@ -175,7 +175,7 @@ fn every_rule_of_the_contract_holds_in_its_file() {
     assert!(count > 1_500, "{count}");
 }
 
-/// The contract's rules that have a file.
+/// The language rules that have a file in `corpus/rules`.
 const RULES: [&str; 28] = [
     "absent",
     "amounts",

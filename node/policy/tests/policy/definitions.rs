@@ -1,4 +1,4 @@
-//! Tools' definitions: which are the same, and which try to pass for or steer another tool.
+//! Tests tool definitions: equivalence, look-alike names, and tool shadowing.
 
 use serde_json::{Value, json};
 

@@ -1,5 +1,5 @@
-//! The same policy and call give the same verdict, rule, pointer and message: however the two are
-//! written, in another process, and with another allocator's and hasher's chance.
+//! The same policy and call give the same decision, rule, pointer and message: however they are
+//! written, in another process, and with different allocator and hasher state.
 
 use std::fmt::Write as _;
 use std::process::Command;
@@ -12,11 +12,11 @@ use crate::oracle::generate;
 
 const POLICIES: u64 = 400;
 const CALLS: usize = 25;
-/// Set in the process that another one compares itself with.
+/// The environment variable that marks the child process.
 const CHILD: &str = "TOLLBOOK_DETERMINISM_CHILD";
 const PREFIX: &str = "verdict ";
 
-/// Objects in another order, at every depth; lists as they are.
+/// Shuffles the keys of objects at every depth, and leaves lists in order.
 fn shuffled(tree: &Tree, dice: &mut Dice) -> Tree {
     match tree {
         Tree::Array(elements) => {
@@ -34,7 +34,7 @@ fn shuffled(tree: &Tree, dice: &mut Dice) -> Tree {
     }
 }
 
-/// All that is said of a call, limits included.
+/// The complete result of a call as text, including limits.
 fn said(policy: &Policy, counters: &mut Counters, tool: &str, args: Option<&str>) -> String {
     let args = args.map(document);
     let args = args.as_ref().map(|args| args.root());
@@ -68,7 +68,7 @@ fn the_order_of_keys_and_their_spelling_change_nothing() {
     println!("{count} calls of {POLICIES} policies, written in two ways");
 }
 
-/// What this process says of generated calls and of every row of the corpus, a line each.
+/// This process's decisions on generated calls and on the corpus rows, one per line.
 fn verdicts() -> String {
     let mut lines = String::new();
     for seed in 0..POLICIES {
@@ -119,7 +119,7 @@ fn another_process_says_the_same() {
         return;
     }
     assert!(ours.lines().count() > 10_000);
-    // Memory as the allocator leaves it, filled with bytes, and from another place.
+    // Run with the default allocator, with poisoned memory, and with different allocation sources.
     for (name, value) in [
         (CHILD, "1"),
         ("MALLOC_PERTURB_", "165"),

@@ -1,5 +1,5 @@
-//! What a diff calls loosening only loosens, what it calls tightening only tightens, and what it
-//! does not see does not matter.
+//! Checks that changes classified as loosening only loosen, that tightening ones only tighten, and
+//! that unreported differences affect no decision.
 
 use proptest::prelude::{ProptestConfig, Strategy, any, prop, proptest};
 use serde_json::Value;
@@ -9,7 +9,7 @@ use tollbook_policy::{Change, Counters, Direction, Policy, check, diff};
 use crate::common::{document, load, rows, run};
 use crate::strategies::{call, policy};
 
-/// All places of a document, the root left out.
+/// Collects the JSON pointers of all values in a document except the root.
 fn places(value: &Value, at: &str, all: &mut Vec<String>) {
     let mut deeper = |token: &str, value: &Value| {
         let at = format!("{at}/{}", token.replace('~', "~0").replace('/', "~1"));
@@ -27,7 +27,7 @@ fn places(value: &Value, at: &str, all: &mut Vec<String>) {
     }
 }
 
-/// Something of a policy is taken out, or something of another is put in its place.
+/// A policy, and a copy in which values are removed or replaced with those of another policy.
 fn edited() -> impl Strategy<Value = (String, String)> {
     let edit = (any::<bool>(), any::<prop::sample::Index>());
     (policy(), policy(), prop::collection::vec(edit, 1..3)).prop_map(|(text, other, edits)| {
@@ -45,7 +45,7 @@ fn edited() -> impl Strategy<Value = (String, String)> {
                     members.insert(name.replace("~1", "/").replace("~0", "~"), graft);
                 }
                 (Some(Value::Array(elements)), Some(graft)) => {
-                    // What is an array here may be an object in the other.
+                    // An array here may be an object in the other policy.
                     match elements.get_mut(name.parse().unwrap_or(usize::MAX)) {
                         Some(element) => *element = graft,
                         None => elements.push(graft),
@@ -78,7 +78,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4_000))]
     #[test]
     fn directions_hold((old, new) in edited(), calls in prop::collection::vec(call(), 8)) {
-        // Most edits leave a policy that loads; the others say nothing here.
+        // Most edits leave a valid policy; skip the others.
         let Ok(after) = check(&new) else {
             return Ok(());
         };
@@ -96,7 +96,7 @@ proptest! {
             assert!(may_loosen || old_allows || !new_allows, "loosened: {what}");
             assert!(may_tighten || new_allows || !old_allows, "tightened: {what}");
         }
-        // The other way round each direction is the other.
+        // The reverse diff has the opposite directions.
         let back = changes(&new, &old);
         let mut back: Vec<Direction> = back.iter().map(|one| one.direction).collect();
         let mut there: Vec<Direction> = found.iter().map(|one| match one.direction {
@@ -121,7 +121,7 @@ fn shown(old: &str, new: &str) -> Vec<String> {
     changes(old, new).into_iter().map(line).collect()
 }
 
-/// A policy with these members of the tool `t`.
+/// A policy whose tool `t` has these fields.
 fn with(members: &str) -> String {
     format!(r#"{{"version":"1","tools":{{"t":{{{members}}}}}}}"#)
 }

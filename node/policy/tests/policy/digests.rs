@@ -1,4 +1,4 @@
-//! The digest names what a policy means. FORMAT.md says how; here is its second reader.
+//! Tests policy digests, including an independent implementation of FORMAT.md.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +73,7 @@ fn every_change_changes_the_digest() {
     let mut digests = BTreeMap::new();
     let all = texts.iter().map(|text| (*text).to_owned());
     let conditions = values.iter().map(|value| condition("args.x", value));
-    // The same place, but the pointer that people read is another.
+    // The same path spelt differently, which changes the rule's human-readable name.
     let spelt = std::iter::once(condition(r#"args[\"x\"]"#, "1"));
     for text in all.chain(conditions).chain(spelt) {
         let other = digests.insert(load(&text).digest(), text.clone());
@@ -148,7 +148,7 @@ impl Tree {
         }
     }
 
-    /// By moving the point and dropping zeros, as one does on paper.
+    /// Normalises a number by moving the decimal point and dropping zeros.
     fn number(text: &str) -> Self {
         let lower = text.to_ascii_lowercase();
         let (mantissa, power) = lower.split_once('e').unwrap_or((&lower, "0"));
@@ -167,7 +167,7 @@ impl Tree {
         }
     }
 
-    /// Takes out what stands at this path, if it is an empty list.
+    /// Removes the value at this path, if it is an empty list.
     fn leave_out(&mut self, path: &[&str]) {
         let (Self::Object(members), Some((name, rest))) = (self, path.split_first()) else {
             return;
@@ -182,7 +182,7 @@ impl Tree {
         }
     }
 
-    /// As FORMAT.md says.
+    /// Writes the canonical form, as FORMAT.md specifies.
     fn write(&self, bytes: &mut Vec<u8>) {
         let counted = |bytes: &mut Vec<u8>, tag, count: usize| {
             bytes.push(tag);
@@ -257,8 +257,8 @@ impl Tree {
         }
     }
 
-    /// The text of this document, spelt one of many ways: order of members, white space, escapes
-    /// and exponents follow `ways`.
+    /// Writes this document as JSON. `ways` selects the field order, white space, escapes and
+    /// exponents.
     fn spell(&self, ways: &mut impl Iterator<Item = u8>, text: &mut String) {
         let way = ways.next().unwrap_or_default();
         let space = ["", " ", "\n\t", "\r\n  "][usize::from(way % 4)];
@@ -313,7 +313,7 @@ impl Tree {
         text.push_str(space);
     }
 
-    /// This document with one place changed: every change of every place, one at a time.
+    /// Variants of this document with a single change, covering every value.
     fn changes(&self) -> Vec<Self> {
         let mut changed = match self {
             Self::Null => vec![],
@@ -419,7 +419,7 @@ fn spell_text(value: &str, ways: &mut impl Iterator<Item = u8>, text: &mut Strin
     text.push('"');
 }
 
-/// Where an empty list says nothing; `*` is any tool.
+/// The paths at which an empty list is omitted from the digest; `*` is any tool.
 const SILENT: [&[&str]; 7] = [
     &["hide"],
     &["methods", "allow"],
@@ -478,7 +478,7 @@ const SEEDS: [&str; 5] = [
 
 #[test]
 fn any_change_of_any_place_that_still_loads_has_a_digest_of_its_own() {
-    // Digest to canonical form: two forms under one digest would be found here.
+    // Maps each digest to its canonical form, to detect two forms with the same digest.
     let mut forms: BTreeMap<[u8; 32], Vec<u8>> = BTreeMap::new();
     let mut loaded = 0;
     for seed in SEEDS {
@@ -531,7 +531,7 @@ proptest! {
 }
 
 proptest! {
-    // Few: each makes every change of its policy.
+    // Few cases, because each one generates every change of its policy.
     #![proptest_config(ProptestConfig::with_cases(50))]
     #[test]
     fn a_changed_policy_has_another_digest(

@@ -1,4 +1,4 @@
-//! Reading JSON: against `serde_json`, at its limits, and from a tape of someone else's making.
+//! Tests JSON parsing: against `serde_json`, at its limits, and from externally built tapes.
 
 use proptest::prelude::{Strategy as _, any, prop, prop_oneof, proptest};
 
@@ -18,7 +18,7 @@ fn profile(text: &str) -> ProfileErrorKind {
     }
 }
 
-/// What `serde_json` makes of the same text.
+/// Whether our value equals the one that `serde_json` parsed from the same text.
 fn same(ours: Value<'_>, theirs: &serde_json::Value) -> bool {
     match theirs {
         serde_json::Value::Null => ours.is_null(),
@@ -69,7 +69,7 @@ fn compare(text: &str) {
     }
 }
 
-/// One text a line, with names for what a line cannot hold.
+/// One text per line, with placeholders such as `<LF>` for special characters.
 fn lines(file: &str) -> Vec<String> {
     let unescape = |line: &str| {
         line.replace("<LF>", "\n")
@@ -263,7 +263,7 @@ fn a_tape_that_fits_its_text_is_a_document() {
     assert_eq!(text.as_deref(), Some("b\n"));
 }
 
-/// A step of a builder: a kind's letter and its span, or one end of it.
+/// Runs builder steps, each given as a letter for the operation and a span.
 fn steps(tape: &mut Builder, steps: &[(char, usize, usize)]) {
     for (kind, start, end) in steps.iter().copied() {
         match kind {
@@ -302,13 +302,13 @@ fn a_tape_that_does_not_fit_its_text_is_no_document() {
             &[('{', 0, 1), ('s', 1, 4), ('<', 4, 5)],
             Wrong::Shape,
         ),
-        // A string that would swallow the next: the quotes inside give it away.
+        // A string span that covers the next string too, which the inner quotes reveal.
         (
             "[\"a\",\"b\"]",
             &[('[', 0, 1), ('s', 1, 8), ('<', 8, 9)],
             Wrong::String,
         ),
-        // One that is left out.
+        // A string that is missing from the tape.
         (
             "[\"a\",\"b\"]",
             &[('[', 0, 1), ('s', 1, 4), ('<', 8, 9)],
@@ -340,7 +340,7 @@ fn a_tape_that_does_not_fit_its_text_is_no_document() {
     }
 }
 
-/// Documents and near misses, in the letters that matter.
+/// Valid and almost valid documents, built from significant JSON tokens.
 fn json_like() -> impl proptest::strategy::Strategy<Value = String> {
     let piece = prop_oneof![
         prop::sample::select(vec![

@@ -1,4 +1,4 @@
-//! The one layout changes no meaning and is reached in one step.
+//! Checks that formatting preserves a policy's meaning and is idempotent.
 
 use std::path::Path;
 
@@ -17,14 +17,14 @@ fn hold(text: &str) {
     assert!(laid.ends_with("}\n"), "{laid}");
     for line in laid.lines() {
         assert_eq!(line.trim_end(), line);
-        // Longer is only what cannot be broken: one scalar, with its key.
+        // Only a line that cannot be broken may be longer: one scalar, with its key.
         let parts = line.trim_start().matches(['{', '[', ',']).count();
         assert!(
             line.chars().count() <= 100 || parts <= 1 || line.contains(": \""),
             "{line}"
         );
     }
-    // The very same strings and numbers, but in another order.
+    // The strings and numbers are exactly the same, though possibly reordered.
     let mut before = tokens(text);
     let mut after = tokens(&laid);
     before.sort_unstable();
@@ -32,7 +32,7 @@ fn hold(text: &str) {
     assert_eq!(before, after);
 }
 
-/// All strings, numbers and words, as written.
+/// All keys and scalars, as written.
 fn tokens(text: &str) -> Vec<String> {
     fn gather<'d>(value: Value<'d>, tokens: &mut Vec<&'d str>) {
         match value.kind() {

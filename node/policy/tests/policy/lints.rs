@@ -1,5 +1,5 @@
-//! What warnings say is held against what the rules do: for every policy of a few conditions, and
-//! for every text that a warning shows.
+//! Checks the claims of warnings against real decisions: for every policy of a few conditions, and
+//! for every sample text in a warning.
 
 use std::path::Path;
 
@@ -66,7 +66,7 @@ fn denied(policy: &Policy, arguments: &str) -> Option<Explanation> {
     run(policy, &mut Counters::new(), "t", Some(arguments.root()))
 }
 
-/// Every denial of a call must fit what the warnings say of the rule that denied it.
+/// Checks that each decision is consistent with the policy's warnings. Returns their number.
 fn holds(text: &str) -> usize {
     let policy = load(text);
     let warnings: Vec<&Finding> = policy.warnings().iter().collect();
@@ -144,7 +144,7 @@ fn rules_that_never_decide_never_do_in_any_policy_of_few_conditions() {
     assert!(warned > 5_000, "{warned}");
 }
 
-/// The texts of a message that says that they pass.
+/// The sample texts that a warning's message claims to pass.
 fn passing(message: &str) -> Vec<String> {
     let Some((_, texts)) = message.split_once(": ") else {
         return Vec::new();
@@ -153,7 +153,7 @@ fn passing(message: &str) -> Vec<String> {
     texts.map(|text| text.replace("\\n", "\n")).collect()
 }
 
-/// The texts that a warning of a policy shows, tried on the tool that it is about.
+/// Checks that the sample texts in a policy's warnings really pass. Returns their number.
 fn shown_texts_pass(text: &str) -> usize {
     let Ok(policy) = check(text) else {
         panic!("does not load: {text}")
@@ -201,7 +201,7 @@ fn every_text_that_a_warning_shows_passes() {
     assert!(tried >= 20, "{tried}");
 }
 
-/// The messages of `TB-POL-124` for a policy with these members.
+/// The messages of `TB-POL-124` for a policy with these fields.
 fn literal_warnings(members: &str) -> Vec<String> {
     let policy = load(&format!(r#"{{"version":"1",{members}}}"#));
     let found = policy

@@ -1,4 +1,4 @@
-//! Policies with something wrong in any place: never a panic, and each finding is in the text.
+//! Checks that corrupted policies never cause a panic, and that each finding points into the text.
 
 use proptest::prelude::{ProptestConfig, Strategy, any, prop, proptest};
 
@@ -54,7 +54,7 @@ const PIECES: &[&str] = &[
     "\n",
 ];
 
-/// A seed with a few stretches replaced.
+/// A seed policy with a few ranges replaced.
 fn mutant() -> impl Strategy<Value = String> {
     let change = (
         any::<prop::sample::Index>(),
@@ -78,7 +78,7 @@ fn mutant() -> impl Strategy<Value = String> {
         })
 }
 
-/// Checks one text and holds what comes of it to what every text must come to.
+/// Validates one text, and asserts the invariants that hold for any input.
 fn hold(text: &str) {
     let findings = match check(text) {
         Ok(policy) => {

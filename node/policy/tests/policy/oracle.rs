@@ -1,8 +1,8 @@
-//! A naive interpreter of the contract against the compiled policy, on random policies and calls.
+//! Compares the compiled policy with a naive interpreter, on random policies and calls.
 //!
-//! It shares no code with the crate: documents are read by `serde_json`, numbers are strings of
-//! digits, and what folds, which hosts are one and what patterns mean stands in tables of all that
-//! the generator writes.
+//! The interpreter shares no code with the crate: `serde_json` parses documents, and numbers are
+//! strings of digits. Key folding, host equivalence and pattern matching come from tables that
+//! cover everything the generator writes.
 
 pub(crate) mod generate;
 mod naive;
@@ -17,12 +17,12 @@ use tollbook_policy::{Counters, MethodVerdict, Policy};
 use self::naive::{By, Denial};
 use crate::common::{document, load, run};
 
-/// Decisions of plain `cargo test`; the variable `TOLLBOOK_ORACLE_DECISIONS` says another number.
+/// The default number of decisions; `TOLLBOOK_ORACLE_DECISIONS` overrides it.
 const DECISIONS: u64 = 50_000;
 /// Calls of one policy, on the same counters.
 const CALLS: u64 = 25;
 
-/// Keys that careless servers take for one another stand in one group.
+/// Groups of keys that lenient servers treat as equal.
 const KEYS: [&[&str]; 14] = [
     &["a", "A", "\u{ff41}"],
     &["b", "B"],
@@ -45,7 +45,7 @@ fn fold(key: &str) -> &str {
     group.expect("a key of ours")[0]
 }
 
-/// A member that is a string.
+/// The named field, which must be a string.
 fn text(value: &Tree, name: &str) -> String {
     let text = value.get(name).and_then(Tree::text);
     text.unwrap_or_else(|| panic!("no {name}")).to_owned()
@@ -110,7 +110,7 @@ fn compiled_and_naive_agree() {
     }
 }
 
-/// Methods by the contract's section, for every name that may matter.
+/// Compares the decisions on a representative set of methods with the specified ones.
 fn methods_agree(policy: &Policy, tree: &Tree, text: &str) {
     let lists = |list: &str, name: &str| {
         let patterns = tree.get("methods").and_then(|methods| methods.get(list));

@@ -1,5 +1,5 @@
-//! What `url_in` and `path_in` accept, read a second time by plain readers: the generic syntax of
-//! RFC 3986, and lexical normalisation as POSIX systems do it. Neither is what the crate does.
+//! Rechecks the values that `url_in` and `path_in` accept with independent parsers: the generic
+//! syntax of RFC 3986, and POSIX-style lexical normalisation. The crate uses neither.
 
 use std::cell::Cell;
 
@@ -103,7 +103,7 @@ const PIECES: &[&str] = &[
     "file:",
 ];
 
-/// A base with a few stretches replaced by pieces.
+/// One of `bases`, with a few ranges replaced by `PIECES`.
 fn mutant(bases: &'static [&'static str]) -> impl Strategy<Value = String> {
     let change = (
         any::<prop::sample::Index>(),
@@ -131,7 +131,7 @@ fn requires(operator: &str, value: &str) -> Policy {
     ))
 }
 
-/// Shows `hold` what the policy accepts of many mutants; there must be enough of that.
+/// Calls `hold` with each mutant that the policy accepts, and asserts that there are enough.
 fn for_accepted(policy: &Policy, bases: &'static [&'static str], hold: impl Fn(&str)) {
     let accepted = Cell::new(0);
     let mut runner = TestRunner::new(ProptestConfig::with_cases(20_000));
@@ -216,7 +216,7 @@ fn is_below(path: &str, directory: &str) -> bool {
     path == directory || path.starts_with(&format!("{}/", directory.trim_end_matches('/')))
 }
 
-/// Whether a generic reader finds the address at one of the listed places.
+/// Whether a generic RFC 3986 parser also places the URL within the allowlist.
 fn is_listed(text: &str) -> bool {
     let (scheme, rest) = text.split_once("://").expect("an absolute address");
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());

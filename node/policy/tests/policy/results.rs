@@ -29,7 +29,7 @@ fn examine(policy: &Policy, result: &impl std::fmt::Display) -> Examined {
         .examine(format!(r#"{{"id":"1","result":{result}}}"#).as_bytes())
 }
 
-/// What a client gets of a result that is one string; none if it is withheld.
+/// What a client receives of a result that is one string; `None` if it is blocked.
 fn given(policy: &Policy, text: &str) -> Option<String> {
     match examine(policy, &json!(text)).delivery {
         Delivery::Unchanged => Some(text.to_owned()),
@@ -188,7 +188,7 @@ fn labels_are_inserted_only_where_nothing_has_to_be_replaced() {
     }
 }
 
-/// Labels alone are counted without a copy of the text, in memory that served other messages.
+/// Without rules, sizes are counted without copying the text, and with a reused reader.
 #[test]
 fn labels_alone_count_the_text_that_rules_would_see() {
     let labelled = check(&document(&json!({"labels": ["public"]}))).unwrap();

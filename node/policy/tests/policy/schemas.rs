@@ -1,4 +1,4 @@
-//! `schema`: the JSON Schema Test Suite, doubt, and schemas that are made to hurt.
+//! Tests `schema`: the JSON Schema Test Suite, indeterminate values, and hostile schemas.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,7 @@ use tollbook_policy::{Counters, Pin, Schema, Unusable, check};
 
 use crate::control::{document, read};
 
-/// The keywords that the language leaves unjudged.
+/// The keywords that Tollbook does not check.
 const EXCLUDED: [&str; 3] = ["$dynamicRef", "unevaluatedItems", "unevaluatedProperties"];
 
 /// `valid`, `invalid`, `indeterminate`, or the keyword for which the schema cannot be used.
@@ -30,7 +30,7 @@ fn first_unchecked(schema: &str) -> Option<Unusable> {
     schema.unchecked().0.first().cloned()
 }
 
-/// Whether a case of the suite has one of the documented reasons not to judge it.
+/// Whether there is a documented reason why a case of the suite is not checked.
 fn may_stay_unjudged(verdict: &str, schema: &str) -> bool {
     let has_any = |texts: &[&str]| texts.iter().any(|text| schema.contains(text));
     match verdict {
@@ -76,8 +76,8 @@ fn no_verdict_is_opposite_to_the_public_suite() {
                 for case in group.get("tests").unwrap().elements() {
                     let mut got = verdict(&schema, case.get("data").unwrap().raw());
                     let is_valid = case.get("valid").unwrap().as_bool().unwrap();
-                    // What is not checked lets invalid data pass. Only a dialect of the schema's
-                    // own making, which switches keywords off, can make valid data fail.
+                    // An unchecked part lets invalid data pass. Only a custom dialect, which
+                    // switches keywords off, can make valid data fail.
                     if let Some(part) = first_unchecked(&schema)
                         && is_valid != (got == "valid")
                         && (got == "valid" || part.keyword == "$schema")
@@ -205,7 +205,7 @@ fn patterns_have_the_meaning_of_ecma_262() {
         (r"(?<=€)\d+(?<!0)$", &["€15"], &["15", "€10"]),
         (r"a(?=bé(?<!aaé)(?!c)|x$)", &["abé", "ax"], &["abéc", "axy"]),
         (r"\Bb(?=\b)", &["ab-"], &["b", "abc", "éb"]),
-        // Not ECMA-262, and of one meaning.
+        // Not ECMA-262, but unambiguous.
         (r"(?i)^abc$", &["ABC"], &["ab"]),
         (r"\Aa\z", &["a"], &["Aaz"]),
         (r"^[[:alpha:]]+$", &["xyz"], &["a]"]),
@@ -223,7 +223,7 @@ fn patterns_have_the_meaning_of_ecma_262() {
     assert_eq!(verdict(&keyed.to_string(), r#"{"a\u00a0":1}"#), "invalid");
 }
 
-/// The steps are 32 a byte, so a verdict shows that the cost is linear.
+/// The budget is 32 steps per byte, so getting a result proves that the cost is linear.
 #[test]
 fn look_arounds_take_linear_time() {
     let long = json!("a".repeat(200_000)).to_string();

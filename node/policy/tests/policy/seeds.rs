@@ -12,8 +12,8 @@ fn seed(name: &str) -> Policy {
     load(&std::fs::read_to_string(folder.join(name)).expect("a published policy"))
 }
 
-/// Runs calls to policies of the folder, each policy with counters of its own; says how many calls
-/// to how many policies.
+/// Runs calls against the policies in `deploy/policies`, each with its own counters. Returns the
+/// numbers of calls and of policies.
 fn calls(file: &str) -> (usize, usize) {
     let mut policies: BTreeMap<String, (Policy, Counters)> = BTreeMap::new();
     let mut count = 0;
@@ -69,7 +69,7 @@ fn the_linter_has_nothing_to_say_of_the_strict_policies() {
     }
 }
 
-/// The texts of a corpus file's group of that title, each with whether it is allowed.
+/// The texts in the corpus group with this title, each with whether it is allowed.
 fn texts(file: &str, title: &str) -> Vec<(String, bool)> {
     let mut here = false;
     let mut texts = Vec::new();
@@ -84,7 +84,7 @@ fn texts(file: &str, title: &str) -> Vec<(String, bool)> {
     texts
 }
 
-/// Whether the strict policy of that name allows a call with these arguments, counters at zero.
+/// Whether the policy allows a call with these arguments, with counters at zero.
 fn strict_allows(policy: &Policy, tool: &str, args: &serde_json::Value) -> bool {
     let args = document(&args.to_string());
     run(policy, &mut Counters::new(), tool, Some(args.root())).is_none()
@@ -97,7 +97,7 @@ fn no_known_way_around_passes_the_strict_allowlists() {
     let addresses = texts(include_str!("../corpus/url-bypasses.jsonl"), title);
     assert!(addresses.len() > 400);
     for (url, allowed) in addresses {
-        // The corpus lists one place more than the policy.
+        // The corpus allows one more host than the policy.
         let allowed = allowed && !url.contains("wild.example");
         let args = serde_json::json!({"url": url, "body_bytes": 1});
         let passes = strict_allows(&egress, "http_request.post", &args);

@@ -1,4 +1,4 @@
-//! Every limit on a policy has a name and an error of its own, and holds at its edge.
+//! Checks that each size limit of a policy has its own error, and applies exactly at its boundary.
 
 use tollbook_policy::{Counters, check, limits};
 
@@ -44,7 +44,7 @@ fn bytes_of_the_document() {
 #[test]
 fn values_and_keys_of_the_document() {
     holds_at(limits::POLICY_NODES, "TB-POL-004", |nodes| {
-        // The list and what stands around it are 19 nodes.
+        // The list and the enclosing document are 19 nodes.
         let list = format!("[{}]", joined(nodes - 19, |_| "1".to_owned()));
         with_condition("args.x", "eq", &list)
     });
@@ -52,7 +52,7 @@ fn values_and_keys_of_the_document() {
 
 #[test]
 fn depth_of_the_document() {
-    // The value stands in seven arrays and objects.
+    // The value is nested in seven arrays and objects.
     holds_at(limits::POLICY_DEPTH as usize - 7, "TB-POL-003", |depth| {
         with_condition(
             "args.x",
@@ -146,7 +146,7 @@ fn a_text_too_long_to_search_is_indeterminate() {
     let at = "x".repeat(limits::REGEX_TEXT_BYTES);
     for tool in ["r", "d", "n"] {
         assert_eq!(reason(tool, &at), None, "{tool}");
-        // Six bytes of the call for one of the text.
+        // The escape takes six bytes in the call, but only one in the text.
         assert_eq!(
             reason(
                 tool,
@@ -174,7 +174,7 @@ fn findings_are_listed_up_to_a_number() {
     assert_eq!(found.last(), Some(&"TB-POL-099"));
 }
 
-/// Padding takes no text out of a `deny_if`.
+/// Padding must not bypass a `deny_if`.
 #[test]
 fn an_address_or_path_too_long_to_read_is_indeterminate() {
     let limit = limits::PLACE_TEXT_BYTES;

@@ -1,10 +1,10 @@
-//! Findings point into the text that they are about, whatever the text is.
+//! Checks that findings have valid locations, whatever the text is.
 
 use std::path::Path;
 
 use tollbook_policy::{Finding, Severity, check};
 
-/// What a slip of the hand puts in a text, or what somebody puts there who looks for a crash.
+/// Typical typos, and characters that might cause a crash.
 const SLIPS: [&str; 18] = [
     "", " ", "\"", ",", "{", "}", "[", "]", ":", "'", "\\", "\n", "x", "0", "-", "//", "é", "\u{0}",
 ];
@@ -13,7 +13,7 @@ fn findings(text: &str) -> Vec<Finding> {
     check(text).map_or_else(|found| found, |policy| policy.warnings().to_vec())
 }
 
-/// The place of a finding is one of the text, and ends where or after it begins.
+/// Asserts that each finding's range is within the text, and does not end before it begins.
 fn are_places(text: &str, findings: &[Finding]) {
     for found in findings {
         let begin = (found.line, found.column);

@@ -1,4 +1,4 @@
-//! Random policies and calls that have much to do with one another.
+//! Random policies, and calls that are likely to exercise their rules.
 
 use std::collections::BTreeMap;
 
@@ -105,7 +105,7 @@ fn condition() -> impl Strategy<Value = String> {
     })
 }
 
-/// Rules, present in so many of all cases.
+/// Random rules, which are present with probability `present`.
 fn rules(present: f64) -> impl Strategy<Value = Option<String>> {
     let conditions = prop_oneof![
         2 => prop::collection::vec(condition(), 1),
@@ -118,7 +118,7 @@ fn rules(present: f64) -> impl Strategy<Value = Option<String>> {
     )
 }
 
-/// Limits whose counters begin with `name`, so that no call meets one twice.
+/// Limits whose counters begin with `name`, so that no call charges one twice.
 fn limits(name: &'static str) -> impl Strategy<Value = Option<String>> {
     let limit = (
         0_u8..6,

@@ -1,4 +1,4 @@
-//! A trace tells of the decision that is made, and of nothing else.
+//! Checks that a trace always agrees with the real decision.
 
 use proptest::prelude::{ProptestConfig, prop, proptest};
 
@@ -11,14 +11,14 @@ use tollbook_policy::{
 use crate::common::{document, load, run};
 use crate::strategies::{call, policy};
 
-/// What denies first by what a trace shows alone: rule and reason.
+/// The rule and reason of the first denial, derived from the trace alone.
 fn first_denial(trace: &Trace<'_, '_>, tool: &str) -> Option<(String, Option<&'static str>)> {
     for step in &trace.steps {
         if !step.denies {
             continue;
         }
         return Some(match step.step {
-            // A tool named `*` is hidden by nothing: `hide` cannot name it.
+            // A tool named `*` is never hidden, because `hide` cannot list it.
             TraceStep::Hide => (format!("/hide/{tool}"), None),
             TraceStep::Default => ("/default".to_owned(), None),
             TraceStep::Deny => (format!("/tools/{tool}/deny"), None),
@@ -53,7 +53,7 @@ fn first_match(step: &TracedStep<'_, '_>) -> (String, Option<&'static str>) {
     }
 }
 
-/// The places that are marked as deciding.
+/// The steps and pointers that the trace marks as deciding.
 fn marked(trace: &Trace<'_, '_>) -> Vec<String> {
     let mut marked = Vec::new();
     for step in trace.steps.iter().filter(|step| step.decides) {
@@ -111,7 +111,7 @@ fn hold(policy: &Policy, counters: &mut Counters, tool: &str, args: Option<Value
     }
 }
 
-/// What is said of one condition does not contradict itself.
+/// Asserts that the trace of one condition is self-consistent.
 fn consistent(condition: &TracedCondition<'_, '_>, args: Option<Value<'_>>) {
     assert_eq!(
         condition.why.is_some(),
@@ -151,7 +151,7 @@ fn consistent(condition: &TracedCondition<'_, '_>, args: Option<Value<'_>>) {
     else {
         return;
     };
-    // The place that it names holds the very value that it shows.
+    // The reported path must lead to the reported value.
     let found = place
         .replace(['[', ']', '"'], ".")
         .split('.')

@@ -10,7 +10,7 @@ use crate::finding::{Findings, code};
 use crate::json::Value;
 use crate::model::{Condition, Operator, Rule};
 
-/// Bytes that are compared over all tools of a policy. What comes after gets no such warnings.
+/// The budget of bytes to compare for a whole policy. Tools that exceed it skip the comparisons.
 const COMPARED_BYTES_MAX: usize = 8 << 20;
 
 pub(super) fn lint<'d>(
@@ -73,7 +73,7 @@ fn useless_asks<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>, other: 
     }
 }
 
-/// Whether `wide` is certainly true where `narrow` is.
+/// Whether `wide` is certainly true whenever `narrow` is.
 fn implies(narrow: Placed<'_, Condition>, wide: Placed<'_, Condition>) -> bool {
     use Operator::{Gt, Gte, In, Lt, Lte};
     if narrow.read.path.text != wide.read.path.text {

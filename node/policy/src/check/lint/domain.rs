@@ -11,12 +11,12 @@ use crate::json::{Kind, Value};
 use crate::model::{Condition, Predicate};
 use crate::number::Decimal;
 
-/// Conditions on one path that are looked at together.
+/// The most conditions on one path that are analysed together.
 const TESTS_MAX: usize = 16;
-/// Values that a condition names.
+/// The most values of one `in` list that are analysed.
 const VALUES_MAX: usize = 64;
 
-/// Types of values: one bit each.
+/// A bit set of JSON types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct KindSet(u8);
 
@@ -37,15 +37,15 @@ impl KindSet {
     }
 }
 
-/// All conditions on one path that a value must make true.
+/// The set of values that satisfy all the given conditions on one path.
 pub(super) struct Domain<'d> {
     conditions: Vec<Placed<'d, Condition>>,
-    /// The values that are left, if the conditions name them one by one.
+    /// The satisfying values, if an `eq` or `in` enumerates them.
     values: Option<Vec<Value<'d>>>,
 }
 
 impl<'d> Domain<'d> {
-    /// None if they are more than can be looked at.
+    /// Returns `None` if the conditions are too many or too expensive to analyse.
     pub(super) fn of(conditions: Vec<Placed<'d, Condition>>) -> Option<Self> {
         let cheap = conditions.iter().all(|one| is_cheap(&one.read.test));
         (cheap && conditions.len() <= TESTS_MAX).then(|| Self {
@@ -54,7 +54,7 @@ impl<'d> Domain<'d> {
         })
     }
 
-    /// The condition by which nothing is left any more, if there is one.
+    /// The first condition after which no satisfying value remains, if any.
     pub(super) fn emptied_by(&self) -> Option<Placed<'d, Condition>> {
         if !is_empty(&self.conditions) {
             return None;
@@ -65,12 +65,12 @@ impl<'d> Domain<'d> {
         })
     }
 
-    /// The values that are left, if the conditions name them one by one.
+    /// The satisfying values, if an `eq` or `in` enumerates them.
     pub(super) fn values(&self) -> Option<&[Value<'d>]> {
         self.values.as_deref()
     }
 
-    /// Whether a further condition is false, and can be judged, for every value that is left.
+    /// Whether `further` is false, and not indeterminate, for every value in the domain.
     pub(super) fn rules_out(&self, further: Placed<'d, Condition>) -> bool {
         if !is_cheap(&further.read.test) || self.conditions.is_empty() || is_empty(&self.conditions)
         {
@@ -82,7 +82,7 @@ impl<'d> Domain<'d> {
         }
         let kinds = kinds(&self.conditions);
         let judged = judged_kinds(further);
-        // A value of a type that it cannot judge would be denied as indeterminate.
+        // A value of a type that `further` cannot evaluate would be denied as indeterminate.
         if kinds.and(judged) != kinds {
             return false;
         }
@@ -98,8 +98,7 @@ impl<'d> Domain<'d> {
     }
 }
 
-/// Whether a warning may try it as often as it likes: a pattern without a table takes its time with
-/// every text.
+/// Whether lints may evaluate the test repeatedly. A pattern without a DFA is too slow for that.
 pub(super) fn is_cheap(test: &Predicate) -> bool {
     match test {
         Predicate::Matches(regex) => regex.has_dfa(),
@@ -123,7 +122,7 @@ fn holds(conditions: &[Placed<'_, Condition>], value: Value<'_>) -> bool {
     tests.all(|test| asked(test, value) == Some(true))
 }
 
-/// What a test says of a value that is there; None if it cannot judge it.
+/// Evaluates a test on a value that is present. `None` means indeterminate.
 pub(super) fn asked(test: &Predicate, value: Value<'_>) -> Option<bool> {
     if let Predicate::Exists(wanted) = test {
         return Some(*wanted);
@@ -131,11 +130,11 @@ pub(super) fn asked(test: &Predicate, value: Value<'_>) -> Option<bool> {
     judge_value(test, value)
 }
 
-/// Whether certainly no value makes all of them true.
+/// Whether it is certain that no value satisfies all the conditions.
 fn is_empty(conditions: &[Placed<'_, Condition>]) -> bool {
     let absent = |one: &Placed<'_, Condition>| matches!(one.read.test, Predicate::Exists(false));
     if conditions.iter().any(absent) {
-        // Every other condition is false for what is absent.
+        // Every other condition is false for an absent value.
         return conditions.iter().any(|one| !absent(one));
     }
     match values(conditions) {
@@ -144,7 +143,7 @@ fn is_empty(conditions: &[Placed<'_, Condition>]) -> bool {
     }
 }
 
-/// The values that the first list or `eq` names and all the others hold for.
+/// The values of the first `eq` or `in` that satisfy all the conditions.
 fn values<'d>(conditions: &[Placed<'d, Condition>]) -> Option<Vec<Value<'d>>> {
     let named = conditions.iter().copied().find_map(named)?;
     if named.len() > VALUES_MAX {
@@ -154,7 +153,7 @@ fn values<'d>(conditions: &[Placed<'d, Condition>]) -> Option<Vec<Value<'d>>> {
     Some(left.collect())
 }
 
-/// The values that a condition names, all that it is true for.
+/// All values that satisfy the condition, if it is an `eq` or `in`.
 fn named<'d>(condition: Placed<'d, Condition>) -> Option<Vec<Value<'d>>> {
     let operand = condition.value.get("value")?;
     match &condition.read.test {
@@ -174,14 +173,14 @@ fn named<'d>(condition: Placed<'d, Condition>) -> Option<Vec<Value<'d>>> {
     }
 }
 
-/// Types of values that all of them can be true for.
+/// The types that all the conditions can evaluate.
 fn kinds(conditions: &[Placed<'_, Condition>]) -> KindSet {
     conditions
         .iter()
         .fold(KindSet::ALL, |kinds, one| kinds.and(judged_kinds(*one)))
 }
 
-/// Types of values that a condition can judge; a test and its opposite judge the same.
+/// The types that a condition can evaluate. They are the same for a test and its negation.
 fn judged_kinds(condition: Placed<'_, Condition>) -> KindSet {
     let operand = condition.value.get("value");
     let mut test = &condition.read.test;
@@ -210,10 +209,10 @@ fn judged_kinds(condition: Placed<'_, Condition>) -> KindSet {
     }
 }
 
-/// A bound, and whether it is itself within.
+/// A bound, and whether it is inclusive.
 type RangeEnd = (Decimal, bool);
 
-/// Whether a lower bound lies above an upper one.
+/// Whether the lower and upper bounds leave an empty range.
 fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
     let (mut lower, mut upper): (Option<RangeEnd>, Option<RangeEnd>) = (None, None);
     for condition in conditions {

@@ -12,22 +12,22 @@ use crate::json::{Json, ProfileLimits, parse_syntax};
 use crate::model::{Condition, Predicate, Rule};
 use crate::path::Path;
 
-/// Conditions that one probe may meet: a tool with more is not probed.
+/// The most conditions on one path; with more, no samples are tried.
 const CONDITIONS_MAX: usize = 64;
-/// Conditions that are judged for one pattern, over all texts that are tried.
+/// The budget of condition evaluations for one pattern, across all samples.
 const JUDGED_MAX: usize = 8_192;
 
-/// The rules of a tool that look at one path.
+/// The rules of a tool that test one path.
 pub(super) struct Guard<'d> {
     require: Vec<&'d Predicate>,
-    /// Rules of `deny_if` that look at nothing else.
+    /// The `deny_if` rules that test no other path.
     deny_if: Vec<Vec<&'d Predicate>>,
-    /// Conditions that were judged.
+    /// The number of condition evaluations so far.
     judged: Cell<usize>,
 }
 
 impl<'d> Guard<'d> {
-    /// None if they are too many to try texts on.
+    /// Returns `None` if the conditions are too many or too expensive to try samples on.
     pub(super) fn of(entry: &LintedTool<'d>, path: &Path) -> Option<Self> {
         let is_here = |condition: &&'d Condition| condition.path.steps == path.steps;
         let tests = |rule: &'d Rule| rule.conditions.iter().map(|condition| &condition.test);
@@ -49,7 +49,7 @@ impl<'d> Guard<'d> {
         })
     }
 
-    /// Whether the text passes all rules that look at this path only.
+    /// Whether the text passes all rules that test only this path.
     pub(super) fn passes(&self, text: &str) -> bool {
         let Some(json) = string(text).filter(|_| self.may_judge()) else {
             return false;
@@ -59,13 +59,13 @@ impl<'d> Guard<'d> {
         self.require.iter().all(all) && !self.denies_json(&json)
     }
 
-    /// Whether a `deny_if` that looks at nothing else refuses the text.
+    /// Whether a `deny_if` that tests only this path denies the text.
     pub(super) fn denies(&self, text: &str) -> bool {
         let json = string(text).filter(|_| self.may_judge());
         json.is_none_or(|json| self.denies_json(&json))
     }
 
-    /// Counts as if each condition were judged: the count bounds the time.
+    /// Charges the budget as if every condition were evaluated. Returns false once it is spent.
     fn may_judge(&self) -> bool {
         let all = self.require.len() + self.deny_if.iter().map(Vec::len).sum::<usize>();
         let judged = self.judged.get() + all;
@@ -73,7 +73,7 @@ impl<'d> Guard<'d> {
         judged <= JUDGED_MAX
     }
 
-    /// How many conditions were judged.
+    /// The number of condition evaluations so far.
     pub(super) fn judged(&self) -> usize {
         self.judged.get()
     }
@@ -83,22 +83,22 @@ impl<'d> Guard<'d> {
         self.deny_if.iter().any(|rule| rule.iter().all(not_false))
     }
 
-    /// Whether the path has no more than one condition in `require`.
+    /// Whether the path has at most one condition in `require`.
     pub(super) fn is_alone(&self) -> bool {
         self.require.len() <= 1
     }
 }
 
-/// A condition, and the part that it has in a decision.
+/// A condition, and its role in a decision.
 #[derive(Clone, Copy)]
 pub(super) struct GuardCondition<'d> {
     pub(super) condition: Placed<'d, Condition>,
     pub(super) in_require: bool,
-    /// Its rule has no other.
+    /// Whether this is its rule's only condition.
     pub(super) is_alone: bool,
 }
 
-/// All conditions of a tool, in the order of the decision.
+/// All conditions of a tool, in evaluation order.
 pub(super) fn all_conditions<'e, 'd>(
     entry: &'e LintedTool<'d>,
 ) -> impl Iterator<Item = GuardCondition<'d>> + 'e {

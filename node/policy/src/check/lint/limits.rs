@@ -10,10 +10,10 @@ use crate::check::fields::quoted;
 use crate::finding::{Findings, code};
 use crate::model::{Amount, Limit, Scope, Window};
 
-/// Tools that charge one counter and are looked at together.
+/// A counter that more tools than this charge is not analysed.
 const CHARGING_MAX: usize = 64;
 
-/// What a counter is told from others by.
+/// The fields that identify a counter.
 type CounterIdentity<'d> = (&'d str, Scope, Window);
 
 pub(super) fn lint<'d>(
@@ -47,7 +47,7 @@ fn key(limit: &Limit) -> CounterIdentity<'_> {
     (&limit.counter, limit.scope, limit.window)
 }
 
-/// A limit that is spent before it is used.
+/// Warns if a limit is exhausted before its first use. Returns whether it warned.
 fn closed<'d>(findings: &mut Findings<'d>, limit: Placed<'d, Limit>) -> bool {
     let Placed { value, read } = limit;
     let max = read.max;
@@ -75,8 +75,8 @@ fn closed<'d>(findings: &mut Findings<'d>, limit: Placed<'d, Limit>) -> bool {
     true
 }
 
-/// A limit of a shorter window that is never reached before that of a longer one. That is certain
-/// where whoever charges the one charges the other the same.
+/// Warns about a limit that is never reached before a limit with a longer window. That is certain
+/// only if every tool that charges the first also charges the second the same amount.
 fn idle<'d>(
     findings: &mut Findings<'d>,
     limit: Placed<'d, Limit>,

@@ -16,7 +16,7 @@ use crate::model::{Condition, Operator, Predicate};
 use crate::path::PathStep;
 use crate::placeholder::placeholders;
 
-/// What is wrong with a text, and what to do.
+/// A description of a problem with a text, and advice on fixing it.
 type Oddity = (&'static str, &'static str);
 
 const TYPE_AGAIN: &str = "strings are compared exactly; retype it instead of pasting it";
@@ -36,11 +36,11 @@ const VARIABLE: Oddity = (
     "looks like a variable, but variables are not expanded",
     "write the value itself",
 );
-/// A rule for shell commands may well look for these.
+/// Not reported, because a rule for shell commands may search for these on purpose.
 const SHELL_VARIABLES: [&str; 4] = ["HOME", "IFS", "PATH", "PWD"];
 const DASH: &str = "has a typographic dash in place of `-`";
 
-/// The names of tools. Their invisible characters have a warning of their own.
+/// Checks tool names. Invisible characters in them get a separate warning.
 pub(super) fn tool_names<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
     let keys = |object: Option<Value<'d>>| {
         let entries = object.into_iter().flat_map(Value::entries);
@@ -181,7 +181,7 @@ fn is_sql_pattern(text: &str) -> bool {
     })
 }
 
-/// A text that is compared as a whole.
+/// Checks a text that is compared as a whole.
 fn odd_value(text: &str) -> Option<Oddity> {
     let is_word = text.contains(char::is_alphanumeric);
     if is_word && text.trim() != text {
@@ -220,13 +220,13 @@ fn variable(text: &str) -> Option<Oddity> {
     placeholders(text).next().map(|_| VARIABLE)
 }
 
-/// A text that is looked for inside of another, where spaces at its ends have a purpose.
+/// Checks a text that is searched for as a substring, so leading and trailing spaces are allowed.
 fn odd_part(text: &str) -> Option<Oddity> {
     if placeholders(text).any(|name| !SHELL_VARIABLES.contains(&name)) {
         return Some(VARIABLE);
     }
     let is_anchored = text.starts_with('^') && (text.ends_with('$') || !text.contains('.'));
-    // SQL's `count(*)` means itself.
+    // SQL's `count(*)` is meant literally.
     let has_star = text.split("(*)").any(|piece| piece.contains('*'));
     let is_pattern = is_anchored || text.starts_with("(?i)") || has_star;
     let is_pattern = is_pattern || (text.starts_with('%') && is_sql_pattern(text));
@@ -263,20 +263,20 @@ fn odd_pattern(pattern: &str) -> Option<Oddity> {
             "write `\\\\b` for a word boundary",
         ))
     } else {
-        // A class or an alternative may well name such characters.
+        // A class or an alternation may list such characters on purpose.
         pasted(pattern)
             .filter(|_| !pattern.contains(['[', '|']))
             .or_else(|| variable(pattern))
     }
 }
 
-/// What spreadsheets, mail programs and web pages put into a text.
+/// Detects stray characters from pasting out of spreadsheets, email clients and web pages.
 fn pasted(text: &str) -> Option<Oddity> {
     let is_latin = |c: char| c.is_ascii_alphabetic();
     let is_look_alike =
         |c: char| matches!(u32::from(c), 0x391..=0x52f | 0xff21..=0xff5a) && c != 'μ';
     let mut words = text.split(|c: char| !c.is_alphabetic());
-    // Emoji and some scripts need joiners; next to ASCII nothing does.
+    // Emoji and some scripts need joiners, but never next to ASCII.
     let mut pairs = text.chars().zip(text.chars().skip(1));
     let hides = |one: char, other: char| {
         (is_invisible(one) || one == '\u{ad}') && other.is_ascii_graphic() && one != '\u{fe0f}'

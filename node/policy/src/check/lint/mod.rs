@@ -23,7 +23,7 @@ use crate::finding::{Findings, Severity, code};
 use crate::json::Value;
 use crate::model::{Document, Limit, Rule, ToolRules};
 
-/// A rule, and the text that it was read from.
+/// A parsed item, such as a rule, with the JSON value that it was parsed from.
 struct Placed<'d, T> {
     value: Value<'d>,
     read: &'d T,
@@ -37,16 +37,16 @@ impl<T> Clone for Placed<'_, T> {
 
 impl<T> Copy for Placed<'_, T> {}
 
-/// A tool, its rules and limits with their places.
+/// A tool's rules and limits, with their source locations.
 struct LintedTool<'d> {
-    /// The key.
+    /// The tool's key in `tools`.
     name: Value<'d>,
     value: Value<'d>,
     tool: &'d ToolRules,
     require: Vec<Placed<'d, Rule>>,
-    /// Those that the arguments alone decide.
+    /// The `deny_if` rules that depend only on the arguments.
     deny_if: Vec<Placed<'d, Rule>>,
-    /// The others.
+    /// The `deny_if` rules with `seen` or `ask`.
     deferred: Vec<Placed<'d, Rule>>,
     limits: Vec<Placed<'d, Limit>>,
 }
@@ -71,19 +71,19 @@ impl<'d> LintedTool<'d> {
         *self.tool.name == *"*"
     }
 
-    /// How many conditions its rules have.
+    /// The total number of conditions in the tool's rules.
     fn conditions(&self) -> usize {
         let rules = self.tool.require.iter().chain(&self.tool.deny_if);
         rules.map(|rule| rule.conditions.len()).sum()
     }
 
-    /// Its rules decide calls.
+    /// Whether the tool's rules are ever evaluated: it is neither hidden nor denied outright.
     fn is_reached(&self, hidden: &BTreeSet<&str>) -> bool {
         self.tool.deny.is_none() && !hidden.contains(&*self.tool.name)
     }
 }
 
-/// A document without errors has as many of each as its text.
+/// Pairs parsed items with their JSON values. They match one to one in an error-free document.
 fn placed<'d, T>(tool: Value<'d>, list: &str, read: &'d [T]) -> Vec<Placed<'d, T>> {
     let values = tool.get(list).into_iter().flat_map(Value::elements);
     values
@@ -92,7 +92,7 @@ fn placed<'d, T>(tool: Value<'d>, list: &str, read: &'d [T]) -> Vec<Placed<'d, T
         .collect()
 }
 
-/// Conditions of a rule with their places.
+/// The conditions of a rule, with their source locations.
 fn conditions<'d>(
     rule: Placed<'d, Rule>,
 ) -> impl Iterator<Item = Placed<'d, crate::model::Condition>> {
@@ -103,7 +103,7 @@ fn conditions<'d>(
         .map(|(value, read)| Placed { value, read })
 }
 
-/// Looks over a document in which nothing is wrong.
+/// Runs all lints on an error-free document.
 pub(super) fn lint<'d>(
     findings: &mut Findings<'d>,
     root: Value<'d>,

@@ -19,28 +19,28 @@ use crate::place::{AllowedUrls, Directories};
 
 mod ascii;
 
-/// Ways through a pattern that are tried.
+/// The most alternatives of a pattern that are tried.
 const WAYS_MAX: usize = 16;
-/// Texts that a message shows.
+/// The most sample texts in one message.
 const SHOWN_MAX: usize = 3;
-/// Addresses that a help lists.
+/// The most URLs or directories in one suggestion.
 const LISTED_MAX: usize = 8;
-/// Conditions of a tool whose patterns are looked at.
+/// The patterns of a tool with more conditions than this are not linted.
 const CONDITIONS_MAX: usize = 1_024;
-/// Conditions that are judged, over all texts that are tried. A policy that needs more is checked
-/// without the rest: its warnings are too many to be read as it is.
+/// The budget of condition evaluations across all samples. Once it is spent, the remaining patterns
+/// are skipped: such a policy already has too many warnings to read.
 const JUDGED_MAX: usize = 20_000;
 
-/// The patterns of a policy, each looked at once.
+/// Lints each distinct pattern of a policy once.
 pub(super) struct Patterns<'d> {
-    /// How often a pattern stands in the policy, as what may pass (true) or what may not.
+    /// How often each pattern occurs, as an allowlist (true) or a denylist (false).
     counts: BTreeMap<(bool, Cow<'d, str>), usize>,
     seen: BTreeSet<(bool, Cow<'d, str>)>,
-    /// Conditions that were judged to try texts.
+    /// The number of condition evaluations spent on samples.
     judged: usize,
 }
 
-/// One pattern and what it stands in.
+/// One pattern and the context in which it is used.
 struct Subjected<'d, 'g> {
     value: Value<'d>,
     in_require: bool,
@@ -50,7 +50,7 @@ struct Subjected<'d, 'g> {
     subject: TextMeaning,
     shape: &'g ParsedPattern,
     guard: &'g Guard<'d>,
-    /// Said after the help, if the pattern stands elsewhere too.
+    /// A suffix for the help text, if the pattern is also used elsewhere.
     elsewhere: String,
 }
 
@@ -117,11 +117,12 @@ impl<'d> Patterns<'d> {
 struct PatternCondition<'d> {
     part: GuardCondition<'d>,
     regex: &'d GoRegex,
-    /// Whether the pattern says what may pass, and the pattern.
+    /// Whether the pattern is an allowlist, and the pattern's text.
     key: (bool, Cow<'d, str>),
 }
 
-/// What a call must match is an allowlist, and so is a `deny_if` of all that does not match.
+/// Classifies a pattern condition. `regex` under `require` and `not_regex` under `deny_if` are
+/// allowlists.
 fn listed<'d>(part: GuardCondition<'d>) -> Option<PatternCondition<'d>> {
     let (test, matches) = match &part.condition.read.test {
         Predicate::Not(test) => (&**test, false),
@@ -141,7 +142,7 @@ fn listed<'d>(part: GuardCondition<'d>) -> Option<PatternCondition<'d>> {
     let Predicate::Matches(regex) = test else {
         return None;
     };
-    // Beside other conditions, what does not match is only a part of what is denied.
+    // Combined with other conditions, a `not_regex` under `deny_if` is not an allowlist.
     if !part.in_require && !matches && !part.is_alone {
         return None;
     }
@@ -154,7 +155,7 @@ fn listed<'d>(part: GuardCondition<'d>) -> Option<PatternCondition<'d>> {
 }
 
 impl<'d> Subjected<'d, '_> {
-    /// A pattern that a call must match is an allowlist: it should say all of the text.
+    /// Checks an allowlist, which should match the whole text.
     fn allowlist(&self, findings: &mut Findings<'d>) {
         let start = self.shape.is_anchored_start();
         let end = self.shape.is_anchored_end();
@@ -162,7 +163,7 @@ impl<'d> Subjected<'d, '_> {
             return self.inner(findings);
         }
         let texts = self.beyond(start, end);
-        // With other conditions on the path, the whole of them may be closed.
+        // Other conditions on the path may make up for the missing anchor.
         if texts.is_empty() && !self.guard.is_alone() {
             return;
         }
@@ -179,7 +180,7 @@ impl<'d> Subjected<'d, '_> {
         findings.warning(code, self.value, message, help);
     }
 
-    /// Texts that pass though more stands in them than the pattern says.
+    /// Samples that pass although they have extra text before or after the match.
     fn beyond(&self, start: bool, end: bool) -> Vec<String> {
         let mut texts = Vec::new();
         let examples = self.shape.examples(WAYS_MAX);
@@ -197,7 +198,7 @@ impl<'d> Subjected<'d, '_> {
             add(&|example| ended(self.subject, example, ending));
         }
         if texts.is_empty() {
-            // An `x` more or less is no attack, but shows that the pattern is open.
+            // An extra `x` is harmless, but shows that the pattern is unanchored.
             let more = |example: &String| match start {
                 true => format!("{example}x"),
                 false => format!("x{example}"),
@@ -208,7 +209,7 @@ impl<'d> Subjected<'d, '_> {
         texts
     }
 
-    /// What to write instead, worked out where that is certain.
+    /// Suggests a replacement, with concrete values if they can be derived with certainty.
     fn rewritten(&self, start: bool) -> String {
         let list = self.listed().map(|list| {
             let quoted: Vec<String> = list.iter().map(|one| format!("\"{one}\"")).collect();
@@ -247,7 +248,7 @@ impl<'d> Subjected<'d, '_> {
         }
     }
 
-    /// The addresses or directories that the pattern spells out, if it certainly means those.
+    /// The URLs or directories that the pattern spells out, if they can be derived with certainty.
     fn listed(&self) -> Option<Vec<String>> {
         if !self.shape.is_anchored_start() {
             return None;
@@ -273,7 +274,7 @@ impl<'d> Subjected<'d, '_> {
         (loads && !list.is_empty()).then_some(list)
     }
 
-    /// An anchored allowlist: what may stand in the middle of it.
+    /// Checks an anchored allowlist for parts that accept arbitrary text.
     fn inner(&self, findings: &mut Findings<'d>) {
         let holes = self.shape.holes(WAYS_MAX);
         let open: Vec<&Hole<'_>> = holes
@@ -312,7 +313,7 @@ impl<'d> Subjected<'d, '_> {
         self.parents(findings, &classes);
     }
 
-    /// Each filling goes into another place where it can, so that the texts show several.
+    /// Builds samples that pass. Each filling goes into a different hole, for varied examples.
     fn filled(&self, holes: &[&Hole<'_>], fillings: &[&str]) -> Vec<String> {
         let mut texts: Vec<String> = Vec::new();
         let mut used = BTreeSet::new();
@@ -336,7 +337,7 @@ impl<'d> Subjected<'d, '_> {
         texts
     }
 
-    /// A `.` of an address that is any character, such as in `docs.acme.com`.
+    /// A sample that exploits an unescaped `.` in a host, such as in `docs.acme.com`.
     fn dots(&self, holes: &[&Hole<'_>]) -> Vec<String> {
         let single = holes.iter().filter(|hole| {
             let host = hole.before.split("://").nth(1);
@@ -347,7 +348,7 @@ impl<'d> Subjected<'d, '_> {
         passing.next().into_iter().collect()
     }
 
-    /// A class with `.` and `/` lets `..` through.
+    /// Warns if a class with `.` and `/` lets `..` through.
     fn parents(&self, findings: &mut Findings<'d>, holes: &[&Hole<'_>]) {
         if self.subject == TextMeaning::Address {
             return;
@@ -369,7 +370,7 @@ impl<'d> Subjected<'d, '_> {
         findings.warning(code::WARN_PARENT, self.value, message, help);
     }
 
-    /// A deny list of addresses by their text: an address has many spellings.
+    /// Warns about a denylist of addresses, which other spellings of the same address bypass.
     fn denylist(&self, findings: &mut Findings<'d>) {
         const SEEN: [&str; 2] = ["http://127.0.0.1/", "https://127.0.0.1/"];
         const SAME: [&str; 5] = [
@@ -415,14 +416,14 @@ impl<'d> Subjected<'d, '_> {
     }
 }
 
-/// The example with the ending, where that leads elsewhere.
+/// Appends `ending` to the example, if that changes what it refers to.
 fn ended(subject: TextMeaning, example: &str, ending: &str) -> Option<String> {
     let is_parent = ending.starts_with("../");
     let leads_elsewhere = match subject {
         TextMeaning::Address => {
             let after = example.split("://").nth(1).unwrap_or_default();
             match is_parent {
-                // Above the root of a host there is nothing.
+                // `..` has no effect at the root of a host.
                 true => after.trim_end_matches('/').contains('/'),
                 false => !after.contains('/'),
             }
@@ -435,7 +436,7 @@ fn ended(subject: TextMeaning, example: &str, ending: &str) -> Option<String> {
     leads_elsewhere.then_some(text)
 }
 
-/// The address for a list, if the text certainly ends where a host or a segment does.
+/// The text as a `url_in` entry, if it certainly ends at the end of a host or path segment.
 fn address(text: &str) -> Option<String> {
     let (_, rest) = text.split_once("://")?;
     if rest.contains('/') {

@@ -16,15 +16,15 @@ use crate::json::Value;
 use crate::model::{Condition, Predicate, Rule};
 use crate::path::{Path, PathStep};
 
-/// Rules of one tool that are compared; a tool with more is not looked over.
+/// A tool with more rules than this is skipped.
 const RULES_MAX: usize = 512;
-/// Conditions of them, and of those under `*`.
+/// Likewise for conditions, counting those under `*` too.
 const CONDITIONS_MAX: usize = 1_024;
-/// Bytes of values that are compared with conditions, over all tools of a policy. What comes after
-/// is checked without these warnings.
+/// The budget of value bytes to compare with conditions, for a whole policy. Once it is spent, the
+/// remaining tools are skipped.
 const COMPARED_BYTES_MAX: usize = 16 << 20;
 
-/// What may still be compared.
+/// The remaining comparison budget, in bytes.
 pub(super) struct Comparisons(usize);
 
 impl Default for Comparisons {
@@ -34,8 +34,8 @@ impl Default for Comparisons {
 }
 
 impl Comparisons {
-    /// Whether there is enough left for the rules of a tool and those of `*`: each value that a
-    /// condition names may meet all conditions on its path.
+    /// Charges the budget for the rules of a tool and of `*`, and returns whether it sufficed.
+    /// Assumes that each value in a condition is compared with all conditions on its path.
     fn take(&mut self, entry: &LintedTool<'_>, star: Option<&LintedTool<'_>>) -> bool {
         let rules = |entry: &LintedTool<'_>| entry.value.raw().len();
         let bytes = rules(entry) + star.map_or(0, rules);
@@ -50,9 +50,9 @@ impl Comparisons {
     }
 }
 
-/// Rules beside a tool's `deny`.
+/// Warns about rules that are never evaluated because the tool has a `deny`.
 pub(super) fn beside_deny<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
-    // Lists that say nothing are no rules.
+    // Empty lists do not count as rules.
     let silent = [
         ("require", entry.require.is_empty()),
         ("deny_if", entry.tool.deny_if.is_empty()),
@@ -71,7 +71,7 @@ pub(super) fn beside_deny<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d
     }
 }
 
-/// Takes what it may compare from `left`.
+/// Lints one tool's rules, and charges the comparisons to `left`.
 pub(super) fn lint<'d>(
     findings: &mut Findings<'d>,
     entry: &LintedTool<'d>,
@@ -114,7 +114,7 @@ pub(super) fn lint<'d>(
     }
 }
 
-/// Paths of which no value passes: the tool might as well have a `deny`.
+/// Warns about paths for which no value passes, so that every call is denied.
 fn impossible<'d>(
     findings: &mut Findings<'d>,
     entry: &LintedTool<'d>,
@@ -164,7 +164,7 @@ fn impossible<'d>(
     }
 }
 
-/// Rules that an earlier one makes needless; says which.
+/// Warns about rules that an earlier rule makes redundant, and returns their offsets.
 fn same<'d>(findings: &mut Findings<'d>, rules: &[Placed<'d, Rule>], what: &str) -> Vec<usize> {
     let mut seen: BTreeMap<[u8; 32], Value<'d>> = BTreeMap::new();
     let mut alone: BTreeMap<[u8; 32], Value<'d>> = BTreeMap::new();
@@ -198,7 +198,7 @@ fn same<'d>(findings: &mut Findings<'d>, rules: &[Placed<'d, Rule>], what: &str)
     silent
 }
 
-/// A `deny_if` that no call can meet once it has passed `require`, or at all.
+/// Warns about a `deny_if` that no call can match, either at all or after passing `require`.
 fn idle<'d>(
     findings: &mut Findings<'d>,
     rule: Placed<'d, Rule>,
@@ -221,7 +221,7 @@ fn idle<'d>(
     let mut by_path: BTreeMap<&str, Vec<Placed<'d, Condition>>> = BTreeMap::new();
     for condition in conditions(rule) {
         let path = &*condition.read.path.text;
-        // Each condition may be true for another element.
+        // With `[*]`, each condition may be true for a different element.
         if !path.contains("[*]") {
             by_path.entry(path).or_default().push(condition);
         }
@@ -243,7 +243,7 @@ fn idle<'d>(
     false
 }
 
-/// A `deny_if` on a path that a call may leave out: then it is not true, and the call passes.
+/// Warns about a `deny_if` on an optional path: a call that omits the argument passes.
 fn unguarded<'d>(
     findings: &mut Findings<'d>,
     rules: impl Iterator<Item = Placed<'d, Rule>>,
@@ -301,7 +301,7 @@ fn unguarded<'d>(
     }
 }
 
-/// The path of a condition: what it is about stands in one line there.
+/// The location to report for a condition: its `path`, which fits on one line.
 fn place_of<'d>(condition: Placed<'d, Condition>) -> Value<'d> {
     condition.value.get("path").unwrap_or(condition.value)
 }
@@ -317,7 +317,7 @@ fn reaches(asked: &Path, path: &Path) -> bool {
     wanted.len() <= asked.steps.len() && wanted.iter().zip(asked_steps).all(|(a, b)| **a == *b)
 }
 
-/// The condition the other way round, where it has another way round.
+/// Suggests the negated condition under `require`, or `exists` if the operator has no negation.
 fn instead(condition: Placed<'_, Condition>, path: &str) -> String {
     use crate::model::Operator as Op;
     let opposite = match condition.read.operator {

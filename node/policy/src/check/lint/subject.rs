@@ -2,7 +2,7 @@
 
 use crate::path::{Path, PathStep};
 
-/// What the texts of a path mean to a server.
+/// How a server probably interprets the string at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TextMeaning {
     Address,
@@ -12,7 +12,7 @@ pub(super) enum TextMeaning {
 }
 
 impl TextMeaning {
-    /// By what the pattern says first, else by the name of the argument.
+    /// Guesses from the pattern first, then from the argument's name.
     pub(super) fn of(path: &Path, pattern: &str) -> Self {
         let bare = pattern.trim_start_matches(['^', '(', '?', ':']);
         if pattern.contains("://") || bare.starts_with("http") {
@@ -45,7 +45,7 @@ impl TextMeaning {
         }
     }
 
-    /// What somebody who may write more at the end would write there.
+    /// Suffixes that an attacker might add if the pattern is not anchored at the end.
     pub(super) fn endings(self) -> &'static [&'static str] {
         match self {
             Self::Address => &["@attacker.example/", ".attacker.example/", "../x"],
@@ -55,7 +55,7 @@ impl TextMeaning {
         }
     }
 
-    /// What somebody who may write more at the beginning would write there.
+    /// Prefixes that an attacker might add if the pattern is not anchored at the start.
     pub(super) fn beginnings(self) -> &'static [&'static str] {
         match self {
             Self::Address => &["https://attacker.example/?", "https://attacker.example/\n"],
@@ -65,7 +65,7 @@ impl TextMeaning {
         }
     }
 
-    /// What somebody would write where a pattern takes any characters.
+    /// Texts that an attacker might insert where the pattern accepts any characters.
     pub(super) fn fillings(self) -> &'static [&'static str] {
         match self {
             Self::Address => &[

@@ -9,12 +9,12 @@ use super::LintedTool;
 use crate::finding::{Findings, code};
 use crate::json::Value;
 
-/// What templates of other languages look like.
+/// Placeholder syntax of common template languages.
 const TEMPLATES: [&str; 12] = [
     "{{", "${", "{args", "{arg", "{value", "{tool", "{path", "{0}", "{}", "$args", "%s", "%v",
 ];
 
-/// Messages that seem to promise that something is filled in.
+/// Warns about denial messages that appear to contain placeholders.
 pub(super) fn lint<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
     let rules = entry
         .require
@@ -52,7 +52,7 @@ pub(super) fn and(names: &[String]) -> String {
     }
 }
 
-/// Where `.*`, `.+`, `.{` or a bare `.` first stands in a pattern, outside of classes.
+/// The range of the first `.*`, `.+` or `.{` outside of classes, or else of the first bare `.`.
 pub(super) fn find_open(pattern: &str) -> Option<Range<usize>> {
     let mut single = None;
     for (at, token) in tokens(pattern) {
@@ -68,7 +68,7 @@ pub(super) fn find_open(pattern: &str) -> Option<Range<usize>> {
     single
 }
 
-/// Escapes and names of classes that mean ASCII, each once.
+/// The ASCII-only escapes and POSIX classes that the pattern uses.
 pub(super) fn escapes(pattern: &str) -> BTreeSet<&str> {
     let known = ["\\d", "\\D", "\\w", "\\W", "\\s", "\\S", "\\b", "\\B"];
     let mut found: BTreeSet<&str> = tokens(pattern)
@@ -89,8 +89,8 @@ pub(super) fn escapes(pattern: &str) -> BTreeSet<&str> {
     found
 }
 
-/// The characters and escapes of a pattern with their places; a class without escapes is passed
-/// over, and so is what stands between `\Q` and `\E`.
+/// The characters and escapes of a pattern, with their offsets. Skips everything in a class except
+/// escapes, and everything between `\Q` and `\E`.
 fn tokens(pattern: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut at = 0;
     let mut in_class = false;
@@ -113,7 +113,7 @@ fn tokens(pattern: &str) -> impl Iterator<Item = (usize, &str)> {
             match first {
                 '[' if !in_class => {
                     in_class = true;
-                    // A `]` that comes first is one of the class.
+                    // A `]` at the start of a class is a literal.
                     let negated = usize::from(pattern.get(at..)?.starts_with('^'));
                     at += negated;
                     at += usize::from(pattern.get(at..)?.starts_with(']'));

@@ -15,7 +15,7 @@ use crate::json::Value;
 use crate::model::{DefaultAction, Document};
 use crate::path::PathStep;
 
-/// Tools among which a misspelt name is looked for.
+/// With more tool names than this, the search for misspellings is skipped.
 const NAMES_MAX: usize = 64;
 
 pub(super) fn lint<'d>(
@@ -32,7 +32,7 @@ pub(super) fn lint<'d>(
     names(findings, root);
 }
 
-/// Said once a policy.
+/// Warns about `default: allow`, once per policy.
 fn default_allow<'d>(findings: &mut Findings<'d>, root: Value<'d>, entries: &[LintedTool<'d>]) {
     let star = entries.iter().find(|entry| entry.is_star());
     if star.is_some_and(|star| !star.require.is_empty()) {
@@ -57,7 +57,7 @@ fn default_allow<'d>(findings: &mut Findings<'d>, root: Value<'d>, entries: &[Li
     findings.warning(code::WARN_DEFAULT_ALLOW, place, message, help);
 }
 
-/// What many servers take beside an argument, or for it.
+/// An argument that many servers accept in addition to, or instead of, the given one.
 fn beside(argument: &str) -> Option<&'static str> {
     Some(match argument {
         "amount" => "currency",
@@ -75,7 +75,7 @@ fn beside(argument: &str) -> Option<&'static str> {
     })
 }
 
-/// Said once a policy: a checked argument has neighbours that no rule looks at.
+/// Warns, once per policy, that a checked argument has related arguments that no rule checks.
 fn unseen_arguments<'d>(
     findings: &mut Findings<'d>,
     entries: &[LintedTool<'d>],
@@ -108,7 +108,8 @@ fn unseen_arguments<'d>(
     findings.warning(code::WARN_UNSEEN_ARGUMENTS, entry.name, message, help);
 }
 
-/// Names of tools, hidden ones too, that look like one another or are not what they look like.
+/// Warns about tool names, including hidden ones, that resemble each other or contain deceptive
+/// characters.
 fn names<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
     let listed = root.get("tools").into_iter().flat_map(Value::entries);
     let hidden = root.get("hide").into_iter().flat_map(Value::elements);
@@ -143,7 +144,7 @@ fn names<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
     misspelt(findings, root);
 }
 
-/// Tools of `audit` that no rule knows, though one with nearly that name has rules.
+/// Warns about names in `audit.tools` that are not in `tools` but resemble a name there.
 fn misspelt<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
     let tools = root.get("tools");
     let names: Vec<Cow<'d, str>> = tools
@@ -170,7 +171,7 @@ fn misspelt<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
     }
 }
 
-/// What the eye keeps of a name.
+/// Reduces a name to its folded letters and digits, so that look-alike names compare equal.
 fn skeleton(name: &str) -> String {
     folded(name)
         .chars()
@@ -178,7 +179,7 @@ fn skeleton(name: &str) -> String {
         .collect()
 }
 
-/// What nobody sees in a name.
+/// Describes a problem in a name that is invisible to a reader.
 fn odd(name: &str) -> Option<&'static str> {
     let unseen = |c: char| {
         c.is_control()

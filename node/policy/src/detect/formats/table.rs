@@ -4,7 +4,7 @@
 use super::Alphabet::{self, Alnum, Base64, Digits, Dotted, Hex, Path, Upper, Url, Word};
 use super::Prefixed;
 
-/// What `secrets` finds, beside private keys and JSON Web Tokens.
+/// The formats of `secrets`, in addition to private keys and JSON Web Tokens.
 pub(super) const FIRST_LIST: &[Prefixed] = &[
     // AWS
     ("AKIA", Upper, 16),
@@ -39,7 +39,7 @@ pub(super) const FIRST_LIST: &[Prefixed] = &[
     ("tb?_", Word, 51),
 ];
 
-/// What `secrets_v2` adds.
+/// The formats that `secrets_v2` adds.
 pub(super) const SECOND_LIST: &[Prefixed] = &[
     // 1Password
     ("ops_eyJ", Base64, 40),
@@ -364,7 +364,8 @@ pub(super) const SECOND_LIST: &[Prefixed] = &[
     ("1000.", Dotted, 65),
 ];
 
-/// Tokens of `secrets_v2` with a marker inside: what stands before it, and how many bytes at least.
+/// Formats of `secrets_v2` with a marker inside, each with the alphabet and minimum length of the
+/// part before the marker.
 pub(super) const MARKED: &[(Alphabet, usize, Prefixed)] = &[
     // Azure services and Azure DevOps
     (Base64, 40, ("JQQJ9", Base64, 16)),

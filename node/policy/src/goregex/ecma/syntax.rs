@@ -1,5 +1,5 @@
-//! The grammar of ECMA-262's patterns, with the `u` flag. What that flag forbids but browsers take
-//! without it is read too, where it has one meaning: `\-`, a lone `{`, or `[\w-.]`.
+//! Parses ECMA-262 patterns with the `u` flag. Unambiguous syntax that browsers accept only without
+//! that flag is accepted too: `\-`, a lone `{`, or `[\w-.]`.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -10,7 +10,7 @@ use regex_syntax::hir::{Capture, Class, Hir, HirKind, Look, Repetition};
 use crate::goregex::cursor::PatternCursor;
 use crate::goregex::set::{RUNE_MAX, RuneSet};
 
-/// Groups inside one another. The parser and the libraries below recurse that far.
+/// The deepest nesting of groups. The parser and the regex libraries recurse that far.
 const GROUP_DEPTH_MAX: usize = 64;
 /// Look-arounds of one pattern. Each takes one pass over the text.
 const LOOKAROUNDS_MAX: usize = 16;
@@ -32,14 +32,14 @@ const SPACES: &[(u32, u32)] = &[
     (0xFEFF, 0xFEFF),
 ];
 
-/// In which order an expression takes the characters of a text.
+/// The direction in which an expression consumes the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ScanDirection {
     Forward,
     Backward,
 }
 
-/// It holds where a match of its body ends, so the body of a look-ahead is written backwards.
+/// A look-around. It holds where a match of its body ends, so a look-ahead's body is reversed.
 #[derive(Debug)]
 pub(super) struct Lookaround<T> {
     pub(super) body: T,
@@ -74,7 +74,8 @@ impl ClassAtom {
     }
 }
 
-/// None: not of this grammar, or with a back-reference. Adds the bytes of its classes to `made`.
+/// Returns `None` for invalid syntax or a back-reference. Adds the size of Unicode classes to
+/// `made`.
 pub(super) fn parse(pattern: &str, made: &mut usize) -> Option<EcmaSyntax> {
     let mut parser = EcmaParser {
         cursor: PatternCursor::new(pattern),
@@ -146,7 +147,7 @@ impl EcmaParser<'_> {
         })
     }
 
-    /// Reads nothing where no quantifier follows.
+    /// Reads a quantifier, or consumes nothing if there is none.
     fn quantifier(&mut self) -> Option<(u32, Option<u32>)> {
         let mut ahead = self.cursor;
         let counts = match ahead.next()? {
@@ -231,7 +232,7 @@ impl EcmaParser<'_> {
     }
 
     fn class_atom(&mut self) -> Option<ClassAtom> {
-        // `[[:alpha:]]` is an error with the `u` flag, and never meant as its letters.
+        // `[[:alpha:]]` is an error with the `u` flag, and is never meant as a list of letters.
         let mut ahead = self.cursor;
         let posix = ahead.eat("[:").then(|| ahead.eat_until(":]")).flatten();
         let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_lowercase());

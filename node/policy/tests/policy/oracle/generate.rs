@@ -1,4 +1,4 @@
-//! Policies that use all of the language, and calls that mostly meet what they ask for.
+//! Generates policies that use the whole language, and calls that mostly exercise their rules.
 
 use tollbook_fuzz::{Dice, Tree};
 
@@ -121,7 +121,7 @@ fn scalar(dice: &mut Dice) -> Tree {
     }
 }
 
-/// What a call may hold.
+/// A random argument value.
 fn value(dice: &mut Dice, depth: usize) -> Tree {
     match dice.below(20) {
         0 => Tree::Null,
@@ -143,7 +143,7 @@ fn value(dice: &mut Dice, depth: usize) -> Tree {
     }
 }
 
-/// No key twice.
+/// Adds a field, unless its key is already present.
 fn add(members: &mut Vec<(String, Tree)>, key: &str, value: Tree) {
     if !members.iter().any(|(other, _)| other == key) {
         members.push((key.to_owned(), value));
@@ -160,7 +160,7 @@ fn key(dice: &mut Dice) -> &'static str {
     }
 }
 
-/// Scheme, host, port and path of addresses that are in [`PLACES`].
+/// Scheme, host, port and path of URLs that match [`PLACES`].
 const ADDRESSES: [[&str; 4]; 7] = [
     ["https", "docs.acme.com", "", "/a/b"],
     ["https", "x.y.acme.com", "", "/"],
@@ -207,7 +207,7 @@ const PATHS: [&str; 34] = [
     "/acme/%zz",
 ];
 
-/// An address that is in a place, with up to two parts of another one.
+/// A listed URL with up to two of its parts altered.
 fn url(dice: &mut Dice) -> String {
     let [mut scheme, mut host, mut port, mut path] = ADDRESSES[dice.below(ADDRESSES.len())];
     let (mut before, mut slashes, mut user) = ("", "://", "");
@@ -334,7 +334,7 @@ fn message(dice: &mut Dice) -> Option<Tree> {
         .then(|| string(dice.pick(&["no", "nein \"é\"", "out\nof it"])))
 }
 
-/// Charges to some of the counters that are left.
+/// Random limits on counters taken from `left`.
 fn limits(dice: &mut Dice, left: &mut Vec<[&'static str; 3]>) -> Option<Tree> {
     if dice.percent(60) {
         return None;
@@ -422,7 +422,7 @@ pub(crate) fn policy(dice: &mut Dice) -> Tree {
         }
     }
     dice.shuffle(&mut counters);
-    // Few, so that tools share some: whatever `*` charges is left to no other.
+    // Use few counters, so that tools share some. Those that `*` charges are not reused.
     counters.truncate(8);
     let mut tools: Vec<(String, Tree)> = Vec::new();
     if dice.percent(40) {
@@ -501,7 +501,7 @@ pub(crate) fn call(dice: &mut Dice, policy: &Tree) -> (&'static str, Option<Tree
     (tool, Some(args))
 }
 
-/// A value that the condition is about, mostly.
+/// A value that is usually relevant to the condition.
 fn near(dice: &mut Dice, condition: &Tree) -> Tree {
     let operator = text(condition, "op");
     let operand = condition.get("value");
@@ -522,7 +522,7 @@ fn near(dice: &mut Dice, condition: &Tree) -> Tree {
     }
 }
 
-/// Puts a value where the steps lead, if nothing of another type is in the way.
+/// Puts a value at the path `steps`, unless a value of another type blocks the path.
 fn put(dice: &mut Dice, into: &mut Tree, steps: &[Step], value: Tree) {
     let Some((step, rest)) = steps.split_first() else {
         if !matches!(into, Tree::Object(members) if !members.is_empty()) {

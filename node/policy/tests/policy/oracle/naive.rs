@@ -1,6 +1,6 @@
-//! The contract's tables, step by step, without a thought for speed.
+//! A literal, step-by-step interpreter of the policy language, with no regard for speed.
 //!
-//! It gathers what each condition comes to at every end of its path before it looks at any.
+//! It evaluates each condition on every expansion of its path before it combines the results.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub(super) struct Denial {
     pub(super) message: Option<String>,
 }
 
-/// Counter, window and scope, and what is used of it.
+/// The usage of each counter, by name, window and scope.
 pub(super) type Used = BTreeMap<(String, String, String), u64>;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -79,7 +79,7 @@ fn hidden(policy: &Tree, tool: &str) -> bool {
     hide.iter().any(|name| name.text() == Some(tool))
 }
 
-/// All that looks at no value.
+/// The steps that do not depend on argument values: `hide`, `default`, `deny` and `only`.
 fn outright(policy: &Tree, tool: &str, own: Option<&Tree>, args: Option<&Tree>) -> Option<Denial> {
     let deny = |by, rule: String, pointer: String, message: Option<&str>| {
         let (reason, message) = (None, message.map(str::to_owned));
@@ -216,7 +216,7 @@ fn any(condition: &Tree, args: Option<&Tree>) -> Truth {
     }
 }
 
-/// What the condition comes to at each end of its path; and whether an array on the way is empty.
+/// The condition's result for each expansion of its path, and whether a `[*]` met an empty array.
 fn truths(condition: &Tree, args: Option<&Tree>) -> (Vec<Truth>, bool) {
     let op = text(condition, "op");
     let ends = read(args, &steps(&text(condition, "path")));
@@ -240,7 +240,7 @@ pub(super) enum Step {
     Key(String),
 }
 
-/// The steps of a path that loads.
+/// Splits a valid path into steps.
 pub(super) fn steps(path: &str) -> Vec<Step> {
     let mut rest = path.strip_prefix("args").expect("paths begin so");
     let mut steps = Vec::new();
@@ -314,7 +314,7 @@ fn judge(op: &str, operand: Option<&Tree>, end: &End<'_>) -> Truth {
     holds(op, operand, value).map_or(Indeterminate, truth)
 }
 
-/// None where the operator cannot judge the value.
+/// Returns `None` if the operator cannot evaluate the value.
 fn holds(op: &str, operand: &Tree, value: &Tree) -> Option<bool> {
     Some(match op {
         "eq" | "neq" if kind(value) == kind(operand) => equal(value, operand) == (op == "eq"),

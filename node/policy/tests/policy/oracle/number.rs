@@ -52,7 +52,7 @@ impl Decimal {
             .ok()
     }
 
-    /// What can be charged.
+    /// The number as a non-negative integer that can be charged, if it is one.
     pub(super) fn whole(&self) -> Option<u64> {
         self.integer().filter(|_| !self.negative)
     }

@@ -1,7 +1,6 @@
-//! Addresses, directories and patterns, by tables of what the generator writes and by the
-//! contract's words.
+//! Naive matching of URLs, directories and patterns, using tables of the generator's values.
 
-/// How hosts are written, and which one is meant; none where parsers differ or no URL has it.
+/// Host spellings, each with the host it means; `None` if it is invalid or parsers disagree.
 pub(super) const HOSTS: [(&str, Option<&str>); 25] = [
     ("docs.acme.com", Some("docs.acme.com")),
     ("DOCS.acme.COM", Some("docs.acme.com")),
@@ -36,7 +35,7 @@ pub(super) const HOSTS: [(&str, Option<&str>); 25] = [
 /// Whether a text matches.
 type Meaning = fn(&str) -> bool;
 
-/// Patterns whose meaning is plain, and what it is.
+/// Simple patterns, each with an equivalent function.
 pub(super) const PATTERNS: [(&str, Meaning); 9] = [
     ("^a", |text| text.starts_with('a')),
     ("b$", |text| text.ends_with('b')),
@@ -69,7 +68,7 @@ struct Address {
     host: String,
     port: u16,
     path: String,
-    /// To servers that drop parameters and merge slashes before they resolve dots.
+    /// The path as seen by servers that drop parameters and merge slashes before resolving dots.
     merged: String,
 }
 
@@ -120,7 +119,7 @@ fn address(text: &str) -> Option<Address> {
         Some(at) => rest.split_at(at),
         None => (rest, "/"),
     };
-    // The colons of an IPv6 address are no port's.
+    // The colons in an IPv6 address do not start a port.
     let (host, port) = match authority.rsplit_once(':') {
         Some((host, port)) if !port.contains(']') => (host, port),
         Some(_) | None => (authority, ""),
@@ -154,7 +153,7 @@ fn merged(path: &str) -> String {
     format!("/{}", kept.join("/"))
 }
 
-/// Without dots, and with what is not ASCII in hexadecimal.
+/// Resolves dot segments, and percent-encodes non-ASCII bytes.
 fn resolved(path: &str) -> String {
     let mut kept: Vec<&str> = Vec::new();
     let segments: Vec<&str> = path.split('/').skip(1).collect();
@@ -188,7 +187,7 @@ pub(super) fn path_in(path: &str, directory: &str) -> bool {
     if strange || trimmed || disguised || path.starts_with('~') || path.starts_with("//") {
         return false;
     }
-    // A drive or a scheme, where one stands at the root or would once the dots are resolved.
+    // Reject a drive or scheme at the start, including after dots are resolved.
     let elsewhere = |(above, name): (&Vec<String>, &str)| {
         above.is_empty() && (name.chars().nth(1) == Some(':') || name.ends_with(':'))
     };
@@ -208,7 +207,7 @@ pub(super) fn path_in(path: &str, directory: &str) -> bool {
     entered.is_some_and(|entered| inside[entered..].iter().all(|inside| *inside))
 }
 
-/// Everywhere one is on the way, the root first; none if it leads out of the root.
+/// Every directory that the path visits, starting with the root; `None` if it leaves the root.
 fn walk(path: &str) -> Option<Vec<Vec<String>>> {
     let mut places = vec![Vec::new()];
     for segment in path

@@ -468,7 +468,7 @@ proptest! {
     }
 }
 
-/// A search that went back over what it has read would take hours on each of these.
+/// A search that rescans its input would take hours on each of these texts.
 #[test]
 fn no_text_takes_quadratic_time() {
     let pieces = [

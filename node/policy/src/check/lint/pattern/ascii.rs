@@ -11,7 +11,8 @@ use crate::check::lint::texts::{and, escapes};
 use crate::finding::{Findings, code};
 
 impl<'d> Subjected<'d, '_> {
-    /// A pattern with `\d` and the like: which way it errs depends on where it stands.
+    /// Warns about `\d` and similar classes. The effect depends on whether the pattern is an
+    /// allowlist or a denylist.
     pub(super) fn ascii(&self, findings: &mut Findings<'d>, in_require: bool) {
         let found = escapes(self.pattern);
         let names: Vec<String> = found.iter().map(|name| format!("`{name}`")).collect();
@@ -65,7 +66,7 @@ impl<'d> Subjected<'d, '_> {
         );
     }
 
-    /// A text that the pattern would match if its classes were Unicode's, and does not.
+    /// A text that the pattern does not match, but would if its classes were Unicode-aware.
     fn beyond_ascii(&self, found: &BTreeSet<&str>) -> Option<String> {
         let any = |names: &[&str]| names.iter().any(|name| found.contains(name));
         let words = any(&["\\w", "[:word:]", "[:alnum:]"]);
@@ -88,7 +89,7 @@ impl<'d> Subjected<'d, '_> {
         })
     }
 
-    /// A text with a letter beyond ASCII that `(?i)` makes the same as one of the pattern's.
+    /// A text with a non-ASCII letter that `(?i)` folds to one of the pattern's letters.
     fn folded(&self) -> Option<String> {
         if !self.pattern.contains("(?i") {
             return None;
@@ -107,7 +108,7 @@ impl<'d> Subjected<'d, '_> {
     }
 }
 
-/// The text with what looks like ASCII and is not written as an escape.
+/// Escapes non-ASCII characters, so that look-alikes of ASCII are visible.
 fn escaped(text: &str) -> String {
     let mut shown = String::new();
     for c in text.chars() {
