@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-/// What git prints, if this source is tracked in a repository and git is installed.
+/// Runs git and returns its output. `None` if git is missing or fails, as outside a repository.
 fn git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").args(arguments).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;

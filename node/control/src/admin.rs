@@ -86,14 +86,14 @@ mod trace;
 mod usage;
 mod users;
 
-/// Connections to the admin plane at once. A browser opens six.
+/// Maximum concurrent connections to the admin listener. A browser opens six.
 const CONNECTIONS: usize = 256;
-/// Live views at once.
+/// Maximum concurrent live views of calls.
 const LIVE_VIEWS: usize = 128;
-/// Readers of the book at once: each holds a file and a buffer.
+/// Maximum concurrent readers of the audit log. Each holds a file and a buffer.
 const READERS: usize = 8;
 
-/// What all requests share.
+/// State shared by all admin API requests.
 #[derive(Debug)]
 struct Plane {
     replica: Replica,
@@ -116,7 +116,7 @@ struct Plane {
     is_dev: bool,
 }
 
-/// What only the console's routes need.
+/// State that only the console's routes need.
 #[derive(Debug)]
 struct ConsoleParts {
     sessions: Arc<ConsoleSessions>,
@@ -124,7 +124,8 @@ struct ConsoleParts {
     arguments: Arc<KeptArguments>,
     live_views: Arc<Semaphore>,
     rehearsals: Arc<Semaphore>,
-    /// Until when each reader of the book's files is on record.
+    /// For each reader of the audit log's files, the time until which no new access record is
+    /// needed.
     noted: Mutex<HashMap<String, Moment>>,
 }
 
@@ -168,7 +169,7 @@ impl AdminService {
         })))
     }
 
-    /// What people do with their own grants, for their listener.
+    /// The "My access" routes of the SSO listener, where users manage their own grants.
     pub(crate) fn own_access(&self) -> Router {
         my_access::routes().with_state(Arc::clone(&self.0))
     }
@@ -189,7 +190,7 @@ async fn accept(plane: Arc<Plane>, listener: TcpListener) {
         .run_until_cancelled(next_connection(&listener))
         .await
     {
-        // A stream's small lines should not wait for each other.
+        // Disable Nagle's algorithm, which would delay the short lines of streamed responses.
         drop(stream.set_nodelay(true));
         let Ok(permit) = Arc::clone(&free).try_acquire_owned() else {
             continue;

@@ -22,19 +22,19 @@ use crate::identity::Identity;
 /// `action` of the `access` record that has the digest of a backup's state.
 pub(crate) const STATE_ACTION: &str = "backup_state";
 
-/// `query` of that record, from the hash that has read the state's bytes.
+/// The `query` of that record. `hash` must have been fed all of the state's bytes.
 pub(crate) fn state_query(hash: Sha256) -> String {
     format!("sha256={}", hex(&hash.finalize()))
 }
 
-/// See the module.
+/// The handle to this node's audit log, shared by its background tasks and the admin API.
 #[derive(Debug)]
 pub(crate) struct Book {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) identity: Arc<Identity>,
     pub(crate) gate: Arc<Gate>,
-    /// Size of the newest checkpoint that is kept.
+    /// The number of records that the newest stored checkpoint covers.
     pub(crate) signed: watch::Sender<u64>,
-    /// Nothing is signed any more.
+    /// Cancelled when the node stops signing checkpoints.
     pub(crate) ended: CancellationToken,
 }

@@ -6,18 +6,19 @@ use tokio::sync::oneshot;
 
 /// The niceness of the lowest priority.
 const LOWEST: i32 = 19;
-/// Records that take about a tenth of a millisecond.
+/// Processing this many records takes about a tenth of a millisecond.
 const RECORDS_AT_A_TIME: u64 = 16;
 
-/// For a loop over records. Whatever its priority, a thread that has the core may keep it for
-/// milliseconds, which a call would wait.
+/// Yields the CPU periodically in a loop over records. Even a low-priority thread can hold a core
+/// for milliseconds, which would delay a call.
 pub(crate) fn give_way(index: u64) {
     if index.is_multiple_of(RECORDS_AT_A_TIME) {
         std::thread::yield_now();
     }
 }
 
-/// Does it on a thread of its own: one of a pool could not get its priority back.
+/// Runs `work` on a new low-priority thread. A pool thread could not regain its priority
+/// afterwards.
 pub(crate) async fn run<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,

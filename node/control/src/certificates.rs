@@ -24,17 +24,17 @@ pub enum CertificateFault {
     Ca(&'static str, TlsFileError),
 }
 
-/// The content of those files.
+/// The certificates and CAs loaded from the configured files.
 #[derive(Clone, Debug)]
 pub struct Certificates {
-    /// What clients are shown.
+    /// The certificate that is presented to clients.
     pub(crate) own: Option<Tls>,
     pub(crate) upstream_ca: Option<PrivateCa>,
     pub(crate) provider_ca: Option<PrivateCa>,
 }
 
 impl Certificates {
-    /// Reads them. Blocks.
+    /// Reads the configured files. Blocks.
     pub fn read(config: &Config) -> Result<Self, CertificateFault> {
         let ca = |key, file: &Option<String>| {
             let read = file.as_ref().map(|file| PrivateCa::read(Path::new(file)));
@@ -58,8 +58,9 @@ impl Certificates {
         })
     }
 
-    /// How clients reach a node that listens on `data`. A certificate that they would reject does
-    /// not stop the node: it may be needed for its cluster's quorum.
+    /// Builds the host names, URL and TLS settings of a node that listens on `data`. A certificate
+    /// that clients would reject does not stop the node, which may be needed for its cluster's
+    /// quorum.
     pub(crate) fn door(&self, config: &Config, data: SocketAddr, clock: Clock) -> Door {
         let own = self.own.as_ref();
         if let Some(Err(error)) = own.map(|tls| tls.check_acceptable(clock.wall())) {

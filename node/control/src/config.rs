@@ -36,7 +36,7 @@ pub use text_formats::{is_log_origin, is_name};
 pub use tollbook_gate::units::{read_duration, read_size, write_duration, write_size};
 pub use tollbook_upstream::stdio::{ProgramMode, Programs};
 
-/// What a node is told: by its file, the environment, and defaults.
+/// A node's settings, from its files, the environment and the defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// `[listen]`.
@@ -71,34 +71,33 @@ pub struct Config {
     pub bootstrap: BootstrapSettings,
 }
 
-/// What wraps the keys of credentials, where that is not `keys/seal.key`.
+/// The source of the key-encryption key, if it is not `keys/seal.key`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SealConfig {
-    /// Where the sealing key is: `file:PATH`, `cred:NAME` or `env:VARIABLE`.
+    /// Where the key-encryption key is: `file:PATH`, `cred:NAME` or `env:VARIABLE`.
     pub key: Option<String>,
-    /// A program that wraps and unwraps.
+    /// An external command that wraps and unwraps data keys.
     pub program: Option<String>,
 }
 
 /// Where the node listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
-    /// Clients' calls.
+    /// The listener for MCP clients.
     pub data: Address,
-    /// The admin API.
+    /// The listener for the admin API.
     pub admin: Address,
-    /// Other nodes.
+    /// The listener for other nodes.
     pub peer: Address,
-    /// What other nodes are told to reach this one by; none: `peer`.
+    /// The address that is advertised to other nodes; `peer` if `None`.
     pub advertise_peer: Option<Address>,
 }
 
-/// Who this node is.
+/// This node's ID and name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeNames {
-    /// Number of the node within its cluster; never used again for another.
+    /// Unique within the cluster, and never reused.
     pub id: u32,
-    /// What people call it.
     pub name: String,
 }
 
@@ -109,28 +108,28 @@ pub struct ClusterNames {
     pub origin: String,
 }
 
-/// What the HTTP listeners accept beside their own names.
+/// HTTP settings, such as the hosts and origins that the listeners accept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpConfig {
-    /// Values of `Host` (with or without port) that are taken, beside loopback names and the
+    /// Accepted values of `Host` (with or without port), in addition to loopback names and the
     /// listeners' own addresses.
     pub allowed_hosts: Vec<String>,
-    /// Values of `Origin` that are taken. A request without `Origin` is no browser's.
+    /// Accepted values of `Origin`. A request without `Origin` does not come from a browser.
     pub allowed_origins: Vec<String>,
-    /// How clients reach the data plane, where that is not its listening address.
+    /// The data listener's URL for clients, if it differs from the listening address.
     pub public_url: Option<String>,
-    /// Whether clients of other machines may speak without TLS: something before the node has it.
+    /// Whether remote clients may connect without TLS, because a proxy in front terminates it.
     pub plain_from_others: bool,
-    /// Whether results say where in the book their call stands.
+    /// Whether results include their call's position in the audit log.
     pub record_in_answers: bool,
-    /// Networks of the proxies whose `X-Forwarded-For` counts.
+    /// Networks of the proxies whose `X-Forwarded-For` is trusted.
     pub trusted_proxies: Vec<String>,
 }
 
-/// The way to servers.
+/// Settings for connections to upstream servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpstreamConfig {
-    /// An HTTP proxy, through which all that leaves this machine goes.
+    /// An HTTP proxy for all connections that leave this machine.
     pub proxy: Option<Address>,
     /// Where the proxy's `NAME:PASSWORD` is: `file:`, `cred:` or `env:`.
     pub proxy_credentials: Option<String>,
@@ -138,14 +137,14 @@ pub struct UpstreamConfig {
     pub ca_file: Option<String>,
 }
 
-/// The certificate that clients of the data plane are shown. Both or none.
+/// The listeners' TLS settings. The certificate and the key must be set together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
     /// PEM file of the chain.
     pub certificate: Option<String>,
     /// PEM file of its key.
     pub key: Option<String>,
-    /// Whether the admin plane speaks TLS as well.
+    /// Whether the admin listener uses TLS as well.
     pub admin: bool,
     /// PEM file of the CAs that issue client certificates.
     pub client_ca_file: Option<String>,
@@ -153,31 +152,31 @@ pub struct TlsFiles {
     pub client_certificate_optional: bool,
 }
 
-/// What the program says about itself on stderr.
+/// Settings of the process log, which is written to stderr.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
     /// A level or filter, as `info` or `warn,tollbook_gate=debug`.
     pub level: String,
-    /// One line a message for people, or one JSON object.
+    /// Plain text or JSON.
     pub format: LogFormat,
 }
 
 /// How log lines are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// For people.
+    /// Human-readable lines.
     Text,
 }
 
-/// Why a configuration is refused.
+/// Why a configuration is rejected.
 #[derive(Debug, Error)]
 pub enum ConfigError {
-    /// The file and the environment together make no sense.
+    /// Two listeners have the same address.
     #[error("{place}: `{key}` is the same address as `{other}`; give each listener its own port")]
     AddressTwice {
-        /// File, or where both came from.
+        /// Where the conflicting value was set.
         place: ValueOrigin,
         /// The later key.
         key: &'static str,
@@ -195,9 +194,7 @@ pub enum ConfigError {
     /// The file cannot be read.
     #[error("cannot read `{path}`; check that it exists and that this user may read it")]
     Read {
-        /// The file.
         path: String,
-        /// Why.
         source: std::io::Error,
     },
     /// Not TOML.
@@ -205,10 +202,10 @@ pub enum ConfigError {
     Syntax {
         /// File and line.
         place: ValueOrigin,
-        /// The parser's words.
+        /// The parser's error message.
         message: String,
     },
-    /// A key or section that nobody knows.
+    /// An unknown key or section.
     #[error("{place}: unknown {what} `{found}`; {advice}")]
     Unknown {
         /// File and line.
@@ -217,7 +214,7 @@ pub enum ConfigError {
         what: &'static str,
         /// As it is written.
         found: String,
-        /// The nearest that exists, or all that do.
+        /// A suggestion of the closest known name, or a list of all of them.
         advice: String,
     },
     /// A known key has an invalid value, or one that conflicts with its other name's.
@@ -229,7 +226,7 @@ pub enum ConfigError {
         key: String,
         /// As it is written.
         found: String,
-        /// What it may be, with an example.
+        /// The valid values, with an example.
         wanted: String,
     },
 }
@@ -237,24 +234,24 @@ pub enum ConfigError {
 /// Where a value was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ValueOrigin {
-    /// A file, and the line within it where one is to blame.
+    /// A file, and the line if it is known.
     File {
         /// As the user named it.
         path: String,
-        /// From 1.
+        /// Counted from 1.
         line: Option<usize>,
     },
     /// An environment variable.
     Variable(String),
 }
 
-/// What a key's value is, wherever it was written.
+/// An unvalidated value from a file or an environment variable.
 enum GivenValue<'a> {
     Text(&'a str),
     Whole(&'a str),
     List(Vec<&'a str>),
     Truth(bool),
-    /// A kind that no key has.
+    /// A type that no setting has.
     Odd,
 }
 
@@ -320,7 +317,7 @@ impl Default for Config {
                 origin: String::new(),
             },
             http: HttpConfig::default(),
-            // Below a warning, openraft tells of its own inner life.
+            // Below the `warn` level, openraft logs only its internals.
             log: LogConfig {
                 level: "info,openraft=warn".to_owned(),
                 format: LogFormat::Text,

@@ -24,17 +24,17 @@ use crate::audit_log::Book;
 use crate::background;
 use crate::dir::write_whole;
 
-/// The name has the version of its form.
+/// The file name includes the format version.
 const FILE: &str = "counts-1.json";
 const READ_EVERY: Duration = Duration::from_millis(250);
-/// After a crash at most so many records are counted again.
+/// After a crash, at most this many records are counted again.
 const SAVE_EVERY_RECORDS: u64 = 2_000_000;
-/// Records that are read before the counts are changed.
+/// The number of records to read before locking and updating the counts.
 const TURN_RECORDS: usize = 256;
-/// Calls in one line of a live view.
+/// The maximum number of calls in one line of a live view.
 const RECENT_MAX: usize = 10;
 
-/// All that has been counted.
+/// All call statistics.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counts {
     /// Index of the next record to read.
@@ -43,7 +43,7 @@ pub(crate) struct Counts {
     /// How many calls have ended, and the newest of them.
     pub(crate) calls: u64,
     pub(crate) recent: VecDeque<CountedCall>,
-    /// By the id of a grant.
+    /// The time of each grant's last call, by grant ID.
     pub(crate) last_used: HashMap<String, u64>,
     /// Calls without an outcome, each with the index of its intent.
     open: HashMap<String, (CountKey, u64)>,
@@ -65,7 +65,7 @@ pub(crate) struct FailureStreak {
 }
 
 impl Counts {
-    /// A denied call counts at its intent, another one at its outcome.
+    /// Counts a denied call at its intent record, and any other call at its outcome record.
     fn add(&mut self, index: u64, record: CountedFields<'_>) {
         if record.status.as_deref() == Some("unknown") {
             self.last_unknown = Some(record.t);
@@ -172,7 +172,7 @@ impl BookCounter<'_> {
         *self.counts.lock() = Counts { origin, ..counts };
     }
 
-    /// Writes the file if it is behind by so many records.
+    /// Writes the file if it lags by at least `behind` records.
     fn save(&mut self, behind: u64) {
         let oldest = self.oldest();
         let mut shared = self.counts.lock();
@@ -200,7 +200,7 @@ impl BookCounter<'_> {
     fn read_on(&mut self) -> Result<(), Box<dyn Error>> {
         let (next, log) = (self.counts.lock().next, self.book.identity.dir.log());
         let reach = *self.book.cluster.reach().borrow();
-        // The others' segments are still on their way, or nothing is new.
+        // Older segments are still being fetched from peers, or there are no new records.
         if (!reach.whole && next < reach.from) || next >= self.size() {
             return Ok(());
         }

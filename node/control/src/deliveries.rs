@@ -1,4 +1,4 @@
-//! How this node's last attempts to send to destinations, and to archive, have ended.
+//! The results of this node's latest attempts to send to destinations and to archive segments.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use tollbook_state::Micros;
 
-/// See the module.
+/// The health of each destination and of the archive.
 #[derive(Debug, Default)]
 pub(crate) struct Deliveries {
     by_name: Mutex<BTreeMap<String, DeliveryHealth>>,

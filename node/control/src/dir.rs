@@ -52,9 +52,10 @@ const ADMIN_HASHES: &str = "keys/admin.hashes";
 const SEAL_KEY: &str = "keys/seal.key";
 const MAX_SIGNED: &str = "keys/max_signed";
 const DIVERGED: &str = "keys/diverged";
-/// All that a node cannot start without.
+/// The files that a node needs to start.
 const NEEDED: [&str; 5] = [CONFIG, TRUST, LOG_KEY, SESSION_KEY, ADMIN_HASHES];
-/// All that nobody else may read. `keys/seal.key` is looked at where it is used.
+/// The paths that other users must not be able to read. `keys/seal.key` is checked where it is
+/// used.
 const SECRET: [&str; 9] = [
     KEYS,
     ADMIN_TOKEN,
@@ -66,30 +67,30 @@ const SECRET: [&str; 9] = [
     "keys/node.key",
     "keys/peer.pem",
 ];
-/// Files of ours are small; one that is not is no file of ours.
+/// Tollbook's own files here are small, so a larger one is treated as damaged.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const ADMINS_MAX: usize = 16;
 
-/// A node's directory.
+/// A node's data directory.
 #[derive(Clone, Debug)]
 pub struct Dir {
     root: PathBuf,
     config_file: config_files::ConfigFile,
 }
 
-/// Holds the directory for one process, until it is dropped or the process ends.
+/// An exclusive lock on the directory, held until it is dropped or the process exits.
 #[derive(Debug)]
 pub struct Lock {
     _held: File,
 }
 
-/// Where a serving node can be reached: its real addresses, also where port 0 was asked for.
+/// The addresses of a running node, with the actual ports even if port 0 was configured.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServingAddresses {
-    /// URL of the data plane.
+    /// URL of the data listener.
     pub data: String,
-    /// URL of the admin plane.
+    /// URL of the admin listener.
     pub admin: String,
     /// Address for other nodes; none while the node serves alone.
     pub peer: Option<String>,
@@ -97,12 +98,12 @@ pub struct ServingAddresses {
     pub pid: u32,
 }
 
-/// What the node knows of the admin tokens: their public ids and hashes.
+/// The public IDs and hashes of the node's admin tokens.
 #[derive(Clone, Debug)]
 pub struct AdminHashes(Vec<([u8; 12], TokenHash)>);
 
 impl Dir {
-    /// Names a directory; looks at nothing.
+    /// Refers to a directory, without accessing it.
     pub fn at(root: impl Into<PathBuf>) -> Self {
         Self {
             root: root.into(),
@@ -110,8 +111,8 @@ impl Dir {
         }
     }
 
-    /// Makes a node's directory: keys, admin token, trust policy, configuration. Refuses one that
-    /// holds anything.
+    /// Creates a data directory with keys, admin token, trust policy and configuration. Fails if
+    /// the directory is not empty.
     pub fn init(root: &Path, config: &Config) -> Result<Self, DirError> {
         let making = Making::begin(root, &config.node.name)?;
         let keys = ClusterKeys::for_first_node(config)?;
@@ -121,7 +122,8 @@ impl Dir {
         making.finish(config, &keys)
     }
 
-    /// A directory that a node can start from: all there, and no secret open to others.
+    /// Opens a directory, and checks that it is complete and that other users cannot read its
+    /// secrets.
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, DirError> {
         let dir = Self::at(root);
         for name in NEEDED {
@@ -139,7 +141,7 @@ impl Dir {
         }
     }
 
-    /// Takes the directory for this process. A second node on it is refused.
+    /// Locks the directory for this process. Fails if another process has the lock.
     ///
     /// A process that was killed may have renamed a file without syncing its folder, such as the
     /// record of what it has signed. All names are made durable before anything relies on them.
@@ -160,17 +162,16 @@ impl Dir {
         }
     }
 
-    /// The directory itself.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// Of the database.
+    /// The database's folder.
     pub fn db(&self) -> PathBuf {
         self.path("db")
     }
 
-    /// Of the audit log: segments and checkpoints.
+    /// The audit log's folder, with segments and checkpoints.
     pub fn log(&self) -> PathBuf {
         self.path("log")
     }
@@ -200,7 +201,7 @@ impl Dir {
         })
     }
 
-    /// The key that seals session ids.
+    /// The key that protects MCP session IDs.
     pub fn session_key(&self) -> Result<Zeroizing<[u8; 32]>, DirError> {
         let path = self.path(SESSION_KEY);
         let bytes = read_bytes(&path)?;
@@ -221,8 +222,8 @@ impl Dir {
         })
     }
 
-    /// Keeps the signed checkpoint of the log's first `size` records as the newest, and beside
-    /// those of before. Blocks.
+    /// Stores the signed checkpoint of the log's first `size` records, both as the newest
+    /// checkpoint and in the folder of earlier ones. Blocks.
     pub fn keep_note(&self, size: u64, note: &str) -> Result<(), DirError> {
         let folder = self.log().join(layout::CHECKPOINTS);
         DirBuilder::new()
@@ -231,17 +232,17 @@ impl Dir {
             .create(&folder)
             .map_err(|source| io_error("make", &folder, source))?;
         let path = folder.join(layout::note_name(size));
-        // The newest vouches for all before it, so a folder that is full stops nobody.
+        // The newest checkpoint covers all earlier ones, so a full folder is not fatal.
         if let Err(error) = write_whole(&path, note.as_bytes(), 0o644) {
             drop(fs::remove_file(path.with_extension("note.new")));
             tracing::warn!(size, %error,
                 "cannot archive a checkpoint; it is stored only until the next one");
         }
-        // A crash here leaves the note under its size only; the next one becomes the newest.
+        // A crash here leaves the checkpoint only under its size. The next one becomes the newest.
         write_whole(&self.log().join(layout::CHECKPOINT), note.as_bytes(), 0o644)
     }
 
-    /// Size of the newest note that is kept; 0 where there is none.
+    /// The size of the newest stored checkpoint; 0 if there is none.
     pub fn newest_note(&self) -> Result<u64, DirError> {
         let path = self.log().join(layout::CHECKPOINT);
         let bytes = match read_bytes(&path) {
@@ -258,8 +259,7 @@ impl Dir {
             })
     }
 
-    /// Writes the node's own copy of the auditor's policy file, where it says something else.
-    /// Blocks.
+    /// Writes the node's copy of the auditor's trust file, if its content has changed. Blocks.
     pub fn write_trust(&self, text: &str) -> Result<(), DirError> {
         let path = self.path(TRUST);
         if read_secret(&path).is_ok_and(|found| *found == text) {
@@ -268,14 +268,14 @@ impl Dir {
         write_whole(&path, text.as_bytes(), 0o644)
     }
 
-    /// Says where the node serves. Written once it does.
+    /// Records the node's addresses in the `run` file, once it is serving.
     pub fn write_run(&self, run: &ServingAddresses) -> Result<(), DirError> {
         let text = serde_json::to_string(run)
             .map_err(|source| io_error("write", &self.path(RUN), source.into()))?;
         write_whole(&self.path(RUN), text.as_bytes(), 0o600)
     }
 
-    /// Where the node serves, or served when it was killed; none where it stopped in order.
+    /// The addresses of the running or killed node; `None` after a graceful shutdown.
     pub fn run(&self) -> Result<Option<ServingAddresses>, DirError> {
         let path = self.path(RUN);
         match read_secret(&path) {
@@ -292,7 +292,7 @@ impl Dir {
         }
     }
 
-    /// At an orderly stop.
+    /// Removes the `run` file at graceful shutdown.
     pub fn remove_run(&self) -> Result<(), DirError> {
         remove(&self.path(RUN))
     }
@@ -306,9 +306,9 @@ impl Dir {
 pub struct ClusterKeys {
     /// Signs checkpoints.
     pub log: LogKey,
-    /// Seals session ids.
+    /// Protects MCP session IDs.
     pub session: Zeroizing<[u8; 32]>,
-    /// Wraps what seals credentials; none where the cluster was made before there were any.
+    /// The key-encryption key for credentials; `None` if the cluster predates stored credentials.
     pub seal: Option<Token>,
 }
 
@@ -319,7 +319,6 @@ impl std::fmt::Debug for ClusterKeys {
 }
 
 impl ClusterKeys {
-    /// Makes new ones.
     pub fn generate(origin: &str) -> Result<Self, DirError> {
         let mut seed = Zeroizing::new([0u8; 32]);
         getrandom::fill(&mut *seed).map_err(DirError::Random)?;
@@ -338,17 +337,18 @@ impl ClusterKeys {
 }
 
 impl ServingAddresses {
-    /// Whether its process still is one, though perhaps another of the same number.
+    /// Whether a process with this PID exists. The PID may have been reused.
     pub fn is_alive(&self) -> bool {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
-        // Another user's process may not be signalled, but it is there.
+        // Signalling another user's process is denied, but shows that it exists.
         let there = |pid| !matches!(test_kill_process(pid), Err(Errno::SRCH));
         pid.is_some_and(there)
     }
 }
 
 impl AdminHashes {
-    /// Whether `token` is one of them. Takes the same time for an unknown id and a wrong secret.
+    /// Whether `token` is a known admin token. Takes the same time for an unknown ID and a wrong
+    /// secret.
     pub fn knows(&self, token: &Token) -> bool {
         let (id, hash) = (token.id(), token.hash());
         let mut known = Choice::from(0);
@@ -374,8 +374,8 @@ impl AdminHashes {
     }
 }
 
-/// Reads a file that holds one token of class `class`, however an editor saved it; as a header's
-/// value, with `Bearer` before it, it is the same token.
+/// Reads a file that holds one token of class `class`. Tolerates the encodings and whitespace that
+/// editors add, and a `Bearer` prefix.
 pub fn read_token(path: &Path, class: TokenClass) -> Result<Token, DirError> {
     let text = read_value(path)?;
     let token = text.strip_prefix("Bearer ").unwrap_or(&text);
@@ -385,15 +385,15 @@ pub fn read_token(path: &Path, class: TokenClass) -> Result<Token, DirError> {
     })
 }
 
-/// Reads the one value that a person has put into a file, however an editor saved it. What is no
-/// text in it is no value that anybody knows, either.
+/// Reads a single value from a hand-edited file, tolerating the encodings and whitespace that
+/// editors add. Invalid UTF-8 is replaced, because it cannot match a valid value anyway.
 pub fn read_value(path: &Path) -> Result<Zeroizing<String>, DirError> {
     let bytes = read_bytes(path)?;
     let value = text_files::value(&bytes);
     Ok(Zeroizing::new(String::from_utf8_lossy(&value).into_owned()))
 }
 
-/// Reads a text file of bounded size, in UTF-8 or UTF-16; what is read is wiped when dropped.
+/// Reads a text file of bounded size, in UTF-8 or UTF-16. The result is zeroed when dropped.
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, DirError> {
     let text = String::from_utf8(text_files::plain(&read_bytes(path)?).into_owned());
     text.map(Zeroizing::new).map_err(|_| DirError::Damaged {
@@ -402,13 +402,13 @@ pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, DirError> {
     })
 }
 
-/// Writes a file so that it is there whole or not at all, and stays.
+/// Writes a file atomically and durably.
 pub fn write_whole(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DirError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let temporary = PathBuf::from(temporary);
     let failed = |source| io_error("write", path, source);
-    // A crash here leaves the temporary, which the next write replaces.
+    // A crash here leaves the temporary file, which the next write replaces.
     let mut file = OpenOptions::new()
         .write(true)
         .create(true)

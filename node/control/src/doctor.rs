@@ -81,7 +81,7 @@ pub(crate) fn quick(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Ve
     found
 }
 
-/// The URL is chosen at the start, perhaps from a certificate that has been replaced since.
+/// The URL is chosen at startup, perhaps from a certificate that has since been replaced.
 fn check_url(door: &Door) -> Option<Diagnosis> {
     let url = url::Url::parse(&door.base_url).ok()?;
     let message = format!(

@@ -14,7 +14,7 @@ use crate::config::{Config, ConfigLayers};
 use crate::deliveries::Deliveries;
 use crate::dir::Dir;
 
-/// See the module.
+/// This node's directory, keys, configuration and peer transport.
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) dir: Dir,
@@ -22,16 +22,16 @@ pub(crate) struct Identity {
     pub(crate) config: Config,
     /// The settings after the last reload.
     pub(crate) active: Mutex<ConfigLayers>,
-    /// The way to peers, with the certificate that they are shown.
+    /// The peer transport, with this node's peer certificate.
     pub(crate) quic: Arc<Quic>,
     /// Signs checkpoints.
     pub(crate) log_key: Arc<LogKey>,
     pub(crate) clock: Clock,
-    /// Where peers reach it, over UDP.
+    /// The UDP address for peers.
     pub(crate) peer: SocketAddr,
-    /// Held while what the node shows its peers is changed.
+    /// Held while the node's peer certificate or trusted CAs are changed.
     pub(crate) changes: Mutex<()>,
-    /// Bytes that were free on its disk at the last look.
+    /// Free bytes on the disk at the last check.
     pub(crate) disk_free: Mutex<Option<u64>>,
     /// When a backup was last made from this node.
     pub(crate) last_backup: Mutex<Option<Micros>>,

@@ -1,4 +1,4 @@
-//! The control plane of a node: configuration, data directory, cluster membership, audit log
+//! Everything that manages a node: configuration, data directory, cluster membership, audit log
 //! signing and the admin API. Policy evaluation and call forwarding are in other crates.
 //!
 //! Start with `node.rs`.

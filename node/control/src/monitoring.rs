@@ -1,4 +1,4 @@
-//! Runs what this node sends to other systems. `tollbook_export` has the formats and protocols.
+//! Runs the tasks that send data to other systems. `tollbook_export` has the formats and protocols.
 //!
 //! Each destination has one task. The leader runs those of exports and webhooks, and commits their
 //! positions, so that the next leader continues there. Every node asks the witnesses itself. No

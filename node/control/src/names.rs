@@ -40,14 +40,15 @@ pub fn escape_line(text: &str) -> Cow<'_, str> {
     escape(text, |_| false)
 }
 
-/// The same, but line ends and tabs stay. JSON keeps its meaning.
+/// Like [`escape_line`], but line breaks and tabs are preserved. JSON keeps its meaning.
 pub fn escape_text(text: &str) -> Cow<'_, str> {
     escape(text, |rest| {
         rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n")
     })
 }
 
-/// `keeps` is asked with the text from an invisible character on.
+/// `keeps` gets the text starting at an invisible character, and returns true to leave it
+/// unescaped.
 fn escape(text: &str, keeps: fn(&str) -> bool) -> Cow<'_, str> {
     let (mut escaped, mut copied) = (String::new(), 0);
     for (at, found) in text.match_indices(is_invisible) {
@@ -79,7 +80,7 @@ pub(crate) fn is_reserved_actor(name: &str) -> bool {
         || name.starts_with(TOKEN_ACTOR)
 }
 
-/// Refuses what would look like another user's name without being it.
+/// Rejects names that could look like another user's name.
 fn is_new_user_name(name: &str) -> bool {
     let is_odd = |letter: char| {
         is_invisible(letter)

@@ -59,22 +59,22 @@ use self::parts::{
 pub(crate) use self::parts::{options, paths};
 use self::startup::Beginning;
 
-/// For the stop to be recorded.
+/// The timeout for committing the record of the node's stop.
 const STOP_RECORDED_WITHIN: Duration = Duration::from_secs(5);
 
 /// The parts of a running node.
 #[derive(Debug)]
 pub struct Node {
-    /// Grants, servers, policies, counters, the book.
+    /// The replicated state and the audit log.
     pub cluster: Arc<Cluster>,
-    /// Judges and forwards calls.
+    /// Evaluates and forwards calls.
     pub gate: Arc<Gate>,
     /// Applies a changed configuration.
     pub reloader: Arc<Reloader>,
     identity: Arc<Identity>,
     book: Arc<Book>,
     probe: Arc<Probe>,
-    /// Who answers peers.
+    /// The handlers for peer requests.
     asks: Arc<Asks>,
     vault: Arc<Vault>,
     arguments: Arc<KeptArguments>,
@@ -82,29 +82,27 @@ pub struct Node {
     sessions: Arc<ConsoleSessions>,
 }
 
-/// How a node is started, beside its directory.
+/// Options for starting a node, other than its directory and configuration.
 #[derive(Clone, Default)]
 pub struct StartOptions {
-    /// Its time.
     pub clock: Clock,
-    /// Told of the frames of each entry at apply.
+    /// Called with the audit frames of each entry when it is applied.
     pub on_frames: Option<FrameHook>,
-    /// Goes on though the machine's clock is far from the log's.
+    /// Start even if the machine's clock is far from the audit log's time.
     pub accept_clock: bool,
     /// For `tollbook dev`: administrators may read payloads and approve calls.
     pub is_dev: bool,
 }
 
-/// A node that serves. Stop it with [`Running::stop`].
+/// A running node. Stop it with [`Running::stop`].
 #[derive(Debug)]
 pub struct Running {
-    /// Its parts.
     pub node: Arc<Node>,
-    /// The data plane's address.
+    /// The data listener's address.
     pub data: SocketAddr,
-    /// The admin plane's address.
+    /// The admin listener's address.
     pub admin: SocketAddr,
-    /// Where peers reach it, over UDP.
+    /// The UDP address for peers.
     pub peer: SocketAddr,
     background: TaskTracker,
     _lane: Lane,
@@ -139,7 +137,8 @@ impl Running {
     ) -> Result<Self, NodeError> {
         let lock = dir.lock()?;
         Rocks::check_not_newer(&paths(&dir))?;
-        // Before anything is replayed or written: a port that is taken should cost nothing.
+        // Bind before anything is replayed or written, so that a busy port fails early and changes
+        // nothing.
         let data = bind(&config.listen.data.to_string()).await?;
         let admin = bind(&config.listen.admin.to_string()).await?;
         let (data_at, admin_at) = (address(&data)?, address(&admin)?);
@@ -204,8 +203,8 @@ impl Running {
         })
     }
 
-    /// Stops in good order: takes nothing new, lets calls end within the drain deadline, closes
-    /// the rest as `unknown`, seals and signs the book, flushes.
+    /// Shuts down gracefully: stops accepting calls, lets in-flight calls finish within the drain
+    /// timeout, closes the rest as `unknown`, signs a final checkpoint, and flushes.
     #[must_use]
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_in_order())
@@ -216,7 +215,8 @@ impl Running {
             node, background, ..
         } = self;
         node.gate.health.stopping.cancel();
-        // First, so that the others need not find out by themselves that their leader is gone.
+        // Transfer leadership first, so that the other nodes need not detect that the leader is
+        // gone.
         membership::resign(&node.probe).await;
         node.gate.end().await;
         let stop = Command::NodeStop {
@@ -294,7 +294,7 @@ impl Node {
         }
     }
 
-    /// Puts the start on record and begins to sign. A node that cannot is ended.
+    /// Records the start and begins signing. If that fails, the node is shut down.
     async fn begin(
         &self,
         start: &StartOptions,
@@ -307,7 +307,8 @@ impl Node {
             start,
             started,
         };
-        // Signing begins after: a log that is begun with another key gets no note by this one.
+        // Start signing only afterwards, so that this key never signs a log created with another
+        // key.
         let begun = beginning
             .run()
             .await
@@ -319,7 +320,7 @@ impl Node {
         begun
     }
 
-    /// The data listener, the people's with what it has beside MCP, and the admin API.
+    /// Sets up the data listener, the SSO listener with its non-MCP routes, and the admin API.
     fn listeners(
         &self,
         data: TcpListener,
@@ -355,7 +356,7 @@ impl Node {
         Ok((listeners, service))
     }
 
-    /// What a node does beside its calls, until it stops.
+    /// Spawns the background tasks, which run until the node stops.
     fn look_after(&self, stamps: &Arc<Stamps>, background: &TaskTracker) {
         let stopping = || self.gate.health.stopping.clone();
         let gate = || Arc::clone(&self.gate);
@@ -394,14 +395,14 @@ impl Node {
         background.spawn(membership::renew_certificate(identity(), stopping()));
     }
 
-    /// Ends what signs and commits, and lets go of the directory.
+    /// Stops signing and consensus, and closes the storage.
     async fn end(&self) {
         self.book.ended.cancel();
         self.cluster.shutdown().await;
         self.asks.close();
     }
 
-    /// Writes down where this process is reached.
+    /// Records this process's configuration file, certificates and addresses in the data directory.
     fn tell_where(&self, admin: SocketAddr) -> Result<(), DirError> {
         self.identity.dir.record_config_file()?;
         let shown = self.gate.door.tls();
@@ -416,14 +417,14 @@ impl Node {
         })
     }
 
-    /// URL of the admin plane.
+    /// URL of the admin listener.
     pub fn admin_url(&self, admin: SocketAddr) -> String {
         let has_tls = self.identity.config.tls.admin;
         let scheme = if has_tls { "https" } else { "http" };
         format!("{scheme}://{admin}")
     }
 
-    /// The path of a link that opens the console once, as the directory's token does.
+    /// The path of a one-time link that signs in to the console as the node's `admin.token`.
     pub fn console_link(&self) -> Result<String, DirError> {
         let token = read_token(&self.dir().admin_token_file(), TokenClass::Admin)?;
         Ok(self
@@ -431,12 +432,11 @@ impl Node {
             .link(Bearer::Directory(token.id_text().to_owned())))
     }
 
-    /// URL of the data plane, as clients reach it.
+    /// URL of the data listener, as clients reach it.
     pub fn base_url(&self) -> &str {
         &self.gate.door.base_url
     }
 
-    /// Its directory.
     pub fn dir(&self) -> &Dir {
         &self.identity.dir
     }
@@ -452,7 +452,7 @@ impl Node {
         drop(moved.await);
     }
 
-    /// Why this node should get no calls; empty where it should.
+    /// The reasons why this node is not ready for calls; empty if it is ready.
     pub fn unready(&self) -> Vec<&'static str> {
         self.gate.health.unready()
     }

@@ -36,7 +36,7 @@ struct PeerPayloads {
 }
 
 impl PeerPayloads {
-    /// Blocks.
+    /// Fetches a payload from peers, and reports its file for repair. Blocks.
     fn fetch(&mut self, index: u64, payload: PayloadRef) -> Option<Vec<u8>> {
         if self.reported.replace(payload.file) != Some(payload.file) {
             self.payloads.recheck(index);
@@ -81,7 +81,7 @@ impl DecryptingReader {
         self
     }
 
-    /// The text and its opening, or the word for why there is none.
+    /// Returns the plaintext and its commitment key, or the reason why it is unavailable.
     fn plain(&mut self, index: u64, record: &RecordView<'_>) -> Result<(String, String), &str> {
         let changed = NotDecrypted::Changed.word();
         let (reference, of) = record.payload.zip(PayloadOf::of(record)).ok_or(changed)?;

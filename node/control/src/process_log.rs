@@ -10,7 +10,7 @@ use tollbook_gate::token::{TOKEN_CHARS, Token};
 const LINES_MAX: usize = 2000;
 const LINE_CHARS_MAX: usize = 2000;
 
-/// A process has one log, whichever nodes it runs.
+/// One buffer per process, even if the process runs several nodes.
 static RECENT: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
 
 /// A log writer that adds each write to [`recent`] as one line.

@@ -20,7 +20,7 @@ use crate::config::{Config, ConfigLayers, Setting, UnknownLevel};
 use crate::dir::DirError;
 use crate::identity::Identity;
 
-/// Between two looks at the files of the certificate and its key.
+/// How often the certificate and key files are checked for changes.
 const CERTIFICATE_CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Why a reload changed nothing.
@@ -29,10 +29,10 @@ pub enum ReloadError {
     /// A configuration file has an error.
     #[error("nothing was reloaded")]
     Files(#[from] DirError),
-    /// A certificate, key or CA file.
+    /// A certificate, key or CA file cannot be used.
     #[error("nothing was reloaded")]
     Certificate(#[from] CertificateFault),
-    /// It would silence the process log.
+    /// The new log level would silence the process log.
     #[error("nothing was reloaded")]
     Level(#[from] UnknownLevel),
     /// These settings changed, and cannot be applied to a running node.
@@ -77,13 +77,13 @@ pub struct SettingInUse {
     pub pending: Option<String>,
 }
 
-/// See the module.
+/// Applies configuration changes and renewed certificates to a running node.
 #[derive(Debug)]
 pub struct Reloader {
     pub(crate) identity: Arc<Identity>,
     pub(crate) gate: Arc<Gate>,
     data: SocketAddr,
-    /// What is in use. Held for the whole of a reload, so that two do not interleave.
+    /// The certificates in use. Locked for a whole reload, so that two reloads do not interleave.
     certificates: Mutex<Certificates>,
     log_level: watch::Sender<String>,
 }
@@ -154,7 +154,8 @@ impl Reloader {
         }
     }
 
-    /// Reads the configuration again and applies it. `by` says in the log who asked. Blocks.
+    /// Reads the configuration again and applies it. `by` names the requester in the process log.
+    /// Blocks.
     pub fn reload(&self, by: &str) -> Result<Reloaded, ReloadError> {
         let result = self.apply();
         match &result {
@@ -167,7 +168,7 @@ impl Reloader {
         result
     }
 
-    /// The changes in the files that a reload would refuse, if the files can be read. Blocks.
+    /// The changes in the files that a reload would reject, if the files can be read. Blocks.
     pub(crate) fn needing_restart(&self) -> Vec<String> {
         let restart = self.identity.dir.config().ok().and_then(|next| {
             let certificates = Certificates::read(&next).ok()?;
@@ -208,8 +209,8 @@ impl Reloader {
         Ok(Reloaded { changed })
     }
 
-    /// Shows clients `next` and the hosts of `config`. A certificate that clients accept is never
-    /// replaced by one that they reject.
+    /// Starts serving the certificate `next` and the hosts of `config`. A certificate that clients
+    /// accept is never replaced by one that they reject.
     fn show(
         &self,
         config: &Config,
@@ -223,7 +224,7 @@ impl Reloader {
             if old.check_acceptable(now).is_ok() {
                 new.check_acceptable(now).map_err(CertificateFault::Own)?;
             }
-            // Both, and before the change, so that a command never meets one that is not listed.
+            // Record both before switching, so that the CLI never sees an unlisted certificate.
             let both = [new, old].into_iter().map(|tls| tls.leaf().as_ref());
             self.identity.dir.record_certificates(both)?;
             tracing::info!("serving the new TLS certificate");
@@ -255,7 +256,8 @@ impl Reloader {
             });
             match renewed.await {
                 Ok(Ok(modified)) => (seen, last_error) = (modified, String::new()),
-                // Tried again at the next look: the two files are written one after the other.
+                // Retried at the next check, because the two files are not written at the same
+                // time.
                 Ok(Err(error)) if with_causes(&error) != last_error => {
                     last_error = with_causes(&error);
                     tracing::warn!("the old certificate stays in use; {last_error}");
@@ -266,7 +268,7 @@ impl Reloader {
     }
 }
 
-/// The settings that differ in a way which a running node cannot follow.
+/// The changed settings that cannot be applied to a running node.
 fn needing_restart(changed: &[&Setting], old: &Certificates, new: &Certificates) -> Vec<String> {
     let fixed = changed.iter().filter(|key| !key.is_reloadable());
     let mut keys: Vec<String> = fixed.map(ToString::to_string).collect();

@@ -35,19 +35,19 @@ use crate::counts::is_of_call;
 use crate::payload::{Decryptor, PayloadOf};
 
 const CALLS_MAX: u64 = 1_000_000;
-/// Less than a command waits for its answer.
+/// Shorter than the CLI's timeout for the response.
 const REHEARSAL_DONE_WITHIN: Duration = Duration::from_secs(45);
 const PEER_WITHIN: Duration = Duration::from_secs(3);
-/// Records whose arguments are asked for at once.
+/// The number of records whose arguments are fetched in one batch.
 const TURN_RECORDS: usize = 1024;
 
-/// What a rehearsal needs. It runs on a thread that may wait.
+/// One policy replay. It runs on a thread that may block.
 pub(crate) struct RehearsalJob {
     pub(crate) book: Arc<Book>,
     pub(crate) kept: Arc<KeptArguments>,
     pub(crate) decryptor: Decryptor,
     pub(crate) runtime: Handle,
-    /// Nobody waits for the result any more.
+    /// Cancelled when the result is no longer needed.
     pub(crate) abandoned: CancellationToken,
 }
 
@@ -141,8 +141,8 @@ impl RehearsalJob {
         String::from_utf8(plaintext.value).ok()
     }
 
-    /// What the nodes' retired stores have for these calls (index and node), by index. A node that
-    /// does not answer is not asked again.
+    /// Fetches the arguments of these calls (index and node) from the nodes' legacy stores, keyed
+    /// by index. A node that does not respond is not asked again.
     fn collect(
         &self,
         calls: impl Iterator<Item = (u64, u32)>,
@@ -180,7 +180,7 @@ impl RehearsalJob {
         self.runtime.block_on(asked).unwrap_or_default().into()
     }
 
-    /// A kept value counts only if it opens the commitment that the book has.
+    /// Decrypts stored arguments. They are used only if they match the commitment in the audit log.
     fn open(&self, call: &RecordedCall, sealed: &[u8]) -> Option<String> {
         let (grant, id) = (
             GrantId(call.grant.as_bytes().try_into().ok()?),

@@ -46,22 +46,22 @@ use crate::oauth::broker::TokenBroker;
 use crate::oauth::dpop;
 use crate::oauth::form::Parameters;
 
-/// Bytes of a form or a registration.
+/// The size limit of a form or a registration.
 const BODY_BYTES_MAX: usize = 16 << 10;
-/// The scope of every token. `mcp:NAME` beside it names the server for a client that sends no
+/// The scope of every token. An additional `mcp:NAME` names the server for a client that sends no
 /// `resource`.
 const SCOPE: &str = "mcp";
 const RESOURCES: &str = "/.well-known/oauth-protected-resource/mcp/";
-/// Where clients look that do not follow the 401.
+/// For clients that do not follow the metadata URL in the 401.
 const ROOT_RESOURCE: &str = "/.well-known/oauth-protected-resource";
-/// Where clients look that take the MCP server for its own issuer.
+/// For clients that assume the MCP server is its own issuer.
 const SERVER_METADATA: &str = "/.well-known/oauth-authorization-server/mcp/";
 const METADATA: &str = "/.well-known/oauth-authorization-server";
 
-/// What a route comes to.
+/// The result of a route's handler.
 type Routed = Result<Response<Bytes>, Rejected>;
 
-/// See the module.
+/// The OAuth authorization server on the SSO listener.
 struct AuthorizationServer {
     broker: Arc<TokenBroker>,
     probe: Arc<Probe>,
@@ -71,11 +71,11 @@ struct AuthorizationServer {
     own_access: Router,
     /// For requests that need no token.
     strangers: RateLimit,
-    /// For those with a refresh token of ours, so that strangers cannot keep people out.
+    /// For requests with a valid refresh token, so that anonymous traffic cannot lock users out.
     signed_in: RateLimit,
 }
 
-/// Answers all that the people's listener has beside MCP.
+/// Builds the handler for all non-MCP routes of the SSO listener.
 pub(crate) fn routes(
     broker: Arc<TokenBroker>,
     probe: Arc<Probe>,
@@ -192,12 +192,12 @@ impl AuthorizationServer {
         }
     }
 
-    /// Whether it is the one address of the metadata that clients look for below an issuer's path.
+    /// Whether this is the one metadata URL that clients request below an issuer's path.
     fn is_below_prefix(&self, path: &str) -> bool {
         path == "/.well-known/openid-configuration" && !self.prefix().is_empty()
     }
 
-    /// The path of `sso.url`, or nothing.
+    /// The path of `sso.url`, which may be empty.
     fn prefix(&self) -> String {
         let url = self.broker.url("");
         url.strip_prefix(&self.broker.origin())
@@ -205,10 +205,10 @@ impl AuthorizationServer {
             .to_owned()
     }
 
-    /// RFC 8414.
+    /// The authorization server metadata (RFC 8414).
     fn metadata(&self) -> Value {
         let provider = self.broker.provider();
-        // Clients prefer documents where they are offered, so only a gate that may fetch them does.
+        // Clients prefer metadata documents if offered, so offer them only if some host is allowed.
         let documents = provider.is_ok_and(|known| !known.rules.client_documents.is_empty());
         let mut methods = vec!["none"];
         methods.extend(documents.then_some("private_key_jwt"));
@@ -260,7 +260,8 @@ impl AuthorizationServer {
         document
     }
 
-    /// RFC 9728. The name is repeated as the client wrote it, since the client compares the two.
+    /// The protected resource metadata (RFC 9728). The name is echoed as the client wrote it,
+    /// because the client compares the two.
     fn resource(&self, path: &str, server: Option<&str>) -> Value {
         let scopes = server.map(|name| json!(scopes(name.trim_end_matches('/'))));
         self.with_dpop(json!({

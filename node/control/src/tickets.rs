@@ -8,16 +8,16 @@ use tollbook_state::command::{Micros, Ticket, TicketHolder, TokenHash};
 use crate::oauth::random::random_text;
 use crate::times::after;
 
-/// What a secret opens. It is hashed with the secret, so that none opens anything else.
+/// What a secret gives access to. It is hashed with the secret, so a secret has only one purpose.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TicketPurpose<'a> {
     /// The console, for the browser that has the verifier of this PKCE challenge.
     Console(&'a str),
-    /// The same for "My access". The link for a grant has no challenge.
+    /// "My access", with a PKCE challenge. The link for a grant has an empty challenge.
     Access(&'a str),
-    /// The same for `tollbook login`.
+    /// `tollbook login`, with a PKCE challenge.
     Login(&'a str),
-    /// It is a cookie.
+    /// A session cookie.
     Session,
 }
 

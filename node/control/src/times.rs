@@ -12,7 +12,7 @@ pub fn time(micros: Micros) -> String {
     stamp.map_or_else(|| micros.0.to_string(), |stamp| format!("{stamp:.6}"))
 }
 
-/// The time so long after another.
+/// Adds a duration to a time, saturating on overflow.
 pub(crate) fn after(time: Micros, later: std::time::Duration) -> Micros {
     Micros(
         time.0

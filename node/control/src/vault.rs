@@ -36,21 +36,21 @@ pub(crate) use self::proof::{ASK, hook};
 pub(crate) use self::rotate::{RotateError, keep_sealed, key_put, new_id, rotate};
 pub(crate) use self::signing::VaultSigningKeys;
 
-/// Between two looks at what else there is to open.
+/// The minimum interval between checks of the stored keys and credentials.
 const VAULT_CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Between two looks for a key that opens them.
+/// How often to retry while no key-encryption key decrypts the data keys.
 const KEY_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
-/// Data keys that are remembered: those in use, and a few that somebody may yet put to use.
+/// The number of cached data keys: those in use, and a few that a rotation may still activate.
 const REMEMBERED: usize = 8;
 
-/// Opens and seals credentials. Its keys are known to this process alone.
+/// Decrypts and encrypts credentials. Its plaintext data keys exist only in this process.
 pub(crate) struct Vault {
     replica: Replica,
     keys: SealKeys,
-    /// Data keys that were opened, each with what it was wrapped in.
+    /// Unwrapped data keys, each with its wrapped form.
     data: RwLock<VecDeque<(Vec<u8>, DataKey)>>,
-    /// Values that were opened, with their versions.
+    /// Decrypted values, with their versions.
     values: Mutex<HashMap<CredentialId, (u64, SecretValue)>>,
     payload_secrets: payloads::SecretCache,
 }
@@ -61,18 +61,19 @@ impl std::fmt::Debug for Vault {
     }
 }
 
-/// How it stands with what seals credentials.
+/// Whether this node can decrypt the stored credentials.
 pub(crate) enum SealStanding {
-    /// This node lacks the sealing key.
+    /// This node lacks the key-encryption key.
     Closed,
     /// There is no data key yet.
     Empty,
-    /// All opens here.
+    /// This node can unwrap all data keys.
     Open,
 }
 
 impl Vault {
-    /// With the keys that the configuration names, or those of the directory.
+    /// Uses the key-encryption keys that the configuration names, or else those in the data
+    /// directory.
     pub(crate) fn new(replica: Replica, dir: Dir, seal: &SealConfig) -> Self {
         Self {
             replica,
@@ -88,7 +89,7 @@ impl Vault {
         &self.replica
     }
 
-    /// Whether this node can open what there is.
+    /// Whether this node can unwrap all data keys.
     pub(crate) fn standing(&self) -> SealStanding {
         let Some(row) = self.replica.read(|state| state.vault().cloned()) else {
             return SealStanding::Empty;
@@ -102,7 +103,7 @@ impl Vault {
         }
     }
 
-    /// The data key of this number. Asks no program: a call may wait for it.
+    /// The data key with this number. Never runs the seal plugin, because a call may be waiting.
     fn unwrapped(&self, row: &VaultRow, number: u32) -> Result<DataKey, VaultError> {
         let wrapped = row.keys.iter().find(|key| key.number == number);
         let wrapped = &wrapped.ok_or(VaultError::Closed)?.wrapped;
@@ -110,7 +111,7 @@ impl Vault {
             return Ok(key);
         }
         let key = self.keys.unwrap(&row.id, wrapped);
-        // What stands inside is what was sealed, whatever stands before it.
+        // Trust the number inside the wrapped key, not the one stored next to it.
         let key = key.filter(|key| key.number == number);
         let key = key.ok_or(VaultError::Closed)?;
         self.remember(wrapped, &key);
@@ -133,7 +134,7 @@ impl Vault {
         }
     }
 
-    /// Opens what the keys here do not by the program that may.
+    /// Uses the seal plugin to unwrap the data keys that the local keys cannot unwrap.
     async fn open_outside(&self) {
         let row = self.replica.read(|state| state.vault().cloned());
         for row in row.iter() {
@@ -153,7 +154,8 @@ impl Vault {
         }
     }
 
-    /// Forgets values that are removed or replaced, and sealing keys that open nothing more.
+    /// Drops cached values that were removed or replaced, and key-encryption keys that are no
+    /// longer needed.
     fn forget(&self) {
         let row = self.replica.read(|state| {
             let mut values = self.values.lock();
@@ -173,7 +175,7 @@ impl Vault {
         }
     }
 
-    /// The key that seals, and the vault that it is of.
+    /// The stored vault and its newest data key, which encrypts new values.
     pub(crate) fn sealing(&self) -> Result<(VaultRow, DataKey), VaultError> {
         let row = self.replica.read(|state| state.vault().cloned());
         let row = row.ok_or(VaultError::Closed)?;
@@ -201,7 +203,8 @@ impl Vault {
         };
         let key = self.unwrapped(&row, number).map_err(closed)?;
         let bytes = key.open(&place, &sealed).map_err(closed)?;
-        // Only a set of OAuth tokens is that long. It is JSON, and goes into no header as it is.
+        // Only a set of OAuth tokens is that long. It is JSON, and is never sent as a header
+        // itself.
         let value = if bytes.len() > VALUE_BYTES_MAX {
             SecretValue::Lines(Arc::new(bytes))
         } else {
@@ -211,7 +214,7 @@ impl Vault {
         Ok(StoredCredential { value, version })
     }
 
-    /// What a grant's calls are sent with; none: there is no such credential.
+    /// The credential that a grant's calls are sent with; `None` if there is no such credential.
     pub(crate) fn value(
         &self,
         grant: &GrantId,
@@ -221,7 +224,7 @@ impl Vault {
         Ok(found.map(|(_, kept)| kept))
     }
 
-    /// Opens the credential that `find` picks. Errors call it by `reference`.
+    /// Decrypts the credential that `find` selects. Errors name it by `reference`.
     pub(crate) fn open(
         &self,
         reference: &Reference,
@@ -247,7 +250,7 @@ impl Vault {
         })
     }
 
-    /// Which value a credential has now.
+    /// A credential's current ID and version.
     pub(crate) fn version(&self, name: &str, owner: Option<&str>) -> Option<CredentialVersion> {
         self.replica.read(|state| {
             state.credential(owner, name).map(|old| CredentialVersion {
@@ -257,7 +260,7 @@ impl Vault {
         })
     }
 
-    /// Seals a value to follow another one, or as a new credential.
+    /// Encrypts a value as the successor of the version `after`, or as a new credential.
     pub(crate) fn seal(
         &self,
         actor: &str,
@@ -287,7 +290,8 @@ impl Vault {
     }
 }
 
-/// `own:` is the person's whose grant it is, and nobody else's in its place.
+/// Resolves a reference for a grant. `own:` means the grant's owner, with no fallback to another
+/// credential.
 fn find<'s>(state: &'s State, grant: &GrantId, reference: &Reference) -> Option<&'s Credential> {
     match reference {
         Reference::Stored(name) => state.credential(None, name),
@@ -302,8 +306,8 @@ fn find<'s>(state: &'s State, grant: &GrantId, reference: &Reference) -> Option<
     }
 }
 
-/// Looks whether all credentials open here, until the node stops: one that opens none should get no
-/// calls.
+/// Tracks whether this node can decrypt all credentials, and marks it as not ready if it cannot.
+/// Runs until the node stops.
 pub(crate) async fn watch(vault: Arc<Vault>, gate: Arc<Gate>) {
     let mut changes = gate.replica.changes();
     let mut was_closed = false;
@@ -321,7 +325,7 @@ pub(crate) async fn watch(vault: Arc<Vault>, gate: Arc<Gate>) {
             tracing::warn!("this node cannot decrypt the credentials; see `tollbook seal status`");
         }
         was_closed = is_closed;
-        // The right key may be put there at any time.
+        // The right key may be installed at any time.
         let again = tokio::time::sleep(if is_closed {
             KEY_RETRY_PAUSE
         } else {
@@ -332,7 +336,7 @@ pub(crate) async fn watch(vault: Arc<Vault>, gate: Arc<Gate>) {
             () = again => {}
             () = gate.health.stopping.cancelled() => return,
         }
-        // Many changes come together.
+        // Pause, so that a burst of changes causes only one check.
         if gate.health.stops_within(VAULT_CHECK_EVERY).await {
             return;
         }

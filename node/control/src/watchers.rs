@@ -12,10 +12,10 @@ use tollbook_upstream::clock::Stamps;
 use crate::cluster::status::Probe;
 use crate::identity::Identity;
 
-/// How often each of them looks.
+/// The polling interval of each watcher.
 const WATCHER_CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Asks the leader once a second how far it has come.
+/// Asks the leader for its applied index once a second.
 pub(crate) async fn watch_leader(probe: Arc<Probe>) {
     loop {
         let applied = probe.ask_leader().await;
@@ -26,8 +26,8 @@ pub(crate) async fn watch_leader(probe: Arc<Probe>) {
     }
 }
 
-/// Goes on by the machine's clock once it has stood for a while after a jump. That is on record
-/// where this node's clock is the book's.
+/// Accepts the machine's clock again once it has been steady for a while after a jump. The leader,
+/// whose clock sets the audit log's time, records that.
 pub(crate) async fn follow_clock(gate: Arc<Gate>, stamps: Arc<Stamps>) {
     loop {
         if gate.health.stops_within(WATCHER_CHECK_EVERY).await {
@@ -49,7 +49,7 @@ pub(crate) async fn follow_clock(gate: Arc<Gate>, stamps: Arc<Stamps>) {
     }
 }
 
-/// Closes intents whose outcome can no longer come as `unknown`.
+/// Closes intents as `unknown` once their outcome can no longer arrive.
 pub(crate) async fn settle(gate: Arc<Gate>) {
     let mut deadline_us = 0;
     loop {
@@ -60,7 +60,7 @@ pub(crate) async fn settle(gate: Arc<Gate>) {
         if gate.health.stops_within(WATCHER_CHECK_EVERY).await {
             return;
         }
-        // One clock decides what is overdue: that of the node which stamps the log.
+        // Only the leader, whose clock stamps the entries, decides which calls are overdue.
         if !gate.members.status().leads {
             continue;
         }
@@ -74,7 +74,7 @@ pub(crate) async fn settle(gate: Arc<Gate>) {
     }
 }
 
-/// Raises the cluster's version once all members can follow.
+/// Raises the cluster version once all members support a newer one.
 pub(crate) async fn keep_version(gate: Arc<Gate>) {
     loop {
         raise_version(&gate).await;
@@ -84,8 +84,7 @@ pub(crate) async fn keep_version(gate: Arc<Gate>) {
     }
 }
 
-/// Where this node leads, raises the cluster's version to the highest that every member's program
-/// speaks.
+/// On the leader, raises the cluster version to the highest that every member supports.
 pub(crate) async fn raise_version(gate: &Gate) {
     let Some(version) = spoken_by_all(gate) else {
         return;
@@ -98,8 +97,8 @@ pub(crate) async fn raise_version(gate: &Gate) {
     }
 }
 
-/// None while nothing is to be raised, or a member is not heard: it may have gone to come back with
-/// an older program.
+/// The version to raise the cluster to. `None` if there is none, or if a member is silent, because
+/// it may come back with an older version.
 fn spoken_by_all(gate: &Gate) -> Option<u16> {
     let status = gate.members.status();
     let is_here = |(id, member): (&NodeId, &Member)| {
@@ -119,7 +118,7 @@ fn spoken_by_all(gate: &Gate) -> Option<u16> {
     })
 }
 
-/// Refuses new intents while less than the reserve is free.
+/// Rejects new intents while the free disk space is below the reserve.
 pub(crate) async fn watch_disk(identity: Arc<Identity>, gate: Arc<Gate>) {
     loop {
         let dir = identity.dir.root().to_owned();

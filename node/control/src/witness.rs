@@ -24,23 +24,23 @@ use tollbook_audit::note::NoteError;
 use tollbook_audit::proof::{PROOF_BYTES_MAX, ProofError};
 use tollbook_gate::listen::next_connection;
 
-/// A connection holds its place no longer.
+/// The maximum lifetime of a connection.
 const CONNECTION_CLOSED_AFTER: Duration = Duration::from_secs(30);
-/// Connections at once.
+/// Maximum concurrent connections.
 const CONNECTIONS: usize = 64;
-/// What a witness answers who does not know its size.
+/// The content type of the response that tells a client the size that the witness last signed.
 const SIZE: HeaderValue = HeaderValue::from_static("text/x.tlog.size");
 
-/// Who signs, and for which log.
+/// The files and settings of a witness.
 #[derive(Clone, Debug)]
 pub struct Witness {
-    /// Whose signatures a checkpoint needs before.
+    /// The trust file, which says whose signatures a checkpoint must already have.
     pub trust: PathBuf,
     /// The witness's key.
     pub key: PathBuf,
-    /// Where the newest signed checkpoint is kept.
+    /// Where the newest signed checkpoint is stored.
     pub kept: PathBuf,
-    /// Hears what whoever runs this should know.
+    /// Receives messages for the witness's operator.
     pub tell: fn(&str),
 }
 
@@ -52,13 +52,13 @@ pub async fn serve(listener: TcpListener, witness: Witness) {
         .layer(DefaultBodyLimit::max(PROOF_BYTES_MAX))
         .with_state(Arc::new(witness));
     let (free, tasks) = (Arc::new(Semaphore::new(CONNECTIONS)), TaskTracker::new());
-    // Its owner is never gone, so there is always another place.
+    // The semaphore is never closed, so this loop does not end.
     while let Ok(place) = Arc::clone(&free).acquire_owned().await {
         let (stream, _) = next_connection(&listener).await;
         let service = TowerToHyperService::new(router.clone());
         let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
         tasks.spawn(async move {
-            // Whoever breaks off asks again.
+            // Errors are ignored, because a client whose connection breaks will retry.
             drop(tokio::time::timeout(CONNECTION_CLOSED_AFTER, connection).await);
             drop(place);
         });
@@ -78,7 +78,7 @@ async fn add(State(witness): State<Arc<Witness>>, request: String) -> Response {
     }
 }
 
-/// What it has signed last, for monitors.
+/// Returns the newest cosigned checkpoint, for monitors.
 async fn newest(
     State(witness): State<Arc<Witness>>,
     Segment(origin_hash): Segment<String>,
@@ -93,7 +93,7 @@ async fn newest(
     }
 }
 
-/// Signs the checkpoint of a request, if the log grew since the one before.
+/// Cosigns the checkpoint of a request, if it is consistent with the previous one.
 pub fn cosign(witness: &Witness, request: &str) -> Result<String, WitnessError> {
     let Witness {
         trust, key, kept, ..
@@ -101,8 +101,7 @@ pub fn cosign(witness: &Witness, request: &str) -> Result<String, WitnessError> 
     dir::cosign(request, trust, kept, key)
 }
 
-/// What the protocol has for each reason. Where it is not the asker's fault, whoever runs this is
-/// told.
+/// Maps an error to the protocol's response. Unless it is the client's fault, the operator is told.
 fn refuse(error: &WitnessError, tell: fn(&str)) -> Response {
     if error.is_verdict() {
         tell(&error.to_string());

@@ -247,7 +247,7 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// The name and the URL of its usual entry in a client's configuration.
+    /// The name and URL of the grant's default entry in a client's configuration.
     #[must_use]
     pub fn client_entry(&self) -> (&str, &str) {
         match self.servers.as_slice() {
@@ -259,7 +259,7 @@ impl Grant {
         }
     }
 
-    /// What the token's variable and file are named after, for a client of this endpoint.
+    /// The base name of the token's environment variable and file, for a client of `endpoint`.
     #[must_use]
     pub fn token_name(&self, endpoint: &str) -> &str {
         if endpoint == self.endpoint && !self.server.is_empty() {

@@ -153,7 +153,7 @@ async fn decide(
         return Err(AdminRefusal::RequestUnknown);
     }
     problem::recorded(result)?;
-    // An agent that tries often has used the approval up already.
+    // An agent that retries often may already have used the approval. Then respond from this copy.
     request.approvers.push(person);
     request.status = tollbook_state::ApprovalStatus::Approved;
     let decided = plane

@@ -31,13 +31,13 @@ use super::respond::Queried;
 use super::{Plane, evidence, log_search};
 use crate::audit_log::Book;
 
-/// Bytes of lines that are sent at once.
+/// Target size of a response chunk.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Records that are looked at before a client is given a chance to hang up.
+/// Records to scan before checking whether the client has disconnected.
 const CHUNK_RECORDS: usize = 16_384;
-/// How long a reader waits for the record of it.
+/// How long a reader waits for its access record to be committed.
 const NOTED_WITHIN: Duration = Duration::from_secs(2);
-/// How long a follower waits before it looks again, news or not.
+/// How often a following stream polls for new records, even without a notification.
 const NEW_RECORDS_CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// What is asked for.
@@ -72,11 +72,11 @@ pub(super) struct RecordsWanted {
     limit: Option<usize>,
 }
 
-/// Which records are sent: those in which every field that is asked for has one of the values.
+/// Selects the records that match every field that is set in the query.
 #[derive(Debug)]
 struct Filter {
     asked: RecordsWanted,
-    /// Ids of the grants and servers that are meant.
+    /// IDs of the grants and servers that the query names.
     grants: Vec<String>,
     servers: Vec<String>,
     owner: Option<SelectedUser>,
@@ -84,7 +84,7 @@ struct Filter {
     followed: Option<Arc<Book>>,
 }
 
-/// A record's fields that are filtered by.
+/// The fields of a record that a filter can match.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct FilterFields<'r> {
@@ -103,17 +103,17 @@ struct FilterFields<'r> {
     target: Option<Cow<'r, str>>,
 }
 
-/// Reads on from where the last chunk ended.
+/// Reads the audit log in chunks, each continuing where the previous one ended.
 struct ChunkReader {
     book: Arc<Book>,
     records: Records,
-    /// Records from here on are not asked for: what is written while one reads has no end.
+    /// The index at which to stop. Without it, a read of a growing log would never finish.
     end: u64,
     filter: Arc<Filter>,
     _permit: OwnedSemaphorePermit,
 }
 
-/// What one turn of reading gave.
+/// The result of reading one batch of records.
 struct Turn {
     lines: Vec<u8>,
     end: bool,
@@ -135,13 +135,14 @@ pub(super) async fn records(
     let (filter, size) = Filter::of(&plane, asked).await?;
     note_reading(&plane, &admin, query.unwrap_or_default()).await;
     let last = filter.asked.last.map(|last| size.saturating_sub(last));
-    // Below is a gap, as long as the others' segments come: what ends there would pass for all.
+    // While older segments are still being fetched from peers, there is a gap below this index. A
+    // response that ended at the gap would look complete.
     let held = plane.book.cluster.reach().borrow().from;
     let from = last.unwrap_or(filter.asked.from).max(held);
     let log = plane.identity.dir.log();
     let since = Some(Micros(filter.asked.since)).filter(|since| since.0 > 0);
     let opened = tokio::task::spawn_blocking(move || match since {
-        // Whichever is later; what is before both is looked at and left out.
+        // Seek by index if one is given, else by time. The filter drops records that are too old.
         Some(since) if from == 0 => Records::since(&log, since),
         Some(_) | None => Records::open(&log, from),
     });
@@ -162,7 +163,8 @@ pub(super) async fn records(
     let chunks = stream::unfold(Some(reader), |reader| async move {
         match reader?.chunk().await {
             Ok(next) => next.map(|(bytes, reader)| (Ok(bytes), reader)),
-            // The body breaks off: a reader must not take what it has for all there is.
+            // Abort the body, so that the client does not mistake a partial response for a complete
+            // one.
             Err(error) => Some((Err(error), None)),
         }
     });
@@ -172,8 +174,8 @@ pub(super) async fn records(
     Ok(response)
 }
 
-/// Who reads is on record, but for a cluster without a majority: it must be looked into all the
-/// more. Returns whether the record was committed.
+/// Records a read access in the audit log, and returns whether the record was committed. The read
+/// may proceed anyway, because a cluster without a quorum most needs to be inspected.
 pub(super) async fn note_reading(plane: &Plane, admin: &Actor, mut query: String) -> bool {
     query.truncate(query.floor_char_boundary(QUERY_BYTES));
     let told = evidence::told(plane, admin, "read", query);
@@ -189,11 +191,11 @@ pub(super) async fn note_reading(plane: &Plane, admin: &Actor, mut query: String
 }
 
 impl ChunkReader {
-    /// The next lines, and the reader unless they are the last; nothing at the end.
+    /// Returns the next lines, with the reader if more may follow. `None` at the end.
     async fn chunk(mut self) -> Result<Option<(Bytes, Option<Self>)>, io::Error> {
         let mut progress = self.book.cluster.applied();
         loop {
-            // Before reading: what is written while we read is news.
+            // Reset before reading, so that records written during the read trigger a wake-up.
             progress.mark_unchanged();
             let (reader, turn) = self.turn().await?;
             self = reader;
@@ -254,8 +256,8 @@ fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<Turn, io::Er
     Ok(Turn { lines, end: false })
 }
 
-/// A record with its index before its own fields, which are byte for byte as they were hashed. A
-/// seal has its index already.
+/// Appends a record as a line, with `index` inserted before its own fields. Those stay byte for
+/// byte as they were hashed. A `seal` record already has an index.
 fn push_line(index: u64, record: &[u8], lines: &mut Vec<u8>) {
     let has_index = serde_json::from_slice::<FilterFields<'_>>(record).is_ok_and(|f| f.k == "seal");
     match record.strip_prefix(b"{") {
@@ -269,7 +271,7 @@ fn push_line(index: u64, record: &[u8], lines: &mut Vec<u8>) {
 }
 
 impl Filter {
-    /// The filter, and the size of the log.
+    /// Returns the filter and the number of records in the audit log.
     async fn of(plane: &Plane, asked: RecordsWanted) -> Result<(Self, u64), AdminRefusal> {
         let (mut filter, size) = plane.replica.read(|state| {
             let size = state.head().map_or(0, tollbook_audit::Head::size);
@@ -280,7 +282,7 @@ impl Filter {
         Ok((filter, size))
     }
 
-    /// Whether a record is an intent of the user who was asked for as `wanted`.
+    /// Whether a record is an intent of the user whom the query names as `wanted`.
     fn is_of_owner(&self, wanted: &str, fields: &FilterFields<'_>) -> bool {
         let (Some(owner), Some(name), Some(grant)) = (&self.owner, &fields.owner, &fields.grant)
         else {

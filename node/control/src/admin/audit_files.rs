@@ -37,9 +37,9 @@ const SERVED: [&str; 4] = [
     layout::TILES,
 ];
 const RANGE_BYTES_MAX: u64 = 4 << 20;
-/// A check reads thousands of parts; so long one record tells of them.
+/// Verification reads thousands of ranges, so one access record covers all reads for this long.
 const NOTED_FOR: Duration = Duration::from_mins(10);
-/// A record that was not committed is tried again after so long.
+/// The delay before retrying an access record that was not committed.
 const NOTED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 fn place(plane: &Plane) -> Result<OwnedSemaphorePermit, AdminRefusal> {
@@ -63,8 +63,10 @@ pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, Ad
     respond::object(StatusCode::OK, &files.await?.map_err(unreadable)?, None)
 }
 
-/// Notes come first and whole, since they change while the node runs. The newest vouches for all
-/// older ones; but one of another length has other signers, whom a trust file may ask for.
+/// Lists the files that a verifier needs. Checkpoints come first and include their text, because
+/// they change while the node runs. The newest covers all older ones. But a checkpoint of another
+/// file size has other signers, which a trust file may require, so the newest of each size is
+/// listed.
 fn files_of(log: &FilePath) -> io::Result<Vec<BookFile>> {
     let (mut notes, mut files) = (Vec::new(), Vec::new());
     walk(log, layout::CHECKPOINTS, &mut notes)?;
@@ -95,7 +97,7 @@ fn files_of(log: &FilePath) -> io::Result<Vec<BookFile>> {
     Ok(files)
 }
 
-/// What is deleted meanwhile is left out.
+/// Lists a folder recursively. Files that are deleted during the walk are skipped.
 fn walk(log: &FilePath, folder: &str, files: &mut Vec<BookFile>) -> io::Result<()> {
     let entries = match fs::read_dir(log.join(folder)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -205,7 +207,7 @@ pub(super) struct ReportWanted {
     format: Option<String>,
 }
 
-/// It verifies the whole book first, and is sent while it is written.
+/// Verifies the whole audit log, then streams the report as it is generated.
 pub(super) async fn report(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,

@@ -31,9 +31,10 @@ use crate::audit_log::{STATE_ACTION, state_query};
 use crate::dir::read_secret;
 use crate::payload::sealing;
 
-/// Bytes of a segment that are sent at once.
+/// The size of the chunks in which a segment is sent.
 const CHUNK_BYTES: usize = 256 << 10;
-/// For a signed checkpoint to cover the record of a state. One is made every second.
+/// How long to wait for a signed checkpoint to cover the record of the state's digest. A checkpoint
+/// is signed every second.
 const SIGNED_WITHIN: Duration = Duration::from_secs(10);
 /// How long a client may leave the next piece of the state unread.
 const READ_WITHIN: Duration = Duration::from_mins(1);
@@ -41,14 +42,15 @@ const READ_WITHIN: Duration = Duration::from_mins(1);
 const PAYLOADS_WITHIN: Duration = Duration::from_secs(5);
 const PAYLOADS_CHECK_EVERY: Duration = Duration::from_millis(50);
 
-/// What there is beside the state.
+/// Returns the parts of a backup other than the state.
 pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     if !plane.book.cluster.reach().borrow().whole {
         return Err(AdminRefusal::BookPartial);
     }
     let dir = plane.identity.dir.clone();
     let read = tokio::task::spawn_blocking(move || {
-        // Before the checkpoint, which then covers the record by which older ones were deleted.
+        // List the segments before reading the checkpoint. The checkpoint then covers the pruning
+        // record of any older segments that were deleted.
         let segments = segments(&dir.log())?;
         let edge = match segments.first() {
             None | Some(0) => None,
@@ -72,13 +74,14 @@ pub(super) async fn parts(State(plane): State<Arc<Plane>>) -> Result<Response, A
     respond::object(StatusCode::OK, &parts, None)
 }
 
-/// All that grants, policies, servers and quotas are, with every change that was acknowledged
-/// before the call. A signed checkpoint covers a record of its digest before it is sent.
+/// Streams the replicated state (grants, policies, servers and quotas), including every change that
+/// was acknowledged before this request. Before the state is sent, its digest is recorded and
+/// covered by a signed checkpoint.
 pub(super) async fn state(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminRefusal> {
-    // It holds the keys of grants' days too.
+    // Record the access first, because the state includes the grants' day keys.
     evidence::told(&plane, &admin, "backup", String::new()).await?;
     respond::catch_up(&plane).await?;
     // `backup create` warns about the keys that stay plaintext.
@@ -124,7 +127,7 @@ fn send_state(
     })
 }
 
-/// Until this node has a signed checkpoint over all records that it has now.
+/// Waits until this node has a signed checkpoint that covers all of its current records.
 async fn wait_until_signed(plane: &Plane) -> Result<(), AdminRefusal> {
     let size = plane
         .replica
@@ -137,7 +140,7 @@ async fn wait_until_signed(plane: &Plane) -> Result<(), AdminRefusal> {
     }
 }
 
-/// A segment's file, as far as it is written.
+/// Streams a segment's file, as far as it has been written.
 pub(super) async fn segment(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -210,7 +213,7 @@ fn transfer(file: Take<File>, permit: OwnedSemaphorePermit) -> Response {
 
 type FileInTransfer = (Take<File>, OwnedSemaphorePermit);
 
-/// The next bytes; none at the end.
+/// Reads the next chunk; `None` at the end of the file.
 async fn piece((mut file, permit): FileInTransfer) -> io::Result<Option<(Bytes, FileInTransfer)>> {
     let read = tokio::task::spawn_blocking(move || {
         let mut bytes = Vec::with_capacity(CHUNK_BYTES);

@@ -28,15 +28,15 @@ use super::{Plane, audit, evidence, log_search};
 use crate::payload::Decryptor;
 use crate::payload_reader::DecryptingReader;
 
-/// `action` of the record that a reading of payloads leaves.
+/// The `action` of the access record for reading payloads.
 const READ_PAYLOADS: &str = "read_payloads";
-/// Grants whose payloads one request can read.
+/// The maximum number of grants whose payloads one request can read.
 const PAYLOAD_GRANTS_MAX: usize = 8192;
-/// So many IDs fit into one record of an access, beside a period.
+/// The number of grant IDs that fit into one access record, together with a time range.
 const GRANTS_PER_RECORD: usize = 40;
-/// Bytes of lines that are sent at once.
+/// Target size of a response chunk.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Chunks that wait for a slow client.
+/// Chunks that are buffered for a slow client.
 const CHUNKS_WAITING: usize = 2;
 
 pub(super) async fn search(
@@ -76,7 +76,7 @@ pub(super) async fn payloads(
     Extension(admin): Extension<Actor>,
     JsonBody(mut filter): JsonBody<CallFilter>,
 ) -> Result<Response, AdminRefusal> {
-    // Unlike a search, this answer has no last line that could say what it leaves out.
+    // Unlike a search, this response has no final line that could report missing records.
     let reach = *plane.book.cluster.reach().borrow();
     if !reach.whole && reaches_before(&filter, reach.from) {
         return Err(AdminRefusal::BookPartial);
@@ -115,7 +115,7 @@ fn reader(plane: &Plane) -> DecryptingReader {
         .with_peers(cluster.payloads().clone(), cluster.thread().clone())
 }
 
-/// A reading of payloads, as queries that each fit into one record.
+/// Splits a request for payloads into queries that each fit into one access record.
 fn split_by_grants(mut filter: CallFilter) -> Vec<CallQuery> {
     let all = std::mem::take(&mut filter.grants);
     let chunks = all
@@ -162,8 +162,8 @@ async fn admit(
     Ok(permit)
 }
 
-/// A grant's ID also finds its further servers, as its name does. Those of an SSO grant are grants
-/// with their own names, which an export does not include.
+/// Extends the filter so that a grant's ID also matches the grant's further servers, as its name
+/// does. An SSO grant's further servers are grants with their own names, which an export omits.
 fn add_parts(state: &ClusterState, filter: &mut CallFilter, with_sso: bool) {
     let ids = filter
         .grants
@@ -177,7 +177,8 @@ fn add_parts(state: &ClusterState, filter: &mut CallFilter, with_sso: bool) {
     filter.grants.extend(parts);
 }
 
-/// Opens the log. Limits the filter to the calls that it has now, since a busy log has no end.
+/// Opens the audit log, and limits the filter to the existing records, because a search of a busy
+/// log would otherwise never finish.
 async fn open(plane: &Plane, filter: &mut CallFilter) -> Result<CallLog, AdminRefusal> {
     let size = plane.replica.read(|state| state.head().map(Head::size));
     filter.until_index = [size, filter.until_index].into_iter().flatten().min();
@@ -216,8 +217,8 @@ impl LineSender {
     }
 }
 
-/// Runs `work` on a thread of its own, and sends its lines. Unless it succeeds, the body breaks
-/// off: a client must not take what it has for all there is.
+/// Runs `work` on a blocking thread and streams its lines. On failure the body is aborted, so that
+/// the client does not mistake a partial response for a complete one.
 fn streamed(
     plane: &Plane,
     permit: OwnedSemaphorePermit,

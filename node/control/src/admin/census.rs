@@ -21,7 +21,7 @@ pub(super) async fn take(
 ) -> Result<Response, AdminRefusal> {
     respond::catch_up(&plane).await?;
     submit::check_version(&plane, PAYLOADS)?;
-    // A text that is no ID has no records, like the ID of a grant that was removed.
+    // A malformed ID has no records, like the ID of a removed grant.
     let ids = grants
         .iter()
         .map(|id| id.as_bytes().try_into().map(GrantId));

@@ -135,7 +135,7 @@ pub(super) async fn show(plane: &Plane, user: &Actor, id: &str) -> Result<Respon
     respond::object(StatusCode::OK, &full, None)
 }
 
-/// Those of a change set or a setting that is still pending.
+/// The commands of a change set or of a pending change to the setting. Empty for other requests.
 fn commands_of(request: &ChangeRequest) -> Vec<Command> {
     match &request.change {
         ProposedChange::Set(set) => set.commands().unwrap_or_default(),

@@ -25,7 +25,7 @@ pub(super) async fn show(
     respond::object(StatusCode::OK, &lines(&grant, system(&headers)), None)
 }
 
-/// The operating system of the browser that asks.
+/// Guesses the browser's operating system from `User-Agent`.
 pub(super) fn system(headers: &HeaderMap) -> System {
     let agent = headers
         .get(USER_AGENT)

@@ -24,10 +24,10 @@ use crate::cluster::membership;
 use crate::cluster::status::NodeReport;
 use crate::times;
 
-/// How long a join token is good for.
+/// The lifetime of a join token, in microseconds.
 const TOKEN_US: u64 = 15 * 60 * 1_000_000;
 
-/// Makes a token that one node may join with, once.
+/// Creates a single-use join token.
 pub(super) async fn token(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -73,7 +73,7 @@ pub(super) async fn status(State(plane): State<Arc<Plane>>) -> Result<Response, 
     respond::object(StatusCode::OK, &shown(&plane, &told), None)
 }
 
-/// Gives a learner a vote.
+/// Promotes a learner to a voter.
 pub(super) async fn promote(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -85,7 +85,7 @@ pub(super) async fn promote(
     .await
 }
 
-/// Takes a node out for good.
+/// Removes a node from the cluster permanently.
 pub(super) async fn remove(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -149,7 +149,7 @@ async fn check_not_last_copy(plane: &Plane, node: NodeId, name: &str) -> Result<
     Ok(())
 }
 
-/// Hands leadership over, and returns when the other leads.
+/// Transfers leadership, and returns once the target is the leader.
 pub(super) async fn transfer(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -169,7 +169,7 @@ pub(super) async fn transfer(
     respond::object(StatusCode::OK, &transferred, None)
 }
 
-/// Gives all members certificates of another authority. Safe to repeat.
+/// Rotates the cluster CA and gives all members new certificates. Safe to repeat.
 pub(super) async fn renew_authority(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -184,7 +184,8 @@ pub(super) async fn renew_authority(
     respond::object(StatusCode::OK, &renewed, None)
 }
 
-/// Takes no new calls from here on, and leads no more if another can. Safe to repeat.
+/// Stops accepting new calls, and transfers leadership if another voter can take it. Safe to
+/// repeat.
 pub(super) async fn drain(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -217,7 +218,7 @@ async fn hand_over(plane: &Plane, to: NodeId) -> Result<(), AdminRefusal> {
     }
 }
 
-/// By id, else by name.
+/// Finds a member by ID, or else by name.
 fn find(status: MemberStatus, text: &str) -> Result<(NodeId, Member), AdminRefusal> {
     let by_id = text
         .parse()
@@ -243,9 +244,11 @@ fn role(status: &MemberStatus, id: NodeId, member: &Member) -> ClusterRole {
     }
 }
 
-/// What the nodes said of themselves, and of one that said nothing what is known of it.
+/// Builds the cluster status from the nodes' reports. For a node that did not respond, it uses the
+/// last known information.
 pub(super) fn shown(plane: &Plane, told: &BTreeMap<NodeId, NodeReport>) -> ClusterStatus {
-    // Read last: that they answered says when they were heard, and how their clocks stand.
+    // Read after collecting the reports, because the responses update each peer's last contact time
+    // and clock offset.
     let status = plane.members.status();
     let leader = status.leader.and_then(|leader| told.get(&leader));
     let last = leader.map(|leader| leader.last_log);

@@ -48,7 +48,8 @@ pub(super) async fn me(
     respond::object(StatusCode::OK, &me, None)
 }
 
-/// It needs the token itself: a session must not make one that outlasts it.
+/// Creates a sign-in link. This requires the token itself, so that a session cannot create another
+/// session that outlasts it.
 pub(super) async fn link(
     State(plane): State<Arc<Plane>>,
     Extension(bearer): Extension<Bearer>,
@@ -130,7 +131,7 @@ pub(super) async fn end(
     ))
 }
 
-/// The role of somebody who comes back from the company's provider.
+/// Redeems the code of a user who has signed in at the identity provider, and finds their role.
 async fn confirmed(plane: &Plane, code: TokenHash) -> Result<Bearer, AdminRefusal> {
     let TicketHolder::Person(person) = ticket_holder(plane, code)? else {
         return Err(AdminRefusal::LinkUnknown);
@@ -144,7 +145,7 @@ async fn confirmed(plane: &Plane, code: TokenHash) -> Result<Bearer, AdminRefusa
     Ok(Bearer::Person(staff.person, staff.token))
 }
 
-/// RFC 7636, `S256`.
+/// Computes the PKCE code challenge (RFC 7636, `S256`).
 pub(super) fn challenge(verifier: &str) -> String {
     Base64UrlUnpadded::encode_string(&Sha256::digest(verifier))
 }
@@ -158,7 +159,7 @@ pub(super) fn ticket_holder(plane: &Plane, hash: TokenHash) -> Result<TicketHold
     }
 }
 
-/// Of two who come at once, one is refused.
+/// Consumes a single-use ticket. Of two concurrent attempts, one is rejected.
 pub(super) async fn use_ticket(
     plane: &Plane,
     hash: TokenHash,

@@ -25,7 +25,7 @@ use crate::counts::Counts;
 use crate::counts::table::{CallSum, CountKey, MINUTE_US};
 
 const NAMES: [&str; 6] = ["grant", "server", "tool", "rule", "outcome", "user"];
-/// Rows of one answer; those with the fewest calls are left out.
+/// The maximum number of rows in a response. Those with the fewest calls are left out.
 const ROWS_MAX: usize = 2000;
 const LINE_EVERY: Duration = Duration::from_secs(1);
 
@@ -93,7 +93,7 @@ type CountedUser = (String, Option<UserId>);
 #[derive(Default)]
 struct GrantOwners {
     by_id: BTreeMap<GrantId, CountedUser>,
-    /// For counts without a grant's ID. None where grants of different users have had the name.
+    /// For counts without a grant ID. `None` if grants of different users have had the name.
     by_label: BTreeMap<String, Option<CountedUser>>,
 }
 
@@ -131,7 +131,7 @@ impl GrantOwners {
     }
 }
 
-/// The rows, and the calls of all of them.
+/// Returns the rows, and the total number of calls, including those of truncated rows.
 fn grouped(
     (counts, owners): (&Counts, &GrantOwners),
     asked: &CountsWanted,

@@ -25,7 +25,7 @@ use super::{Plane, respond};
 use crate::client_certificates::{check_dates, stored_fault};
 use crate::times;
 
-/// Others that set the same credential at once.
+/// Attempts to store a credential that other requests are changing concurrently.
 const TRIES: usize = 8;
 /// The cluster version from which every node can use a credential of several lines.
 const SEVERAL_LINES: u16 = 13;
@@ -61,7 +61,7 @@ pub(super) async fn show(
     respond::object(StatusCode::OK, &credential, Some(credential.version))
 }
 
-/// Seals a value and puts it into the log. Answers once all members that can be reached have it.
+/// Encrypts a value and commits it. Responds once all reachable members have applied it.
 pub(super) async fn set(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -104,7 +104,7 @@ pub(super) async fn set(
         let version = put.expected.saturating_add(1);
         let put = Command::Vault(VaultCommand::CredentialPut(put));
         let result = submit::commit(&plane, &admin, format!("set credential {name}"), &put).await?;
-        // Another value or another key came first: this one is sealed again, for its place.
+        // The credential or the data key changed concurrently. Encrypt again for the new version.
         if matches!(
             result,
             CommandResult::Stale | CommandResult::Conflict { .. }
@@ -130,8 +130,8 @@ fn current_identity(value: &SecretValue, now: Micros) -> Result<(), TlsFileFault
     check_dates(&ClientIdentity::parse(value.as_bytes())?, now)
 }
 
-/// Refuses a command that gives a server or a destination a client certificate that cannot work.
-/// The one that it already has is not checked, so that its expiry blocks no other change.
+/// Rejects a command that gives a server or a destination an unusable client certificate. An
+/// unchanged certificate is not checked, so that its expiry does not block other changes.
 pub(super) fn check_assigned_certificate(
     plane: &Plane,
     command: &Command,
@@ -163,7 +163,7 @@ pub(super) fn check_assigned_certificate(
     })
 }
 
-/// A client certificate in use is not replaced by a value that cannot work.
+/// Rejects a value that would replace a client certificate in use with an unusable one.
 fn check_certificate(
     plane: &Plane,
     reference: &Reference,
@@ -210,7 +210,7 @@ fn needs_one_line(plane: &Plane, reference: &Reference) -> bool {
     is_sent || plane.broker.is_client_secret(reference)
 }
 
-/// Those that somebody has set: tokens of issuers have commands of their own.
+/// The credentials that users have set. Upstream OAuth tokens are managed by separate commands.
 pub(super) fn all(state: &ClusterState) -> impl Iterator<Item = &Credential> {
     state.credentials().filter(|one| !one.is_internal())
 }

@@ -26,7 +26,7 @@ use super::problem::{self, AdminRefusal};
 use super::respond::JsonBody;
 use super::{Plane, credentials, respond, sign_in, submit};
 
-/// Bytes of a request with a whole configuration.
+/// The size limit of a request that carries a whole configuration.
 const REQUEST_BYTES_MAX: usize = 32 << 20;
 
 type WantedConfiguration = JsonBody<PlanRequest, REQUEST_BYTES_MAX>;

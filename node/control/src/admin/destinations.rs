@@ -75,7 +75,7 @@ pub(super) async fn put(
     respond::object(StatusCode::OK, &status.ok_or_else(|| unknown(name))?, None)
 }
 
-/// Finds at once what would otherwise show only as a failing destination.
+/// Detects configuration errors now, which would otherwise show only as failed deliveries.
 fn check_usable(plane: &Plane, settings: &DestinationSettings) -> Result<(), DeliveryError> {
     let has_folder = plane.identity.config.monitoring.export_dir.is_some();
     if settings.kind == DestinationKind::File && !has_folder {

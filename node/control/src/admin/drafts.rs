@@ -94,7 +94,7 @@ pub(super) async fn rehearse(
     let turn = Arc::clone(&plane.console.rehearsals)
         .try_acquire_owned()
         .map_err(|_| AdminRefusal::RehearsalBusy)?;
-    // Verdicts say something about arguments, so this is on record before it begins.
+    // Decisions reveal information about arguments, so record the access before the replay starts.
     evidence::told(
         &plane,
         &admin,

@@ -24,7 +24,7 @@ use super::{Plane, respond, submit};
 use crate::audit_log::retention;
 use crate::payload::{Decryptor, NotDecrypted};
 
-/// What opens one commitment of one call. On record before it is given out.
+/// Returns the key of one commitment of one call. The disclosure is recorded first.
 pub(super) async fn open(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -42,15 +42,15 @@ pub(super) async fn open(
     };
     let query = format!("call={call}&path={path}");
     told(&plane, &admin, "disclose", query).await?;
-    // It may have been erased while that was put on record.
+    // The day key may have been erased while the disclosure was being recorded.
     let stored = plane.replica.read(|state| state.day_key(&grant, day));
     stored.ok_or(AdminRefusal::CallUnknown)?;
     let opening = hex(&Openings::new(&key.0, &call).of(&path));
     respond::object(StatusCode::OK, &CommitmentOpening { opening }, None)
 }
 
-/// A grant that the nodes have forgotten, whose calls of that day can still be opened. Only its id
-/// says which it was: its name may be another's by now.
+/// Finds a garbage-collected grant whose key for `day` is still stored. Only its ID identifies it,
+/// because its name may have been reused.
 fn forgotten(state: &ClusterState, text: &str, day: u32) -> Option<GrantId> {
     let id = GrantId(text.as_bytes().try_into().ok()?);
     let is_left = state.grant(&id).is_none() && state.day_key(&id, day).is_some();
@@ -64,7 +64,8 @@ fn meant(state: &ClusterState, text: &str, day: u32) -> Result<GrantId, AdminRef
     }
 }
 
-/// Deletes day keys. Their commitments and payloads can then no longer be opened.
+/// Deletes day keys. Their commitments can then no longer be verified, nor their payloads
+/// decrypted.
 pub(super) async fn erase(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -86,7 +87,7 @@ pub(super) async fn erase(
             problem::recorded(result)?;
         }
     }
-    // Another administrator was faster.
+    // Another administrator erased the keys concurrently.
     if records.is_empty() {
         return Err(AdminRefusal::NothingToErase(plan.subject));
     }
@@ -99,7 +100,7 @@ pub(super) async fn erase(
     respond::object(StatusCode::OK, &erased, None)
 }
 
-/// Lets the nodes delete old records. Each does once a checkpoint covers the record of it.
+/// Prunes old records. Each node deletes them once a checkpoint covers the pruning record.
 pub(super) async fn prune(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -144,7 +145,7 @@ pub(super) async fn prune(
             None => Command::Prune { actor, pruned },
         };
         let done = submit::commit(&plane, &admin, "prune the audit log".to_owned(), &prune).await?;
-        // Another administrator was faster.
+        // Another administrator pruned these records concurrently.
         if matches!(done, CommandResult::NotFound) {
             return Err(AdminRefusal::NothingToPrune);
         }
@@ -153,7 +154,7 @@ pub(super) async fn prune(
     respond::object(StatusCode::OK, &Prunable { first_kept, record }, None)
 }
 
-/// Puts on record that somebody reads. An error: it is not, and nothing may be given out.
+/// Records an access in the audit log. If this fails, the caller must not disclose anything.
 pub(super) async fn told(
     plane: &Plane,
     admin: &Actor,

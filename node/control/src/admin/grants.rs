@@ -30,9 +30,9 @@ use super::{Plane, respond, submit};
 use crate::config::read_duration;
 use crate::times;
 
-/// How long a former token stays valid where nobody says so.
+/// How long the previous token stays valid after a rotation, by default.
 const TOKEN_OVERLAP_DEFAULT: Duration = Duration::from_secs(3600);
-/// As the state bounds it.
+/// The maximum overlap that the state machine accepts.
 const OVERLAP_US_MAX: u64 = tollbook_state::limits::TOKEN_OVERLAP_US;
 
 pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
@@ -98,7 +98,7 @@ pub(super) async fn create(
     );
     let waits = submit::unless_approval_is_needed(&plane, &admin, title.clone(), &commands).await;
     waits.map_err(|refusal| refusal.with_secrets(secret, link.as_deref()))?;
-    // A client that hangs up here leaves a grant whose token nobody has.
+    // If the client disconnects here, the grant exists but its token is lost.
     commit_new(&plane, &admin, (title, &commands), &new).await?;
     plane.probe.wait_until_applied().await;
     let made = GrantMade {
@@ -116,7 +116,7 @@ pub(super) async fn create(
     respond::made(&format!("grants/{}", made.id), &made, 1)
 }
 
-/// A grant never exists without its binding, or with only some of its servers.
+/// Commits a new grant. It never exists without its binding, or with only some of its servers.
 async fn commit_new(
     plane: &Plane,
     admin: &Actor,
@@ -124,7 +124,7 @@ async fn commit_new(
     new: &GrantNew,
 ) -> Result<(), AdminRefusal> {
     let checked = |result| {
-        // Another node gave the name away between the look and the commit.
+        // The name was taken through another node between the check and the commit.
         if let CommandResult::LabelTaken { .. } = result {
             let name = new.name.clone();
             return Err(AdminRefusal::GrantNameTaken { name });
@@ -179,7 +179,7 @@ fn more_servers(
     new.more_servers.iter().map(add).collect()
 }
 
-/// Adds a server to a grant. Its tokens stay.
+/// Adds a server to a grant. The grant's tokens stay valid.
 pub(super) async fn add_server(
     change: NamedChange,
     JsonBody(new): JsonBody<GrantServerNew>,
@@ -191,7 +191,7 @@ pub(super) async fn add_server(
     .await
 }
 
-/// Removes a server from a grant. Its tokens stay.
+/// Removes a server from a grant. The grant's tokens stay valid.
 pub(super) async fn remove_server(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -222,7 +222,7 @@ async fn change_servers(
     changed(change, &grant.id, revision)
 }
 
-/// Takes a grant back for good. Safe to repeat.
+/// Revokes a grant permanently. Safe to repeat.
 pub(super) async fn revoke(change: NamedChange) -> Result<Response, AdminRefusal> {
     let target =
         change.target(|state, name| find(state, name).map(|grant| (grant.id, grant.revision)));
@@ -238,7 +238,7 @@ pub(super) async fn revoke(change: NamedChange) -> Result<Response, AdminRefusal
     changed(change, &grant, revision)
 }
 
-/// Says anew until when a grant is valid, also where that is over. Its tokens stay.
+/// Sets a grant's expiry, even if it has already expired. Its tokens do not change.
 pub(super) async fn extend(
     change: NamedChange,
     JsonBody(time): JsonBody<GrantTime>,
@@ -253,7 +253,7 @@ pub(super) async fn extend(
     changed(change, &grant.id, revision)
 }
 
-/// Gives a grant another policy. Its tokens stay.
+/// Assigns another policy to a grant. Its tokens stay valid.
 pub(super) async fn set(
     change: NamedChange,
     JsonBody(GrantChange { policy }): JsonBody<GrantChange>,
@@ -294,7 +294,7 @@ pub(super) async fn bind(
     changed(change, &grant.id, revision)
 }
 
-/// Gives a grant a new token; the former one stays valid for the time that was asked for.
+/// Gives a grant a new token. The previous token stays valid for the requested overlap.
 pub(super) async fn rotate(
     change: NamedChange,
     JsonBody(turn): JsonBody<GrantTurn>,
@@ -304,12 +304,12 @@ pub(super) async fn rotate(
     let plane = &change.plane;
     let token =
         Token::generate_for(TokenClass::Grant, grant.id.0).map_err(|_| AdminRefusal::Random)?;
-    // The state measures its bound from the log's time, which may be behind this clock.
+    // The state machine measures its limit from the replicated time, which may lag this clock.
     let log_time = plane.replica.read(ClusterState::now);
     let latest = log_time.0.saturating_add(OVERLAP_US_MAX);
     let overlap_until = Micros(respond::now(plane).0.saturating_add(overlap).min(latest));
-    // The revision that was looked at goes along: of two who rotate at once one is told so, and
-    // does not hand out a token that is the former one already.
+    // Pass the revision, so that one of two concurrent rotations conflicts, instead of returning a
+    // token that has already been replaced.
     let rotate = Command::GrantRotate(GrantRotate {
         actor: change.actor.0.clone(),
         grant: grant.id,
@@ -317,7 +317,7 @@ pub(super) async fn rotate(
         overlap_until,
         expected: Some(grant.revision),
     });
-    // A client that hangs up here has a grant whose new token nobody has, and rotates again.
+    // If the client disconnects here, the new token is lost, and the client must rotate again.
     let revision = change
         .commit("rotate grant", &rotate, unknown, held_to)
         .await;
@@ -335,7 +335,7 @@ pub(super) async fn rotate(
     respond::object(StatusCode::OK, &rotated, Some(revision))
 }
 
-/// A grant as it stands after a change.
+/// Responds with the grant after a change.
 fn changed(change: NamedChange, id: &GrantId, revision: u64) -> Result<Response, AdminRefusal> {
     let plane = &change.plane;
     let shown = |state: &ClusterState| state.grant(id).map(|grant| shown(plane, state, grant));
@@ -346,7 +346,7 @@ fn changed(change: NamedChange, id: &GrantId, revision: u64) -> Result<Response,
     respond::object(StatusCode::OK, &grant, Some(revision))
 }
 
-/// How long a former token stays valid, in microseconds.
+/// Parses how long the previous token stays valid, in microseconds.
 pub(super) fn overlap(text: Option<&str>) -> Result<u64, AdminRefusal> {
     let time = match text {
         Some(text) => read_duration(text),
@@ -359,7 +359,7 @@ pub(super) fn overlap(text: Option<&str>) -> Result<u64, AdminRefusal> {
     })
 }
 
-/// The ID and the name of a new grant's server.
+/// Validates a new grant, and returns the ID and the name of its server.
 fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String), AdminRefusal> {
     checks::user(state, new.owner.as_deref())?;
     let server = servers::find(state, &new.server)?;

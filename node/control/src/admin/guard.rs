@@ -24,18 +24,19 @@ use super::problem::AdminRefusal;
 use super::sessions::{self, Bearer};
 use super::{Plane, respond, sso_roles};
 
-/// A page sends this header with what it asks by itself, which does not keep a session open.
+/// The console sets this header on background requests, which do not keep a session alive.
 const IN_BACKGROUND: &str = "tollbook-background";
 /// How long a monitor's request waits to hear from a quorum.
 const MONITOR_WAIT: Duration = Duration::from_secs(1);
-/// Between two looks at whether the reader of a stream still has a role.
+/// How often to check that the reader of a stream still has a role.
 const STREAM_CHECK_EVERY: Duration = Duration::from_millis(250);
 
-/// The actor of a request's changes: a person's name, or the public id of a directory's token.
+/// The actor of a request's changes: a user's name, or the public ID of a node's `admin.token`.
 #[derive(Clone, Debug)]
 pub(super) struct Actor(pub(super) String);
 
-/// Lets requests pass that carry an admin token with this permission, and notes whose.
+/// Middleware that requires an admin token or session with this permission, and adds the caller's
+/// identity to the request.
 pub(super) async fn admins_only(
     State((plane, needed)): State<(Arc<Plane>, Permission)>,
     mut request: Request,
@@ -80,7 +81,7 @@ fn as_problem(response: Response) -> Response {
     }
 }
 
-/// Cookies know no ports, so each console at one host needs a name of its own.
+/// Cookies are not scoped by port, so each console on a host needs its own cookie name.
 pub(super) fn cookie_name(headers: &HeaderMap) -> String {
     let host = once(headers, &HOST)
         .and_then(Result::ok)
@@ -92,7 +93,7 @@ pub(super) fn cookie_name(headers: &HeaderMap) -> String {
     format!("__Host-console-{}", port.unwrap_or(0))
 }
 
-/// The token that a request rests on, and its session if it has one in place of a token.
+/// Returns the token behind a request, and the session if the request uses one instead of a token.
 fn identify(
     plane: &Plane,
     method: &Method,
@@ -118,7 +119,8 @@ pub(super) fn bearer_of(plane: &Plane, token: &Token) -> Result<Bearer, AdminRef
     if plane.admins.knows(token) {
         return Ok(Bearer::Directory(token.id_text().to_owned()));
     }
-    // Strangers do not get as far as a question to the leader.
+    // Look the token up locally, so that unauthenticated requests never cause a query to the
+    // leader.
     let hash = token.hash();
     let known = |state: &ClusterState| match state.ticket(&hash) {
         Some(ticket) => {
@@ -139,7 +141,7 @@ fn has_own_origin(headers: &HeaderMap) -> bool {
     matches!(origin.strip_suffix(host), Some("http://" | "https://"))
 }
 
-/// A cookie counts only from our own page. `SameSite` does not keep out other ports of this host.
+/// Accepts a cookie only from our own origin. `SameSite` does not exclude other ports of this host.
 pub(super) fn check_own_page(method: &Method, headers: &HeaderMap) -> Result<(), AdminRefusal> {
     let is_near = headers
         .get("sec-fetch-site")
@@ -150,8 +152,8 @@ pub(super) fn check_own_page(method: &Method, headers: &HeaderMap) -> Result<(),
         .ok_or(AdminRefusal::OriginForbidden)
 }
 
-/// A page in a browser on the operator's machine reaches a loopback listener too, under a name of
-/// its own choice. It has no token, but need not get as far as being asked for one.
+/// Checks `Host` and `Origin`. A web page in the operator's browser can reach a loopback listener
+/// under a name of its choice (DNS rebinding). It has no token, but is rejected before that check.
 pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), AdminRefusal> {
     let host = once(headers, &HOST)
         .and_then(Result::ok)
@@ -169,7 +171,7 @@ pub(super) fn check_names(plane: &Plane, headers: &HeaderMap) -> Result<(), Admi
         .admin
         .host()
         .trim_matches(['[', ']']);
-    // Prometheus asks for a pod's address. No page can make an address stand for another machine.
+    // Prometheus connects to a pod's IP address. DNS rebinding cannot affect an address.
     let is_by_address = name.parse::<IpAddr>().is_ok() && headers.contains_key(AUTHORIZATION);
     if !is_by_address && !names.knows_name(&name) && !own.eq_ignore_ascii_case(&name) {
         return Err(AdminRefusal::HostUnknown);
@@ -189,11 +191,12 @@ fn presented(headers: &HeaderMap) -> Result<Token, AdminRefusal> {
     if !scheme.eq_ignore_ascii_case("bearer") {
         return Err(AdminRefusal::TokenMissing);
     }
-    // A token of the data plane ends here, before anything is looked up.
+    // A grant token is rejected here, before any lookup.
     Token::parse_as(TokenClass::Admin, token).map_err(AdminRefusal::TokenWrong)
 }
 
-/// Who asks. A directory's token is an administrator's, and no person's.
+/// Checks the permission and returns the caller. A node's `admin.token` has the administrator role,
+/// but is not a user.
 pub(super) async fn authorize(
     plane: &Plane,
     bearer: &Bearer,
@@ -203,8 +206,8 @@ pub(super) async fn authorize(
         let actor = Actor(plane.replica.read(|state| state.token_actor(id)));
         return require(plane, None, needed).map(|()| (actor, None));
     }
-    // The role may have ended at another node a moment ago. Metrics are needed most without a
-    // quorum, so they do not depend on one.
+    // Catch up, because the role may just have been removed through another node. Metrics are
+    // needed most without a quorum, so they do not depend on one.
     if matches!(needed, Permission::Monitor | Permission::Identify) {
         drop(tokio::time::timeout(MONITOR_WAIT, respond::catch_up(plane)).await);
     } else {
@@ -221,7 +224,7 @@ pub(super) async fn authorize(
     Ok((Actor(staff.person.clone()), Some(staff)))
 }
 
-/// The admin API's one permission check. Without `staff`, the request has a directory's token.
+/// The admin API's only permission check. `staff` is `None` for a node's `admin.token`.
 pub(super) fn require(
     plane: &Plane,
     staff: Option<&Staff>,
@@ -246,7 +249,8 @@ pub(super) fn require(
     }
 }
 
-/// The time that comparing hashes takes says nothing of a token.
+/// Finds the caller's unexpired role. Only hashes are compared, so timing reveals nothing about a
+/// token.
 fn holder(plane: &Plane, bearer: &Bearer) -> Result<Staff, AdminRefusal> {
     let now = respond::now(plane);
     let (user, token) = match bearer {
@@ -272,7 +276,7 @@ fn holder(plane: &Plane, bearer: &Bearer) -> Result<Staff, AdminRefusal> {
         .ok_or(AdminRefusal::TokenExpired)
 }
 
-/// Breaks a stream off when its reader's role or session ends.
+/// Aborts a streamed response when its reader's role or session ends.
 fn while_allowed(
     plane: Arc<Plane>,
     bearer: Bearer,
@@ -306,7 +310,8 @@ fn while_allowed(
     ))
 }
 
-/// A header's text; an error where it stands twice or is no text: two readers could differ.
+/// A header's value. A repeated or non-text header is an error, because parsers could disagree on
+/// it.
 fn once<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<Result<&'h str, ()>> {
     let mut values = headers.get_all(name).iter();
     let value = values.next()?;

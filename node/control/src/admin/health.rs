@@ -17,12 +17,12 @@ const PLAIN: &str = "text/plain; charset=utf-8";
 const METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const OLDER_METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The process runs. Says nothing of whether it should get calls.
+/// Liveness: the process is running. This does not mean that the node is ready for calls.
 pub(super) async fn alive() -> Response {
     respond::text(StatusCode::OK, PLAIN, "ok\n".to_owned())
 }
 
-/// Whether the node should get calls, and if not, why.
+/// Readiness: whether the node should receive calls, and if not, why.
 pub(super) async fn ready(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
     let reasons = plane.gate.health.unready();
     let ready = reasons.is_empty();

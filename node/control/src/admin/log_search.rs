@@ -1,4 +1,4 @@
-//! What the routes that search the audit log share: the open log, and the user of a filter.
+//! Helpers for the routes that search the audit log: opening the log, and resolving a user filter.
 
 use tollbook_audit::users::{AmbiguousUser, RecordedUser, SelectedUser};
 use tollbook_evidence::calls::CallLog;
@@ -8,7 +8,7 @@ use tollbook_state::command::{GrantId, USER_IDS, User};
 use super::problem::AdminRefusal;
 use super::{Plane, respond};
 
-/// The records that this node has.
+/// Opens the part of the audit log that this node has.
 pub(super) async fn open(plane: &Plane) -> Result<CallLog, AdminRefusal> {
     let dir = &plane.identity.dir;
     let (folder, cache) = (dir.log(), dir.call_summaries());
@@ -47,7 +47,7 @@ pub(super) async fn select_user(
     Ok(Some(selected.unwrap_or_default()))
 }
 
-/// The user of a grant, whose ID is spelt as in records.
+/// The owner of a grant, given the grant's ID as it appears in records.
 pub(super) fn owner_of<'s>(state: &'s State, grant: &str) -> Option<&'s User> {
     let history = state.grant_history(&GrantId(grant.as_bytes().try_into().ok()?))?;
     state.user(&history.user?)

@@ -41,7 +41,7 @@ pub(super) fn routes() -> Router<Arc<Plane>> {
         .route("/me/grants/{id}/keys/{name}", put(store_key))
 }
 
-/// Who asks, by their cookie.
+/// The caller, identified by the session cookie.
 struct Visitor {
     holder: TicketHolder,
     session: TokenHash,
@@ -58,7 +58,7 @@ impl FromRequestParts<Arc<Plane>> for Visitor {
         let session =
             sessions::of_cookie(&parts.headers, COOKIE).ok_or(AdminRefusal::SessionOver)?;
         let find = || ticket_holder(plane, session).map_err(|_| AdminRefusal::SessionOver);
-        // Strangers do not get as far as a question to the leader.
+        // Check locally first, so that unauthenticated requests never cause a query to the leader.
         find()?;
         respond::catch_up(plane).await?;
         Ok(Self {
@@ -68,7 +68,8 @@ impl FromRequestParts<Arc<Plane>> for Visitor {
     }
 }
 
-/// Behind a proxy, or over HTTP/2, `Host` does not say what the browser sees.
+/// Checks `Origin` against the configured URL. Behind a proxy, or over HTTP/2, `Host` may not match
+/// the browser's address.
 fn check_page(plane: &Plane, method: &Method, headers: &HeaderMap) -> Result<(), AdminRefusal> {
     match headers.get(http::header::ORIGIN) {
         Some(origin) => (*origin == plane.broker.origin())
@@ -105,7 +106,8 @@ impl Visitor {
         own
     }
 
-    /// One of them, and the actor that records name. A link does not prove who has it.
+    /// Returns one of the caller's grants, and the actor for audit records. A link does not prove
+    /// who holds it, so the actor is then the link and not a user.
     fn grant(&self, plane: &Plane, id: &str) -> Result<(Grant, Extension<Actor>), AdminRefusal> {
         let found = plane.replica.read(|state| {
             self.grants(state)

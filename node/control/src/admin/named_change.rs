@@ -39,7 +39,7 @@ impl FromRequestParts<Arc<Plane>> for NamedChange {
 }
 
 impl NamedChange {
-    /// A change of whatever revision the object has.
+    /// A change without an `If-Match` precondition.
     pub(super) fn unconditional(plane: Arc<Plane>, actor: Actor, name: String) -> Self {
         Self {
             plane,
@@ -49,8 +49,8 @@ impl NamedChange {
         }
     }
 
-    /// The object as the whole cluster has it now, and the revision that `If-Match` holds the
-    /// change to. `find` gives the object of a name, and its revision.
+    /// Catches up with the leader, and returns the object and the revision that `If-Match`
+    /// requires, if any. `find` looks up an object and its revision by name.
     pub(super) async fn target<T>(
         &self,
         find: impl FnOnce(&State, &str) -> Result<(T, u64), AdminRefusal>,
@@ -60,8 +60,8 @@ impl NamedChange {
         Ok((object, self.if_match.check(revision)?))
     }
 
-    /// Commits the change, and gives the object's new revision. `verb` begins the title of an
-    /// approval request, as `rotate grant`.
+    /// Commits the change, and returns the object's new revision. `verb`, such as `rotate grant`,
+    /// begins the title of an approval request.
     pub(super) async fn commit(
         &self,
         verb: &str,

@@ -33,14 +33,14 @@ use crate::oauth::form::Parameters;
 use crate::oauth::store::TokenSlot;
 use crate::vault::new_id;
 
-/// For all requests of a discovery together.
+/// The timeout for all requests of OAuth discovery together.
 const DISCOVERED_WITHIN: Duration = Duration::from_secs(40);
-/// For the browser to come back.
+/// The timeout for the authorization response from the browser.
 const ANSWERED_WITHIN: Duration = Duration::from_mins(10);
-/// Connections that wait for a browser; the oldest makes room.
+/// The maximum number of pending authorizations. The oldest is evicted.
 const WAITING_MAX: usize = 64;
 
-/// Kept in this node's memory, so each `state` is valid once.
+/// Pending authorizations. They exist only in this node's memory, so each `state` is valid once.
 pub(super) type Connecting = Mutex<VecDeque<Unconnected>>;
 
 #[derive(Debug)]
@@ -94,7 +94,7 @@ pub(super) async fn begin(
     let client = tokio::time::timeout(DISCOVERED_WITHIN, found)
         .await
         .map_err(|_| OAuthError::Late)??;
-    // Before anybody is sent to a browser, so that no consent is given in vain.
+    // Create the keys before the browser flow starts, so that a failure does not waste the consent.
     submit::create_keys(&plane, &admin, KeysNeeded::VAULT).await?;
     let begun = if each_owner {
         store(&plane, &admin, &server, &client, None).await?;
@@ -185,7 +185,7 @@ pub(super) async fn finish(
     servers::show(State(plane), Path(name)).await
 }
 
-/// Without tokens, each person brings their own.
+/// Stores the connection. Without `tokens`, each user connects their own account.
 async fn store(
     plane: &Plane,
     admin: &Actor,
@@ -201,7 +201,7 @@ async fn store(
         url: server.upstream.url().unwrap_or_default().to_owned(),
         settings: serde_json::to_string(settings).unwrap_or_default(),
     };
-    // People keep their tokens where only the secret or the scopes change.
+    // Users keep their tokens if only the client secret or the scopes change.
     if let Ok((before, old)) = plane.broker.server_client(&server.id)
         && (old.each_owner, &old.url) == (connector.each_owner, &connector.url)
         && before.settings.has_issuer_of(settings)

@@ -10,8 +10,8 @@ use serde_json::{Map, Value, json};
 use super::api::{LiveCalls, OwnGrant, Problem};
 use super::route::{AdminRoute, SchemaOf, schema_of};
 
-/// Requests and responses have their own, because a field that a request may leave out is always
-/// in a response.
+/// Requests and responses need separate generators, because a field that is optional in a request
+/// is always present in a response.
 struct SchemaGenerators {
     requests: SchemaGenerator,
     responses: SchemaGenerator,
@@ -31,12 +31,12 @@ pub(super) fn document(routes: &[AdminRoute]) -> Value {
         let method = route.method.as_str().to_ascii_lowercase();
         methods.insert(method, operation(route, &mut generators));
     }
-    // A line of `audit/live`, and the type of "My access" on the SSO listener.
+    // Types that no route declares: a line of `audit/live`, and "My access" on the SSO listener.
     let others: [SchemaOf; 2] = [schema_of::<LiveCalls>, schema_of::<OwnGrant>];
     drop(others.map(|schema| schema(&mut generators.responses)));
     let problem = schema_of::<Problem>(&mut generators.responses);
     let mut schemas = generators.responses.take_definitions(true);
-    // A type that goes both ways is described as it is accepted.
+    // A type that is used in both directions gets its request schema.
     schemas.extend(generators.requests.take_definitions(true));
     let refused = json!({
         "description": "What happened, and what to do.",

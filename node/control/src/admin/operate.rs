@@ -82,7 +82,7 @@ pub(super) async fn health(State(plane): State<Arc<Plane>>) -> Result<Response, 
 }
 
 pub(super) async fn diagnose(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
-    // It syncs the disk and dials every server, so only a few may run at once.
+    // A diagnosis syncs the disk and connects to every server, so only a few may run at once.
     let permit = Arc::clone(&plane.readers).try_acquire_owned();
     let _permit = permit.map_err(|_| AdminRefusal::ReadersBusy)?;
     outage_check::check(&plane.gate).await;
@@ -98,7 +98,7 @@ pub(super) async fn recent_log() -> Response {
     )
 }
 
-/// Only the command that makes a backup knows that it is whole and verified.
+/// Records the time of a backup. Only the backup command knows that it is complete and verified.
 pub(super) async fn backup_completed(
     State(plane): State<Arc<Plane>>,
 ) -> Result<Response, AdminRefusal> {

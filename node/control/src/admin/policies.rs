@@ -46,7 +46,7 @@ pub(super) async fn apply(change: NamedChange, request: Request) -> Result<Respo
     put(change, request, None).await
 }
 
-/// The same, but it waits for a second person under every setting.
+/// Like `apply`, but requires two-person approval regardless of the setting.
 pub(super) async fn propose(
     change: NamedChange,
     request: Request,
@@ -54,7 +54,7 @@ pub(super) async fn propose(
     put(change, request, Some(ChangeKind::Proposal)).await
 }
 
-/// The policy that a request's body is.
+/// Reads and compiles the policy in a request's body.
 pub(super) async fn read(
     plane: &Plane,
     admin: &Actor,
@@ -113,7 +113,8 @@ async fn put(
         Some(kind) => submit::propose(&plane, ProposedChange::Policy(put), kind).await?,
         None => (plane.replica.commit(&Command::PolicyPut(put)).await?, None),
     };
-    // The revision went along: what changed since is a conflict, wherever it was changed.
+    // The command carried the `If-Match` revision, so a concurrent update through any node
+    // conflicts.
     let (status, (revision, changed)) = match request {
         Some(_) => (StatusCode::ACCEPTED, (revision, false)),
         None => (

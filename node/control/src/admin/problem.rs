@@ -1,4 +1,4 @@
-//! Admin API errors, and the results of commands that lead to them.
+//! Admin API errors, and the conversion of command results into them.
 
 mod response;
 
@@ -22,7 +22,7 @@ use crate::oauth::rules::RulesError;
 use crate::reload::ReloadError;
 use crate::vault::RotateError;
 
-/// Why an admin request is refused.
+/// Why an admin request is rejected.
 #[derive(Debug, Error)]
 pub(super) enum AdminRefusal {
     #[error("the cluster CA was not rotated on every node; run the command again")]
@@ -437,9 +437,9 @@ pub(super) async fn method_unknown() -> AdminRefusal {
     AdminRefusal::MethodUnknown
 }
 
-/// The revision that a change made, and whether it changed anything; else why it was refused.
-/// `name` is what was asked for, `unknown` what is said if there is no such thing, `held_to` the
-/// revision that `If-Match` held the change to.
+/// Converts a command's result into the new revision and whether anything changed, or into an
+/// error. `name` is the requested object, `unknown` builds the error if it does not exist, and
+/// `held_to` is the revision that `If-Match` required.
 pub(super) fn put(
     result: CommandResult,
     name: &str,
@@ -486,7 +486,7 @@ pub(super) fn put(
     }
 }
 
-/// Whether a command was applied; else why it was refused.
+/// Succeeds if the command was applied; otherwise returns why it was rejected.
 pub(super) fn done(result: CommandResult) -> Result<(), AdminRefusal> {
     if matches!(result, CommandResult::Recorded { .. }) {
         return Ok(());
@@ -494,7 +494,7 @@ pub(super) fn done(result: CommandResult) -> Result<(), AdminRefusal> {
     put(result, "", |_| AdminRefusal::Internal, None).map(drop)
 }
 
-/// Index of the first record that a command made; else why it was refused.
+/// Returns the index of the first record that a command wrote, or why it was rejected.
 pub(super) fn recorded(result: CommandResult) -> Result<u64, AdminRefusal> {
     if let CommandResult::Recorded { first, .. } = result {
         return Ok(first);

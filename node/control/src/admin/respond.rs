@@ -23,10 +23,10 @@ use super::operations::checks::shortened;
 use super::problem::AdminRefusal;
 use crate::config::read_duration;
 
-/// Bytes of a body that asks for a server or a grant.
+/// The default size limit of a JSON request body, such as a server or a grant.
 const OBJECT_BYTES_MAX: usize = 64 << 10;
 
-/// An object as JSON; with its revision as `ETag`.
+/// Responds with an object as JSON, and with its revision as the `ETag`.
 pub(super) fn object(
     status: StatusCode,
     object: &impl Serialize,
@@ -42,7 +42,7 @@ pub(super) fn object(
     Ok(response)
 }
 
-/// An object that was made, and where it is.
+/// Responds with `201 Created`, the new object and its `Location`.
 pub(super) fn made(
     path: &str,
     object: &impl Serialize,
@@ -55,7 +55,7 @@ pub(super) fn made(
     Ok(response)
 }
 
-/// A body that must be an object.
+/// Extracts a required JSON body of at most `LIMIT` bytes.
 pub(super) struct JsonBody<T, const LIMIT: usize = OBJECT_BYTES_MAX>(pub(super) T);
 
 impl<T: DeserializeOwned, const LIMIT: usize> FromRequest<Arc<Plane>> for JsonBody<T, LIMIT> {
@@ -84,7 +84,7 @@ impl<T: DeserializeOwned + Default> FromRequest<Arc<Plane>> for OptionalBody<T> 
     }
 }
 
-/// A query; a wrong one is refused as any other problem is.
+/// Extracts the query string. An invalid query is rejected with problem details, like other errors.
 pub(super) struct Queried<T>(pub(super) T);
 
 impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Queried<T> {
@@ -99,7 +99,7 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Queried<T> {
     }
 }
 
-/// Does what may wait or take long off the runtime's threads.
+/// Runs blocking or long work off the runtime's worker threads.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, AdminRefusal> {
@@ -108,18 +108,18 @@ pub(super) async fn blocking<T: Send + 'static>(
         .map_err(|_panicked| AdminRefusal::Internal)
 }
 
-/// The book cannot be read; the node's log says why.
+/// Logs why the audit log cannot be read, and returns the generic error for the client.
 pub(super) fn unreadable(error: impl std::fmt::Display) -> AdminRefusal {
     tracing::error!(%error, "cannot read the audit log");
     AdminRefusal::Log
 }
 
-/// So long ago, as `7d`.
+/// Parses a duration such as `7d`, and returns the time that long ago.
 pub(super) fn ago(plane: &Plane, text: &str) -> Result<Micros, AdminRefusal> {
     Ok(Micros(now(plane).0.saturating_sub(micros(text)?)))
 }
 
-/// A time of a query, as `1m`.
+/// Parses a duration in a query, such as `1m`, into microseconds.
 pub(super) fn micros(text: &str) -> Result<u64, AdminRefusal> {
     read_duration(text)
         .and_then(|time| time.as_micros().try_into().ok())
@@ -157,31 +157,31 @@ pub(super) async fn body(
     }
 }
 
-/// Until this node has applied all that was committed anywhere so far: what a change is decided on
-/// must not be older than what its author was told. Outlasts an election.
+/// Waits until this node has applied everything committed so far, even across an election. A change
+/// must not be based on state older than what its author has already seen.
 pub(super) async fn catch_up(plane: &Plane) -> Result<(), AdminRefusal> {
     Ok(plane.probe.catch_up().await?)
 }
 
-/// The time by this node's clock, or the log's where that is ahead.
+/// The time by this node's clock, or the replicated time if that is later.
 pub(super) fn now(plane: &Plane) -> Micros {
     plane.replica.read(State::now).max(plane.replica.now())
 }
 
-/// The revisions that a change may replace, as `If-Match` has them.
+/// The revisions that a change may replace, according to `If-Match`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum IfMatch {
-    /// Whatever is there, or nothing.
+    /// No header: the object may have any revision, or not exist.
     Absent,
-    /// Whatever is there.
+    /// `*`: the object must exist.
     Any,
-    /// One of these.
+    /// The object must have one of these revisions.
     OneOf(Vec<u64>),
 }
 
 impl IfMatch {
-    /// Refuses a change of another revision than the ones that may be replaced; 0 is none. The
-    /// revision that the change is then held to, whatever happens meanwhile.
+    /// Checks the precondition against the current `revision`, which is 0 if the object does not
+    /// exist. Returns the revision that the object must still have at commit time, if any.
     pub(super) fn check(&self, revision: u64) -> Result<Option<u64>, AdminRefusal> {
         match self {
             Self::Absent => Ok(None),
@@ -219,8 +219,8 @@ fn if_match(headers: &HeaderMap) -> Result<IfMatch, AdminRefusal> {
     }
 }
 
-/// The revisions among a list of tags. Other servers' tags and weak ones are tags that match
-/// nothing. None: it is no such list.
+/// Adds the revisions in a list of entity tags to `revisions`. Weak and non-numeric tags are valid,
+/// but match nothing. Returns `None` if the list is malformed.
 fn tags(mut text: &str, revisions: &mut Vec<u64>) -> Option<()> {
     let mut has_tag = false;
     loop {
@@ -240,7 +240,7 @@ fn tags(mut text: &str, revisions: &mut Vec<u64>) -> Option<()> {
     }
 }
 
-/// What clients of a server are configured with.
+/// The URL that a server's clients are configured with.
 pub(super) fn endpoint(plane: &Plane, server: ServerId) -> String {
     if server == ServerId::ALL {
         return format!("{}/mcp/", plane.gate.door.base_url.trim_end_matches('/'));
@@ -254,7 +254,7 @@ pub(super) fn endpoint_at(plane: &Plane, server: &str) -> String {
     format!("{base}/mcp/{server}/")
 }
 
-/// An empty body with a status.
+/// Responds with a text body of the content type `kind`.
 pub(super) fn text(status: StatusCode, kind: &'static str, text: String) -> Response {
     let mut response = (status, Body::from(text)).into_response();
     response

@@ -56,7 +56,7 @@ pub(super) async fn place_hold(
         .read(|state| retention::hold(state, &admin.0, &hold))?;
     let title = format!("place legal hold {}", hold.name);
     problem::done(submit::commit(&plane, &admin, title, &put.into()).await?)?;
-    // Each node expires payloads by itself.
+    // Each node expires payloads independently, so wait until all reachable nodes have the hold.
     plane.probe.wait_until_applied().await;
     respond::object(StatusCode::CREATED, &hold, None)
 }

@@ -19,7 +19,7 @@ use super::sessions::Bearer;
 use super::{Plane, respond, submit};
 use crate::times;
 
-/// A role as it is to be, with its token if the actor may see it.
+/// The role to assign, with its token if the actor may see it.
 struct WantedRole {
     staff: Staff,
     servers: Vec<String>,

@@ -33,7 +33,7 @@ pub(super) struct AdminRoute {
     pub(super) method: Method,
     /// Relative to `/api/v1/`, unless it begins with `/`.
     path: &'static str,
-    /// None: the route needs no token.
+    /// `None` if the route needs no token.
     pub(super) needs: Option<Permission>,
     pub(super) summary: &'static str,
     pub(super) handler: MethodRouter<Arc<Plane>>,
@@ -55,7 +55,7 @@ pub(super) struct RouteOutput {
     pub(super) schema: Option<SchemaOf>,
 }
 
-/// An argument of a handler, or all of them.
+/// Describes a handler's argument, or the tuple of all its arguments, for `openapi.json`.
 pub(super) trait DescribesInput {
     fn describe(_: &mut RouteInput) {}
 }
@@ -90,7 +90,7 @@ impl AdminRoute {
         }
     }
 
-    /// It responds with a `T` and this status.
+    /// Declares a response with a `T` and this status.
     pub(super) fn responds<T: JsonSchema>(self, status: StatusCode) -> Self {
         self.output(status, "application/json", Some(schema_of::<T>))
     }
@@ -103,12 +103,13 @@ impl AdminRoute {
         self.responds::<T>(StatusCode::CREATED)
     }
 
-    /// In the two-person mode `everything`, it responds with a [`PendingChange`].
+    /// Declares that the route responds with a [`PendingChange`] in the two-person mode
+    /// `everything`.
     pub(super) fn may_wait(self) -> Self {
         self.responds::<PendingChange>(StatusCode::ACCEPTED)
     }
 
-    /// It responds with something that is not one JSON document.
+    /// Declares a response that is not a single JSON document.
     pub(super) fn sends(self, media_type: &'static str) -> Self {
         self.output(StatusCode::OK, media_type, None)
     }
@@ -127,7 +128,7 @@ impl AdminRoute {
         self
     }
 
-    /// Its handler reads this body by itself.
+    /// Declares a body that the handler reads itself, without an extractor.
     pub(super) fn takes<T: JsonSchema>(mut self) -> Self {
         JsonBody::<T>::describe(&mut self.input);
         self

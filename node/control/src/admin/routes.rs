@@ -69,7 +69,7 @@ pub(super) fn router(plane: Arc<Plane>) -> Router {
         };
         router = router.route(&path, handler);
     }
-    // These need a token too, so that a stranger learns no route.
+    // The fallbacks need a token too, so that an unauthenticated client cannot discover routes.
     router
         .method_not_allowed_fallback(problem::method_unknown.layer(guard(Administer)))
         .fallback(problem::path_unknown.layer(guard(Administer)))

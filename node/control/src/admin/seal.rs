@@ -43,7 +43,7 @@ pub(super) struct RotationReason {
     leaked: bool,
 }
 
-/// Puts another data key to use. What there was is sealed anew in the background.
+/// Rotates the data key. Existing data is re-encrypted in the background.
 pub(super) async fn change(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -68,8 +68,8 @@ pub(super) async fn change(
     status(State(plane)).await
 }
 
-/// Shows the recovery key, until an administrator confirms that it is saved. Each time is on record
-/// before the key is sent.
+/// Shows the recovery key, until an administrator confirms that it is saved. Each disclosure is
+/// recorded before the key is sent.
 pub(super) async fn recovery_key(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,
@@ -91,8 +91,8 @@ pub(super) async fn recovery_key(
     respond::object(StatusCode::OK, &RecoveryKey { key }, None)
 }
 
-/// From here on it is shown to nobody. Whoever has it says so: a crash before lets it be asked for
-/// again.
+/// Confirms that the recovery key is saved, so that it is never shown again. This is a separate
+/// request, so that the key can be fetched again after a crash before the confirmation.
 pub(super) async fn recovery_kept(
     State(plane): State<Arc<Plane>>,
     Extension(admin): Extension<Actor>,

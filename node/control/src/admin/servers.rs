@@ -23,7 +23,7 @@ use crate::doctor;
 use crate::oauth::broker;
 use crate::times;
 
-/// How long a change of a server waits for its tools. The gate goes on asking after that.
+/// How long a change of a server waits for its tool list. The gateway keeps trying after that.
 const TOOLS_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) async fn list(State(plane): State<Arc<Plane>>) -> Result<Response, AdminRefusal> {
@@ -65,7 +65,7 @@ pub(super) async fn replace(
         find(state, name).map(|server| ((server.id, server.revision), server.revision))
     });
     let ((id, revision), held_to) = target.await?;
-    // The revision goes along: what changed since is a conflict, wherever it was changed.
+    // Pass the revision, so that a concurrent update through any node conflicts.
     let server = put(
         &change.plane,
         &change.actor,
@@ -97,8 +97,8 @@ pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminRefusal
     respond::object(StatusCode::OK, &server, None)
 }
 
-/// Makes the change, and asks the server for its tools. `replaces` has the revision that was looked
-/// at, and the one that `If-Match` holds the change to.
+/// Commits the change, and asks the server for its tools. `replaces` holds the revision that the
+/// handler read, and the revision that `If-Match` requires.
 async fn put(
     plane: &Plane,
     admin: &Actor,
@@ -127,7 +127,7 @@ async fn put(
     tested(plane, id, name, &upstream).await
 }
 
-/// Connects to a server and asks for its tools. What goes wrong is among its warnings.
+/// Connects to a server and asks for its tools. Failures are reported as the server's warnings.
 pub(super) async fn test(
     State(plane): State<Arc<Plane>>,
     Path(name): Path<String>,
@@ -151,7 +151,8 @@ async fn tested(
     let unreachable = || doctor::unreachable(&plane.gate, &name, upstream);
     let problem = match tokio::time::timeout(TOOLS_WAIT, asking).await {
         Ok(Ok(Ok(true))) => None,
-        // The gateway does not list for a server that knows each user, but it can connect.
+        // The gateway does not list the tools of a server with per-user credentials, so only test
+        // the connection.
         Ok(Ok(Ok(false))) => unreachable().await,
         Ok(Ok(Err(reason))) => {
             tracing::info!(server = name, reason, "cannot fetch a server's tool list");
@@ -173,11 +174,11 @@ async fn tested(
             ..shown(plane, state, server)
         })
     };
-    // None: removed again meanwhile.
+    // `None` if the server was removed in the meantime.
     plane.replica.read(shown).ok_or_else(|| unknown(name))
 }
 
-/// What a person should know of a server's inventory.
+/// Warnings about a server's tool inventory.
 pub(super) fn tool_warnings(state: &ClusterState, server: &Server) -> Vec<String> {
     let (Server { id, name, .. }, most) = (server, limits::TOOLS);
     let held = held(state, *id);

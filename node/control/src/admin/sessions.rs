@@ -19,30 +19,31 @@ use crate::tickets::TicketPurpose;
 pub(super) const SESSION_FOR: Duration = Duration::from_hours(12);
 const IDLE_FOR: Duration = Duration::from_mins(30);
 const LINK_FOR: Duration = Duration::from_mins(10);
-/// Sessions and links of one token; the oldest make room.
+/// The maximum number of sessions and links per token. The oldest is evicted.
 const EACH_MAX: usize = 32;
 const LINK: TicketPurpose<'_> = TicketPurpose::Console("");
 
-/// The token that a request, or its session, rests on.
+/// The token behind a request or its session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Bearer {
-    /// The directory's, by its public id.
+    /// The node's `admin.token`, identified by its public ID.
     Directory(String),
-    /// A user's, whose role is looked up at each request. A hash alone may pass to another user.
+    /// A user's token. The role is looked up at each request, by name and hash, because the hash
+    /// alone could later be assigned to another user.
     Person(String, TokenHash),
-    /// One from `tollbook login`, which is looked up with its role at each request.
+    /// A token from `tollbook login`. It is looked up with its role at each request.
     Login(TokenHash),
 }
 
 #[derive(Debug)]
 struct ConsoleSession {
     bearer: Bearer,
-    /// When it ends unless it is used; none once a link is used up.
+    /// When the session expires unless it is used. `None` once a link has been used.
     idle_end: Option<Moment>,
     end: Moment,
 }
 
-/// By the hashes of their secrets.
+/// Sessions and sign-in links, keyed by the hashes of their secrets.
 #[derive(Debug)]
 pub(crate) struct ConsoleSessions {
     clock: Clock,
@@ -79,7 +80,8 @@ impl ConsoleSessions {
         secret
     }
 
-    /// The path of a link. Browsers send nobody what stands behind the `#`.
+    /// Creates a sign-in link and returns its path. The code is in the fragment, which browsers
+    /// never send.
     pub(crate) fn link(&self, bearer: Bearer) -> String {
         format!("/console/#code={}", self.insert(bearer, LINK, LINK_FOR))
     }
@@ -96,12 +98,13 @@ impl ConsoleSessions {
         Ok(link.bearer.clone())
     }
 
-    /// The value of the new session's cookie.
+    /// Starts a session and returns the value of its cookie.
     pub(super) fn begin(&self, bearer: Bearer) -> String {
         self.insert(bearer, TicketPurpose::Session, IDLE_FOR)
     }
 
-    /// `is_activity`: a person has done something, so the session is not idle.
+    /// Looks up an active session. `is_activity` marks a user's action, which resets the idle
+    /// timeout.
     pub(super) fn find(
         &self,
         session: TokenHash,
@@ -132,7 +135,7 @@ impl ConsoleSessions {
     }
 }
 
-/// The session that a request's cookie of this name stands for.
+/// The session hash from the request's cookie with this name.
 pub(super) fn of_cookie(headers: &HeaderMap, name: &str) -> Option<TokenHash> {
     let mut cookies = headers
         .get_all(COOKIE)

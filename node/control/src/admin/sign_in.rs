@@ -73,7 +73,8 @@ pub(super) async fn apply(
     show(State(plane)).await
 }
 
-/// Only a new provider is asked: rules must be changeable while the old one is down.
+/// Contacts the provider only if it is new, so that rules can be changed while the current one is
+/// down.
 pub(super) async fn check_provider(plane: &Plane, rules: Rules) -> Result<(), AdminRefusal> {
     let (broker, active) = (&plane.broker, plane.broker.provider());
     if !active.is_ok_and(|old| old.rules.provider == rules.provider) {

@@ -57,7 +57,7 @@ pub(super) async fn rotate(
 }
 
 /// Adds a key that signs after the overlap, and removes the keys that are no longer needed. Without
-/// an overlap, that is all of them.
+/// an overlap, all previous keys are removed.
 pub(super) async fn replace(
     plane: &Plane,
     admin: &Actor,

@@ -1,4 +1,5 @@
-//! Keeps roles in step with the identity provider: a role ends when its account or group does.
+//! Keeps roles in sync with the identity provider. A role is removed when the user loses the
+//! account or the group.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +16,10 @@ use crate::times::after;
 
 /// How long a sign-in gives a role, and how long the token of `tollbook login` lasts.
 const SIGN_IN_FOR: Duration = Duration::from_hours(8);
-/// Between two passes over all roles. The provider is asked only every `sso.account_check`.
+/// The interval between checks of all roles. The provider is asked only every `sso.account_check`.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
 
-/// The role of a user who has just signed in, and when that sign-in ends.
+/// Returns the role of a user who has just signed in, and when that sign-in expires.
 pub(super) async fn begin(plane: &Plane, user: &str) -> Result<(Staff, Micros), AdminRefusal> {
     let account = account(plane, user).await?;
     // Without a refresh token, the provider cannot be asked again.
@@ -50,7 +51,8 @@ pub(super) async fn confirm(plane: &Plane, staff: &Staff) -> Result<(), AdminRef
     Ok(())
 }
 
-/// On the leader, also ends the roles of users who send no requests, until the node stops.
+/// On the leader, periodically confirms SSO roles, so that users who send no requests lose theirs
+/// too. Runs until the node stops.
 pub(super) async fn keep_confirmed(plane: Arc<Plane>) {
     let health = &plane.gate.health;
     while !health.stops_within(CHECK_EVERY).await {

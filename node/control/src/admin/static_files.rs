@@ -16,7 +16,7 @@ const HEADERS: [(&str, &str); 6] = [
          connect-src 'self'; worker-src 'self'; base-uri 'none'; form-action 'none'; \
          frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types verifier",
     ),
-    // Each file is asked for again with its tag, so an upgrade leaves no old one.
+    // Browsers revalidate each file by its ETag, so that no stale file survives an upgrade.
     ("cache-control", "no-cache"),
     ("cross-origin-opener-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),

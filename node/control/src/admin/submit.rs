@@ -1,7 +1,7 @@
 //! Commits an administrator's change, or submits it for two-person approval.
 //!
-//! The state machine decides what must wait, and refuses it if it comes without approval. This
-//! module only asks first, so that the author gets a request ID and not an error.
+//! The state machine decides which changes need approval, and rejects them without it. This module
+//! only checks first, so that the author gets a request ID and not an error.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,9 +23,9 @@ use super::problem::{self, AdminRefusal};
 use super::{Plane, respond};
 use crate::vault::rotate;
 
-/// The ID of a change has 10 characters, and that of a call 6.
+/// A change request's ID has 10 hex digits, which distinguishes it from a call's, which has 6.
 pub(super) const ID_BYTES: usize = 5;
-/// How long a change set waits for its servers' tools. The gateway goes on asking after that.
+/// How long a change set waits for its servers' tool lists. The gateway keeps trying after that.
 const TOOLS_WAIT: Duration = Duration::from_secs(3);
 const SURVEYS_AT_ONCE: usize = 16;
 
@@ -40,7 +40,7 @@ pub(super) async fn commit(
     Ok(plane.replica.commit(command).await?)
 }
 
-/// Returns if these commands may be committed now. Otherwise they become one approval request.
+/// Succeeds if these commands may be committed now. Otherwise they become one approval request.
 pub(super) async fn unless_approval_is_needed(
     plane: &Plane,
     actor: &Actor,
@@ -60,8 +60,8 @@ pub(super) async fn unless_approval_is_needed(
     }
 }
 
-/// Returns if the actor may now do something that has no command, such as reading the recovery key.
-/// In the mode `everything`, this uses up an approval or asks for one.
+/// Succeeds if the actor may now do something that has no command, such as reading the recovery
+/// key. In the mode `everything`, this consumes an approval or requests one.
 pub(super) async fn action(plane: &Plane, actor: &Actor, what: String) -> Result<(), AdminRefusal> {
     respond::catch_up(plane).await?;
     if plane.replica.read(State::second_person) != SecondPerson::Everything {
@@ -94,7 +94,8 @@ fn pending(plane: &Plane, actor: &Actor, request: String, next: &str) -> AdminRe
     }))
 }
 
-/// The result, and the request's ID if the change waits. The same change again is the same request.
+/// Proposes a change. Returns the result, and the request's ID if the change needs approval.
+/// Repeating a pending change reuses its request.
 pub(super) async fn propose(
     plane: &Plane,
     change: ProposedChange,
@@ -154,7 +155,7 @@ pub(super) async fn create_keys(
     Ok(())
 }
 
-/// Refuses a request that needs a newer cluster version.
+/// Rejects a request that needs a newer cluster version.
 pub(super) fn check_version(plane: &Plane, version: u16) -> Result<(), AdminRefusal> {
     plane.replica.read(|state| checks::version(state, version))
 }

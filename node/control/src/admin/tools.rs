@@ -28,7 +28,8 @@ use super::submit::{self, check_version};
 use super::{Plane, respond, servers};
 use crate::times;
 
-/// Digits that name a definition: as many as `tollbook server tools` prints.
+/// The shortest hash prefix that selects a definition: as many digits as `tollbook server tools`
+/// prints.
 const HASH_DIGITS_MIN: usize = 12;
 
 pub(super) async fn list(
@@ -200,7 +201,7 @@ pub(super) async fn reject(
     list(State(plane), Path(name)).await
 }
 
-/// The definitions that are named by their hashes, and all that wait of the named tools.
+/// The definitions that are selected by hash, plus all quarantined definitions of the named tools.
 fn named_definitions(
     state: &ClusterState,
     server: ServerId,
@@ -222,7 +223,8 @@ fn named_definitions(
         let mut found = all
             .range(digits.clone()..)
             .take_while(|(hash, _)| hash.starts_with(&digits));
-        // A server can make two definitions whose hashes begin alike.
+        // Require a unique match, because a server can craft two definitions with the same hash
+        // prefix.
         match (found.next(), found.next()) {
             (Some((_, hash)), None) if digits.len() >= HASH_DIGITS_MIN => named.insert(*hash),
             _ => return Err(AdminRefusal::ToolUnknown { name: digits }),

@@ -19,7 +19,7 @@ use super::respond::Queried;
 use super::{Plane, grants, respond};
 
 const PAGE: usize = 100;
-/// Grants that are looked at before the state may change again.
+/// The number of grants to scan before releasing the state's read lock.
 const TURN: usize = 64;
 
 #[derive(Default, Deserialize, JsonSchema)]

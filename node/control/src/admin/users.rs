@@ -188,7 +188,7 @@ pub(super) async fn remove(
             .replica
             .commit(&Command::Vault(VaultCommand::OwnerRemove { actor, owner }))
     };
-    // One entry ends all but the grants of somebody who has thousands.
+    // One entry revokes all grants unless the user has thousands, so repeat until none is left.
     let mut record = problem::recorded(remove(&name).await?)?;
     for name in &names {
         while plane
@@ -229,7 +229,7 @@ fn account(state: &ClusterState, person: &Person) -> api::OwnerAccount {
     }
 }
 
-/// What an owner has received, by label.
+/// The bytes that a user has received, by data label.
 pub(super) fn seen(
     state: &ClusterState,
     account: Option<&Account>,

@@ -24,21 +24,21 @@ use crate::background;
 use crate::cluster::rpc::{self, Asks};
 use crate::dir::DirError;
 
-/// At most one checkpoint so often, but for a change of leader or members.
+/// The minimum interval between checkpoints, except after a change of leader or members.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
-/// How often the leader looks whether it has become one, and whether members have changed.
+/// How often a node checks whether it has become the leader, and whether the members have changed.
 const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 /// Parts of a baseline that are committed between two checkpoints.
 const BASELINE_ENTRIES_AT_ONCE: usize = 16;
-/// Records whose tiles are written before the node's end is looked for again.
+/// The number of records to write tiles for between checks for shutdown.
 const TILED_AT_ONCE: u64 = 16_384;
 /// Tiles are written at low priority until they lag by this many records, which slows proofs.
 const TILES_BEHIND_MAX: u64 = 262_144;
-/// How long a start or a stop waits for its checkpoint.
+/// How long startup or shutdown waits for its checkpoint.
 const CHECKPOINT_KEPT_WITHIN: Duration = Duration::from_secs(10);
 
-/// While this node leads, seals once a second where there is something new, and at once when it
-/// has begun to lead or the members have changed. Until the node stops.
+/// While this node is the leader, commits a `seal` record once a second if there are new records,
+/// and immediately after it becomes the leader or the members change. Runs until the node stops.
 pub(crate) async fn seal_regularly(book: Arc<Book>) {
     let mut waited = Duration::ZERO;
     let mut before = None;
@@ -61,7 +61,7 @@ pub(crate) async fn seal_regularly(book: Arc<Book>) {
     }
 }
 
-/// Once a day, tells how many records each grant has.
+/// Once a day, records how many audit records each grant has.
 async fn count_records(book: &Book) {
     let due = |state: &State| state.version() >= EVIDENCE && state.census_is_due();
     while book.cluster.status().leads && book.cluster.read(due) {
@@ -85,7 +85,7 @@ async fn write_baseline(book: &Book) {
     }
 }
 
-/// Starts the cosigner: it signs until the node has ended.
+/// Starts the cosigner, which runs until the node has shut down.
 pub(crate) fn cosign(
     book: &Arc<Book>,
     asks: &Asks,
@@ -121,7 +121,8 @@ pub(crate) fn cosign(
     background.spawn(write_tiles(Arc::clone(book)));
     let book = Arc::clone(book);
     background.spawn(async move {
-        // A node that cannot keep its promise must not make another.
+        // Fail the node: a cosigner that cannot store what it has signed must not sign anything
+        // else.
         if let Err(error) = run.await {
             book.gate.health.fail(&error);
         }
@@ -129,7 +130,7 @@ pub(crate) fn cosign(
     Ok(())
 }
 
-/// The way to the other nodes' cosigners.
+/// The cosigner's transport to the other nodes.
 fn way(book: &Book) -> tollbook_raft::AskPeer {
     let cluster = Arc::clone(&book.cluster);
     Arc::new(move |to, message, within| {
@@ -146,7 +147,7 @@ fn way(book: &Book) -> tollbook_raft::AskPeer {
     })
 }
 
-/// Hands on what may be signed, until the node has ended.
+/// Passes each new tree head to the cosigner for signing, until the node has shut down.
 async fn offer_sealed(book: Arc<Book>, offer: watch::Sender<Option<Sealed>>) {
     let mut sealed = book.cluster.sealed();
     loop {
@@ -161,7 +162,7 @@ async fn offer_sealed(book: Arc<Book>, offer: watch::Sender<Option<Sealed>>) {
     }
 }
 
-/// Tells the node of each note that is kept, until the cosigner has ended.
+/// Publishes the size of each stored checkpoint, until the cosigner stops.
 async fn tell_kept(book: Arc<Book>, mut kept: watch::Receiver<u64>) {
     loop {
         let size = *kept.borrow_and_update();
@@ -172,14 +173,14 @@ async fn tell_kept(book: Arc<Book>, mut kept: watch::Receiver<u64>) {
     }
 }
 
-/// Writes the book's tiles up to each note that is kept, until the node has ended. They are made
-/// from the book, so a fault here costs nobody anything: the next note is the next attempt.
+/// Writes the audit log's tiles up to each stored checkpoint, until the node has shut down. Tiles
+/// are derived from the audit log, so a failure is harmless: the next checkpoint retries.
 async fn write_tiles(book: Arc<Book>) {
     let mut signed = book.signed.subscribe();
     let (mut tiles, mut reached) = (None, 0);
     loop {
         let size = *signed.borrow_and_update();
-        // Not as long as the book has holes.
+        // Skip this while the node's audit log has gaps.
         if book.cluster.reach().borrow().whole {
             let log = book.identity.dir.log();
             let pruned = book.cluster.read(|state| state.pruned().cloned());
@@ -202,7 +203,8 @@ async fn write_tiles(book: Arc<Book>) {
         let now = tiles.as_ref().map_or(0, TileWriter::size);
         let goes_on = now > reached && now < size;
         if !goes_on && now < size {
-            // What came next was pruned before this node had it: others are opened after it.
+            // The next records were pruned before this node had them. Reopen the tiles after the
+            // gap.
             tiles = None;
         }
         reached = tiles.as_ref().map_or(0, TileWriter::size);
@@ -228,8 +230,8 @@ fn extend_tiles(
     Ok(tiles)
 }
 
-/// Where the tiles of a node end that joined, or caught up, when the records before were gone, the
-/// state says how they go on.
+/// Opens the tile writer. A node that joined or caught up after pruning lacks the earlier tiles, so
+/// it continues from the tree edge that the state stores.
 fn open_tiles(log: &Path, pruned: Option<Pruned>) -> io::Result<TileWriter> {
     TileWriter::open(log).or_else(|error| match pruned {
         Some(Pruned { before, edge }) if dir::segments(log)?.contains(&before) => {
@@ -239,8 +241,8 @@ fn open_tiles(log: &Path, pruned: Option<Pruned>) -> io::Result<TileWriter> {
     })
 }
 
-/// Seals what is new, where this node leads, and waits until the checkpoint is kept: at a start,
-/// and at an orderly stop.
+/// On the leader, commits a `seal` record over any new records and waits until the checkpoint is
+/// stored. Called at startup and at graceful shutdown.
 pub(crate) async fn make(book: &Book) {
     let Some(size) = seal(book).await else {
         return;
@@ -265,7 +267,7 @@ async fn seal(book: &Book) -> Option<u64> {
     let due = book
         .cluster
         .read(|state| state.head().is_some_and(Head::seal_is_due));
-    // Another seal may have come first, and not be signed yet.
+    // Another `seal` record may already cover everything, but not be signed yet.
     let sealed = || {
         book.cluster
             .read(|state| state.head().map(Head::sealed_size))
@@ -291,7 +293,7 @@ async fn seal(book: &Book) -> Option<u64> {
     }
 }
 
-/// Keeps the node's own copy of the trust file that of the members, until the node stops.
+/// Keeps the node's copy of the trust file in sync with the voters, until the node stops.
 pub(crate) async fn name_voters(book: Arc<Book>) {
     let mut changes = book.cluster.replica().changes();
     loop {
@@ -310,7 +312,8 @@ pub(crate) async fn name_voters(book: Arc<Book>) {
     }
 }
 
-/// None while a voter's key is not known: a file that leaves one out asks for too few.
+/// `None` while a voter's key is unknown, because a file without it would require too few
+/// signatures.
 fn trust_text(book: &Book) -> Option<String> {
     let voters: Option<Vec<(String, VerifierKey)>> = book.cluster.read(|state| {
         let members = state.members().nodes.iter();
@@ -325,7 +328,7 @@ fn trust_text(book: &Book) -> Option<String> {
     let (voters, log) = (voters?, book.identity.log_key.verifier());
     match voters.len() {
         0 => None,
-        // Its two keys are on one machine, and an auditor's report is to say so.
+        // The log key and the node key are on one machine, and an auditor's report must say so.
         1 => Some(trust::single_signer_text(&log)),
         of => trust::cluster_text(&[log], &voters, of / 2 + 1)
             .inspect_err(

@@ -25,7 +25,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The longest time between two searches for expired payloads.
 const SEARCH_EVERY_MAX: Duration = Duration::from_mins(1);
 
-/// What a search needs from the state, all read at one moment.
+/// A consistent snapshot of the state that a search needs.
 #[derive(Clone, Copy)]
 struct ExpiryInputs {
     log_time: Micros,
@@ -62,7 +62,8 @@ pub(crate) async fn delete_expired(book: Arc<Book>, at_least: Duration) {
         let Some(inputs) = book.cluster.read(|state| ExpiryInputs::of(state, at_least)) else {
             continue;
         };
-        // A node that is cut off is not idle: it may not have heard of a legal hold.
+        // Idle time does not count without a quorum, because this node may have missed a legal
+        // hold.
         if log_time.0 != inputs.log_time || !book.gate.health.has_quorum() {
             log_time = (inputs.log_time, clock.moment());
         }
@@ -98,7 +99,8 @@ fn cutoff(inputs: &ExpiryInputs, idle: Duration, wall: Micros) -> Micros {
     inputs.held_from.map_or(expired, |from| from.min(expired))
 }
 
-/// Marks and deletes. `known` is the result of the previous call, which can save a search.
+/// Marks expired payloads and deletes their files. `known` is the result of the previous call,
+/// which can save a search.
 fn expire(
     log: &Path,
     payloads: &Payloads,

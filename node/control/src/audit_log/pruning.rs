@@ -13,14 +13,15 @@ use tollbook_upstream::clock::Moment;
 
 use crate::audit_log::{Book, retention};
 
-/// How often it is looked whether something may go.
+/// How often to check for files to delete.
 const PRUNE_CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Looks between two thinnings of the checkpoints: an hour's.
+/// Old checkpoints are thinned out once in this many checks, which is hourly.
 const LOOKS_PER_THINNING: u64 = 3600;
-/// Tiles that are removed at each look.
+/// The number of tiles to delete per check.
 const TILES_AT_ONCE: usize = 1000;
 
-/// Until the node stops. One after another: pruning writes some of the tiles that are removed here.
+/// Runs until the node stops. The steps are sequential, because pruning writes some of the tiles
+/// that are removed here.
 pub(crate) async fn let_go(book: Arc<Book>) {
     let mut done = PruneProgress::default();
     for look in 0_u64.. {
@@ -41,23 +42,24 @@ pub(crate) async fn let_go(book: Arc<Book>) {
     }
 }
 
-/// What need not be looked at again.
+/// Work that is already done, so that it is not repeated.
 #[derive(Default)]
 struct PruneProgress {
-    /// Records below are gone.
+    /// Records below this index have been deleted.
     pruned: u64,
-    /// Records below may go, and the record that says so is one of so many.
+    /// The pruning boundary, and the log size when it was first seen, which includes the pruning
+    /// record.
     told: (u64, u64),
-    /// It was said that they could not be deleted.
+    /// The boundary for which a failure has already been logged.
     warned: u64,
-    /// Of the lowest tiles none is left but those that stand for what is gone.
+    /// Whether all redundant lowest-level tiles are deleted. Only those of pruned records remain.
     tiles: bool,
     /// When to try again after archiving has failed.
     archive_at: Option<Moment>,
 }
 
-/// Index of the first record that stays, if that is news, and a checkpoint that counts covers the
-/// record that says so: without one, the log would seem to have lost its beginning.
+/// Returns the index of the first retained record, if the boundary has advanced and a signed
+/// checkpoint covers the pruning record. Without that checkpoint, the log would appear truncated.
 fn allowed(book: &Book, done: &mut PruneProgress) -> Option<u64> {
     let told = |state: &State| {
         let before = state.pruned().map(|pruned| pruned.before);
@@ -105,7 +107,7 @@ async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
         if dir::segments(&log).map_err(PruneError::Io)?.first() >= Some(&before) {
             return Ok(DeletedFiles::default());
         }
-        // Or the next start would write them again, from the Raft log.
+        // Otherwise the next start would recreate the deleted segments from the Raft log.
         old.settle().map_err(PruneError::Io)?;
         dir::prune(&log, before, |next| {
             if stopping.is_cancelled() {
@@ -121,7 +123,7 @@ async fn prune(book: &Book, before: u64, done: &mut PruneProgress) {
                 tracing::info!(segments, bytes, before, "deleted old audit log segments");
             }
         }
-        // The next start goes on with it.
+        // Pruning resumes at the next start.
         _ if book.gate.health.stopping.is_cancelled() => {}
         Ok(Err(error)) if done.warned != before => {
             done.warned = before;
@@ -148,7 +150,7 @@ async fn thin_notes(book: &Book) {
     }
 }
 
-/// Whether none is left.
+/// Removes a batch of unused tiles. Returns true if no further attempt is needed.
 async fn remove_tiles(book: &Book) -> bool {
     let log = book.identity.dir.log();
     let remove = move || dir::remove_lowest_tiles(&log, TILES_AT_ONCE);

@@ -18,7 +18,7 @@ use crate::background;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The time between two attempts, unless the retention, a hold or an export has changed.
 pub(super) const RETRY_PRUNING_AFTER: Duration = Duration::from_mins(1);
-/// Tiles follow a checkpoint, which comes once a second.
+/// Tiles are written after each checkpoint, once a second, so a read may need several attempts.
 const TILE_ATTEMPTS: u32 = 25;
 const TILE_PAUSE: Duration = Duration::from_millis(200);
 
@@ -75,8 +75,8 @@ pub(crate) async fn archive(book: &Book, before: u64) -> Result<(), ArchiveError
     result
 }
 
-/// What limits automatic pruning: the time before which records may go, and the first record that
-/// an export needs. None if nothing is due.
+/// The limits of automatic pruning: the time before which records may be deleted, and the first
+/// record that an export still needs. `None` if pruning is not due.
 fn limits(state: &State, now: Micros) -> Option<(Micros, u64)> {
     let expired = state.pruning_due(now)?;
     let held = state

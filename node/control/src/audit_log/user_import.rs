@@ -34,7 +34,8 @@ pub(crate) async fn run_when_due(book: Arc<Book>) {
     }
 }
 
-/// The baseline must be complete, because it has the IDs that the upgrade gave.
+/// The log size, if the import is due. The baseline must be complete first, because it has the IDs
+/// that the upgrade assigned.
 fn size_if_due(state: &State) -> Option<u64> {
     let is_due = state.user_import_is_due() && !state.baseline_is_due();
     is_due.then_some(state.head()?.size())

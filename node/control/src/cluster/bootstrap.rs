@@ -29,24 +29,22 @@ use super::secret::{ClusterSecret, Greeting, PROOF_PREFIX};
 use crate::config::{Address, Config};
 use crate::dir::{ClusterKeys, DirError, Making, read_value};
 
-/// Between two rounds of greetings.
+/// The pause between two rounds of greetings.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// After a member has refused this node, which each time leaves a line in that member's log.
+/// A longer pause after a member has rejected this node, because that member logs every rejection.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 /// An unchanged reason for waiting is logged again after this long.
 const REPEATED_EVERY: Duration = Duration::from_secs(30);
-/// For the system to free the peer port, in steps of [`PORT_CHECK_EVERY`].
+/// How many times to check, every [`PORT_CHECK_EVERY`], whether the peer port has been released.
 const PORT_CHECKS: u32 = 100;
 const PORT_CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// Why a node cannot be initialised. A node that only has to wait for others keeps waiting.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
-    /// The data directory.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// The secret.
     #[error("cannot use `bootstrap.secret_file`")]
     Secret(#[from] ClusterSecretError),
     /// The node does not know which entry is its own.
@@ -58,7 +56,7 @@ pub enum BootstrapError {
          and name the audit log with `bootstrap.origin`"
     )]
     Identity,
-    /// Other machines could not reach it.
+    /// Other machines could not reach this node.
     #[error(
         "`bootstrap.nodes` lists this node at {0}, but `listen.peer` is a loopback address; set it \
          to `0.0.0.0:{port}`", port = .0.port()
@@ -67,10 +65,9 @@ pub enum BootstrapError {
     /// The peer address does not resolve.
     #[error("`listen.peer` is `{0}`, which is not an address of this machine")]
     Listen(Address),
-    /// The peer port.
+    /// The peer port cannot be opened.
     #[error(transparent)]
     Peers(#[from] QuicError),
-    /// The node's keys.
     #[error("cannot create the node's certificate")]
     Keys(#[from] CertError),
 }
@@ -102,7 +99,7 @@ pub fn check(settings: &Config) -> Result<(), BootstrapError> {
 /// it takes, and may be cancelled and called again.
 pub async fn initialize(root: &Path, settings: &Config) -> Result<(), BootstrapError> {
     check(settings)?;
-    // The directory's own file gets only who the node is. All else stays where it was given.
+    // The directory's file gets only the node's identity. Other settings stay in their own sources.
     let mut own = Config::default();
     let is_named = settings.node.name != own.node.name || !settings.bootstrap.nodes.is_empty();
     own.node.name = if is_named {
@@ -154,7 +151,8 @@ fn clock() -> WallClock {
 }
 
 impl Newcomer<'_> {
-    /// The cluster's welcome, or none if this node is to create the cluster.
+    /// Waits for the other nodes. Returns the cluster's welcome, or `None` if this node must create
+    /// the cluster.
     async fn wait(&self) -> Result<Option<Welcome>, BootstrapError> {
         let quic = self.answer_greetings().await?;
         let (clock, mut logged) = (Clock::default(), None);

@@ -23,13 +23,13 @@ use crate::cluster::rpc::marked;
 use crate::dir::DirError;
 use crate::identity::Identity;
 
-/// First byte of these messages among all that nodes' programs send each other.
+/// The first byte of CA rotation messages, which selects their handler.
 pub(crate) const ASK: u8 = 3;
 const VERSION: u32 = 1;
-/// For a member to write two small files.
+/// The timeout for one step on a member, which writes two small files.
 const STEP_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
-/// In this order.
+/// The steps of a rotation, in order.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum AuthorityStep {
@@ -42,7 +42,7 @@ enum AuthorityStep {
 struct AuthorityMessage<'a> {
     v: u32,
     step: AuthorityStep,
-    /// With its key: every member can let nodes in.
+    /// The new CA in PEM, with its private key, because every member can admit nodes.
     authority: Cow<'a, str>,
 }
 
@@ -52,43 +52,37 @@ struct StepDone {
     refused: Option<String>,
 }
 
-/// Why the authority was not changed, or not everywhere.
+/// Why the CA was not rotated, or not on every member.
 #[derive(Debug, Error)]
 pub(crate) enum AuthorityError {
-    /// A key or certificate.
     #[error("cannot create a certificate")]
     Certificate(#[from] CertError),
-    /// The node's own files.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// Another node began with another authority.
+    /// Another node has started a rotation with a different CA.
     #[error(
         "another cluster CA rotation is in progress; run the command again on the node where it \
          began"
     )]
     Pending,
-    /// The way to peers.
+    /// The peer transport rejected the new certificate.
     #[error("cannot use the certificate")]
     Peers(#[from] QuicError),
-    /// A member says no.
+    /// A member reported an error.
     #[error("node {node} did not complete the CA rotation step: {reason}")]
     Refused {
-        /// Which.
         node: NodeId,
-        /// What it says.
         reason: String,
     },
-    /// A member does not answer. All must follow, or one would be shut out.
+    /// A member did not respond. All members must complete each step, or one would be locked out.
     #[error("node {node} is not responding; try again when it is back, or remove it")]
     Silent {
-        /// Which.
         node: NodeId,
-        /// Why.
         source: LinkError,
     },
 }
 
-/// Gives all members certificates of another authority. Safe to repeat.
+/// Gives all members certificates from a new CA. Safe to repeat.
 pub(crate) async fn renew(
     identity: &Identity,
     members: &Members,
@@ -112,7 +106,7 @@ pub(crate) async fn renew(
     Ok(authority.certificate().fingerprint())
 }
 
-/// The one that an earlier attempt began with, else a new one.
+/// Returns the CA of an interrupted rotation, or else generates a new one.
 fn next(identity: &Identity) -> Result<Authority, AuthorityError> {
     let origin = &identity.config.cluster.origin;
     if let Some(begun) = identity.dir.next_authority(origin)? {
@@ -156,12 +150,12 @@ async fn ask(
     }
 }
 
-/// Answers members.
+/// The handler for other members' rotation requests.
 pub(crate) fn hook(identity: Arc<Identity>) -> AskHook {
     Arc::new(move |from, message| {
         let identity = Arc::clone(&identity);
         Box::pin(async move {
-            // It writes to the disk.
+            // Each step writes to disk.
             let answered = tokio::task::spawn_blocking(move || answer(&identity, from, &message));
             answered.await.unwrap_or_default()
         })
@@ -191,7 +185,7 @@ fn answer(identity: &Identity, from: NodeId, message: &[u8]) -> Bytes {
     serde_json::to_vec(&answer).unwrap_or_default().into()
 }
 
-/// One step at this node. Durable on return. Blocks.
+/// Performs one step on this node. Durable on return. Blocks.
 fn take(identity: &Identity, step: AuthorityStep, text: &str) -> Result<(), AuthorityError> {
     let (dir, origin) = (&identity.dir, &identity.config.cluster.origin);
     let authority = Authority::from_pem(cluster_id(origin), text)?;
@@ -223,7 +217,8 @@ fn take(identity: &Identity, step: AuthorityStep, text: &str) -> Result<(), Auth
         AuthorityStep::Forget => trusted.retain(is_new),
     }
     let renewed = shown.renewed(&certificate, trusted)?;
-    // A crash between these leaves a node that all others believe, and the step is done again.
+    // After a crash between these writes, all peers still trust this node, and the step is
+    // repeated.
     dir.keep_identity(&renewed)?;
     identity.quic.set_identity(renewed)?;
     match step {

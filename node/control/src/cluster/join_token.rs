@@ -8,31 +8,31 @@ use tollbook_audit::{hex, unhex};
 use tollbook_gate::token::{Token, TokenClass, TokenError};
 use tollbook_raft::Fingerprint;
 
-/// Both parts.
+/// A join token together with the fingerprint of the cluster CA.
 #[derive(Clone, Debug)]
 pub struct Invitation {
-    /// Opens the cluster once.
+    /// Admits one node.
     pub(crate) token: Token,
-    /// Of the authority that vouches for the cluster's nodes.
+    /// The fingerprint of the cluster CA.
     pub(crate) authority: Fingerprint,
 }
 
-/// Why a text is no invitation. Says nothing of the text itself.
+/// Why a text is not a valid invitation. The errors never quote the text.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum InvitationError {
-    /// There is no fingerprint behind the token.
+    /// The fingerprint after the token is missing or malformed.
     #[error(
         "the join token has no fingerprint; copy the whole line that `tollbook cluster token` \
          printed"
     )]
     Fingerprint,
-    /// The token itself.
+    /// The token part is invalid.
     #[error(transparent)]
     Token(#[from] TokenError),
 }
 
 impl Invitation {
-    /// Reads one; a line feed at its end is allowed.
+    /// Parses an invitation. A trailing newline is allowed.
     pub fn parse(text: &str) -> Result<Self, InvitationError> {
         let text = text.trim_end_matches(['\r', '\n']);
         let (token, fingerprint) = text.split_once('.').ok_or(InvitationError::Fingerprint)?;
@@ -44,7 +44,7 @@ impl Invitation {
         })
     }
 
-    /// The text. It is a secret.
+    /// Returns the invitation as text, which is a secret.
     pub(crate) fn expose(&self) -> zeroize::Zeroizing<String> {
         let fingerprint = hex(&self.authority.0);
         zeroize::Zeroizing::new(format!("{}.{fingerprint}", self.token.expose()))

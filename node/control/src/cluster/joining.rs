@@ -35,17 +35,18 @@ use crate::config::Config;
 use crate::dir::{ClusterKeys, Dir, DirError, Making};
 use crate::identity::Identity;
 
-/// Version of request and answer.
+/// The version of the join protocol.
 const VERSION: u8 = 1;
-/// For all of it: two commits, an election among them.
+/// The timeout for the whole exchange, which includes two commits and possibly an election.
 const JOINED_WITHIN: Duration = Duration::from_secs(30);
 
-/// What a joiner sends.
+/// The request of a joining node.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct JoinRequest {
     v: u8,
-    /// Highest version of commands that the joiner's program knows. The first one did not say.
+    /// The highest cluster version that the joining node supports. The first release did not send
+    /// it.
     #[serde(default = "first_version")]
     speaks: u16,
     token: String,
@@ -61,7 +62,7 @@ const fn first_version() -> u16 {
     1
 }
 
-/// What it is sent.
+/// The response to an accepted request.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Welcomed {
@@ -72,12 +73,12 @@ struct Welcomed {
     authority: String,
     log_key: String,
     session_key: String,
-    /// Not sent to programs that do not know it.
+    /// Not sent to versions that do not know this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     seal_key: Option<String>,
 }
 
-/// What it is sent otherwise.
+/// The response to a rejected request.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct JoinRefusedMessage {
@@ -91,36 +92,35 @@ enum JoinAnswer {
     Refused(JoinRefusedMessage),
 }
 
-/// What a new member starts from.
+/// The identity and keys that a new member receives from the cluster.
 pub struct Welcome {
-    /// Its number.
+    /// The node ID.
     pub node: u32,
-    /// The log's name.
+    /// The log ID.
     pub origin: String,
-    /// Its certificate, in DER.
+    /// The node's certificate, in DER.
     pub certificate: Vec<u8>,
-    /// The cluster's authority, as a text that holds its key.
+    /// The cluster CA in PEM, including its private key.
     pub authority: Zeroizing<String>,
-    /// What all members hold.
+    /// The keys that all members share.
     pub keys: ClusterKeys,
 }
 
-/// Who asks to join.
+/// A node that asks to join a cluster.
 pub struct Joiner<'a> {
-    /// What people will call it.
     pub name: &'a str,
-    /// Where clients reach it.
+    /// The address for clients.
     pub data: String,
-    /// Where peers reach it.
+    /// The address for peers.
     pub peer: String,
-    /// Of its cosigning key.
+    /// The public half of its cosigning key.
     pub verifier_key: String,
-    /// For its certificate.
+    /// The key for its peer certificate.
     pub key: &'a PeerKey,
 }
 
 impl std::fmt::Debug for Welcome {
-    /// It holds keys.
+    /// Omits the keys.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Welcome(node {})", self.node)
     }
@@ -135,22 +135,19 @@ impl std::fmt::Debug for Joiner<'_> {
 /// Why a node did not become a member.
 #[derive(Debug, thiserror::Error)]
 pub enum JoiningError {
-    /// The cluster could not be asked, or no answer came.
+    /// The request could not be sent, or no response arrived.
     #[error(transparent)]
     Asking(#[from] JoinError),
-    /// The answer is none of this version of the program.
+    /// This version cannot parse the response.
     #[error("this version cannot read the response of the node at `{address}`")]
     Answer {
-        /// Where.
         address: String,
     },
-    /// The node's own key does not sign.
+    /// Signing with the node's own key failed.
     #[error("cannot use the node's key")]
     Key(#[from] CertError),
-    /// The cluster says no.
     #[error("the cluster rejected the request to join: {reason}")]
     Refused {
-        /// Why.
         reason: String,
     },
 }
@@ -165,7 +162,7 @@ pub async fn ask(
     ask_with(address, *authority, (token.expose(), &token.id()), joiner).await
 }
 
-/// The same with a token or a proof of the cluster secret. The joiner's key signs `signed`.
+/// Like [`ask`], with a token or a proof of the cluster secret. The joiner's key signs `signed`.
 pub(super) async fn ask_with(
     address: &str,
     authority: Fingerprint,
@@ -206,7 +203,7 @@ pub(super) async fn ask_with(
 }
 
 impl Welcome {
-    /// What the new member shows its peers.
+    /// The TLS identity that the new member presents to its peers.
     pub fn identity(&self, key: PeerKey) -> Result<PeerIdentity, CertError> {
         let cluster = cluster_id(&self.origin);
         let authority = Authority::from_pem(cluster, &self.authority)?;
@@ -249,15 +246,16 @@ impl Welcomed {
     }
 }
 
-/// Lets nodes in.
+/// Handles requests to join the cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Entrance {
     pub(crate) replica: Replica,
     pub(crate) members: Members,
     pub(crate) identity: Arc<Identity>,
-    /// None: this node admits by join token only.
+    /// `None` if this node admits members by join token only.
     secret: Option<ClusterSecret>,
-    /// Held during an admission by the secret, so that two do not compete for one place.
+    /// Held during an admission by the secret, so that two requests do not compete for the same
+    /// slot.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -289,7 +287,7 @@ impl Entrance {
     }
 }
 
-/// What who asks to join is told while the node starts.
+/// The response to join requests while this node is starting.
 pub(crate) fn starting() -> Bytes {
     json_bytes(&json!({ "refused": "this node is starting; try again" }))
 }
@@ -322,7 +320,7 @@ async fn let_in(entrance: &Entrance, from: SocketAddr, request: &[u8]) -> Result
     if request.v != VERSION {
         return Err(format!("the request has version {}", request.v));
     }
-    // It would trust only one of the two authorities.
+    // A node that joined during a CA rotation would trust only one of the two CAs.
     let changing = entrance
         .identity
         .dir
@@ -330,7 +328,7 @@ async fn let_in(entrance: &Entrance, from: SocketAddr, request: &[u8]) -> Result
     if !matches!(changing, Ok(None)) {
         return Err("the cluster CA is being rotated; try again".to_owned());
     }
-    // Before the token is used up.
+    // Check the version before the token is consumed.
     let (speaks, cluster) = (request.speaks, entrance.replica.read(State::version));
     if speaks < cluster {
         return Err(format!(
@@ -412,7 +410,7 @@ const fn refused(refusal: JoinRefusal) -> &'static str {
         }
         JoinRefusal::KeyTaken { .. } => "another member has this cosigning key",
         JoinRefusal::NameTaken { .. } => "another member has this name; give one with `--name`",
-        // Which of the two it is, only the book says.
+        // Only the audit log distinguishes these two cases.
         JoinRefusal::Unknown | JoinRefusal::WrongHash => {
             "the join token does not belong to this cluster"
         }

@@ -17,24 +17,24 @@ use crate::config::Config;
 use crate::dir::{Dir, DirError};
 use crate::identity::Identity;
 
-/// How often a member looks whether it is still known by its right address.
+/// How often a member checks that the cluster has its current addresses.
 const ADDRESS_CHECK_EVERY: Duration = Duration::from_secs(2);
-/// Between two requests of a new member for its vote.
+/// The pause between a new member's requests to be promoted.
 const PROMOTION_RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// How often a certificate's end is looked at.
+/// How often the peer certificate's expiry is checked.
 const RENEWAL_CHECK_EVERY: Duration = Duration::from_secs(3600);
-/// For another node to lead that was asked to.
+/// The timeout for a leadership transfer.
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(5);
-/// Between two looks at who leads.
+/// How often the leader is polled during a transfer.
 const HAND_OVER_CHECK_EVERY: Duration = Duration::from_millis(50);
 
-/// Whether an empty directory of this node begins a cluster. Numbers are never given twice, and a
-/// node that joins is given a higher one.
+/// Whether this node creates a cluster when its directory is empty. Node IDs are never reused, and
+/// a node that joins gets a higher one.
 pub(crate) fn begins(config: &Config) -> bool {
     config.node.id == 1
 }
 
-/// What the others know of this node.
+/// This node's name, addresses and keys, as its peers should know them.
 pub(crate) fn peer(dir: &Dir, config: &Config, bound: SocketAddr) -> Result<Peer, DirError> {
     let verifier: VerifierKey = dir.node_key()?.verifier();
     let identity = dir.peer_identity(config)?;
@@ -47,7 +47,7 @@ pub(crate) fn peer(dir: &Dir, config: &Config, bound: SocketAddr) -> Result<Peer
     })
 }
 
-/// Where peers reach this node: as it advertises itself, or as it listens.
+/// The address for peers: the advertised address, or else the listener's.
 fn peer_address(config: &Config, bound: SocketAddr) -> String {
     let listen = &config.listen;
     let address = listen.advertise_peer.as_ref().unwrap_or(&listen.peer);
@@ -58,7 +58,7 @@ fn peer_address(config: &Config, bound: SocketAddr) -> String {
     }
 }
 
-/// Tells the members where this node is reached, where that is not what they know.
+/// Updates this node's addresses in the membership whenever the stored ones differ.
 pub(crate) async fn keep_address(
     identity: Arc<Identity>,
     members: Members,
@@ -89,8 +89,8 @@ pub(crate) async fn keep_address(
     }
 }
 
-/// Asks for a vote, if `bootstrap.nodes` lists this node. The leader refuses until it has caught
-/// up.
+/// Asks to be promoted to voter, if `bootstrap.nodes` lists this node. The leader rejects the
+/// request until this node has caught up.
 pub(crate) async fn promote_self(
     identity: Arc<Identity>,
     members: Members,
@@ -155,8 +155,8 @@ fn renew(identity: &Identity) -> Result<(), Box<dyn std::error::Error + Send + S
     Ok(())
 }
 
-/// Lets the voter lead that has most of the log, if this node leads and there is one. Best effort:
-/// without it the others hold an election.
+/// If this node is the leader, transfers leadership to the most up-to-date voter. Best effort: if
+/// this fails, the other nodes hold an election.
 pub(crate) async fn resign(probe: &Probe) {
     let members = probe.cluster.members();
     if !members.status().leads {
@@ -172,7 +172,7 @@ pub(crate) async fn resign(probe: &Probe) {
     }
 }
 
-/// Asks a voter to lead, and says whether it does within [`HANDED_OVER_WITHIN`].
+/// Transfers leadership to a voter. Returns whether it took over within [`HANDED_OVER_WITHIN`].
 pub(crate) async fn hand_over(members: &Members, to: NodeId) -> Result<bool, ChangeError> {
     if members.status().leader == Some(to) {
         return Ok(true);
@@ -186,7 +186,8 @@ pub(crate) async fn hand_over(members: &Members, to: NodeId) -> Result<bool, Cha
     Ok(tokio::time::timeout(HANDED_OVER_WITHIN, led).await.is_ok())
 }
 
-/// The voter that answers, does not lead, and has most of the log; the lowest id of several.
+/// The responding voter, other than the leader, with the longest Raft log. Ties go to the lowest
+/// ID.
 pub(crate) async fn successor(probe: &Probe) -> Option<NodeId> {
     let told = probe.ask_all().await;
     let status = probe.cluster.status();
@@ -195,7 +196,7 @@ pub(crate) async fn successor(probe: &Probe) -> Option<NodeId> {
         .iter()
         .filter(|(id, member)| member.voter && status.leader != Some(**id))
         .filter_map(|(id, _)| Some((*id, told.get(id)?)))
-        // Whoever takes no calls should not be asked to lead either.
+        // A draining node should not become the leader.
         .filter(|(_, told)| !told.not_ready.iter().any(|reason| reason == "draining"));
     let best = others.max_by_key(|(id, told)| (told.last_log, std::cmp::Reverse(*id)));
     best.map(|(id, _)| id)

@@ -13,22 +13,22 @@ use tollbook_raft::{AskHook, ConnectHook, JoinHook};
 /// First byte of the cosigner's messages.
 pub(crate) const COSIGNER: u8 = 1;
 
-/// Who answers peers.
+/// The registry of handlers for peer requests.
 #[derive(Default)]
 pub(crate) struct Asks(RwLock<PeerHooks>);
 
 #[derive(Default)]
 struct PeerHooks {
-    /// Messages, by first byte.
+    /// Message handlers, keyed by the message's first byte.
     answers: BTreeMap<u8, AskHook>,
-    /// Streams.
+    /// The handler for streams.
     connect: Option<ConnectHook>,
-    /// Requests to join.
+    /// The handler for requests to join.
     join: Option<JoinHook>,
 }
 
 impl Asks {
-    /// Answers messages. One that nobody answers yet, or ever, is answered with nothing.
+    /// Dispatches messages. A message without a registered handler gets an empty response.
     pub(crate) fn hook(self: &Arc<Self>) -> AskHook {
         let asks = Arc::clone(self);
         Arc::new(move |from, message| {
@@ -40,7 +40,7 @@ impl Asks {
         })
     }
 
-    /// Takes streams. One that nobody takes yet is closed.
+    /// Dispatches streams. A stream is closed if no handler is registered yet.
     pub(crate) fn connect_hook(self: &Arc<Self>) -> ConnectHook {
         let asks = Arc::clone(self);
         Arc::new(move |from, channel| {
@@ -52,7 +52,7 @@ impl Asks {
         })
     }
 
-    /// Answers requests to join. `starting`: what they get before anybody can.
+    /// Dispatches requests to join. `starting` is the response until a handler is registered.
     pub(crate) fn join_hook(self: &Arc<Self>, starting: Bytes) -> JoinHook {
         let asks = Arc::clone(self);
         Arc::new(move |from, request| {
@@ -64,22 +64,22 @@ impl Asks {
         })
     }
 
-    /// From here on these messages are answered so.
+    /// Registers the handler for messages whose first byte is `whose`.
     pub(crate) fn bind(&self, whose: u8, answer: AskHook) {
         self.bound_mut().answers.insert(whose, answer);
     }
 
-    /// From here on streams are taken so.
+    /// Registers the handler for streams.
     pub(crate) fn bind_connect(&self, connect: ConnectHook) {
         self.bound_mut().connect = Some(connect);
     }
 
-    /// From here on requests to join are answered so.
+    /// Registers the handler for requests to join.
     pub(crate) fn bind_join(&self, join: JoinHook) {
         self.bound_mut().join = Some(join);
     }
 
-    /// Lets go of all parts: the node has ended.
+    /// Drops all handlers at shutdown.
     pub(crate) fn close(&self) {
         *self.bound_mut() = PeerHooks::default();
     }
@@ -99,7 +99,7 @@ impl std::fmt::Debug for Asks {
     }
 }
 
-/// A message with its first byte.
+/// Prefixes a message with the byte that selects its handler.
 pub(crate) fn marked(whose: u8, message: &[u8]) -> Bytes {
     let mut marked = BytesMut::with_capacity(message.len().saturating_add(1));
     marked.put_u8(whose);

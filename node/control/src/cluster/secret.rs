@@ -5,8 +5,9 @@
 //! the fingerprint of the cluster CA. A *proof* then takes the place of a join token, on a
 //! connection that is verified against that fingerprint.
 //!
-//! Each admission uses up one single-use join token, named after the node id that it gives. There
-//! is none for an id above the length of the list, so the secret is worthless once all have joined.
+//! Each admission consumes one single-use join token, named after the node ID that it assigns. No
+//! token is created for an ID above the length of the list, so the secret is worthless once all
+//! nodes have joined.
 
 use std::path::Path;
 
@@ -22,9 +23,9 @@ use crate::config::BootstrapSettings;
 use crate::dir::{DirError, read_value};
 use crate::identity::Identity;
 
-/// Begins a proof in a request's `token`. The joiner's key signs these bytes.
+/// The prefix of a proof in a request's `token`. The joiner's key signs these bytes.
 pub(super) const PROOF_PREFIX: &str = "bootstrap:";
-/// Whoever intercepts a greeting can try secrets offline, so a short one is refused.
+/// An attacker who intercepts a greeting can guess secrets offline, so a short secret is rejected.
 const SECRET_CHARS_MIN: usize = 32;
 const NO_ROOM: &str = "the cluster has reached its limit of join tokens";
 const MISMATCH: &str = "the cluster secret, or the first entry of `bootstrap.nodes`, differs \
@@ -49,7 +50,7 @@ pub enum ClusterSecretError {
 #[derive(Clone)]
 pub(super) struct ClusterSecret(Zeroizing<[u8; 32]>);
 
-/// "Are you a member?"
+/// Asks a node whether it is a member of the cluster.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Greeting {
     /// Random, so that an old answer cannot be replayed.
@@ -78,14 +79,14 @@ impl std::fmt::Debug for ClusterSecret {
 }
 
 impl Greeting {
-    /// None: the request is something else.
+    /// `None` if the request is not a greeting.
     pub(super) fn parse(request: &[u8]) -> Option<Self> {
         serde_json::from_slice(request).ok()
     }
 }
 
 impl ClusterSecret {
-    /// None: the settings describe a single node. Blocks.
+    /// Reads the secret. `None` if the settings describe a single node. Blocks.
     pub(super) fn read(settings: &BootstrapSettings) -> Result<Option<Self>, ClusterSecretError> {
         let file = settings
             .secret_file
@@ -117,14 +118,13 @@ impl ClusterSecret {
         self.mac(&[b"answer", nonce, name.as_bytes(), &[member.into()], &ca.0])
     }
 
-    /// A new greeting.
     pub(super) fn greeting(&self) -> Greeting {
         let greeting = uuid::Uuid::new_v4().to_string();
         let mac = self.mac(&[b"greeting", greeting.as_bytes()]).to_string();
         Greeting { greeting, mac }
     }
 
-    /// The answer of the node `name`, whose certificate is issued by `ca`.
+    /// Builds the response of the node `name`, whose certificate is issued by `ca`.
     pub(super) fn answer(
         &self,
         to: &Greeting,
@@ -138,8 +138,8 @@ impl ClusterSecret {
         json.map(Bytes::from).map_err(|error| error.to_string())
     }
 
-    /// Whether the node `name` is a member, by its answer on a connection with a certificate of
-    /// `ca`.
+    /// Verifies the response of the node `name`, received on a connection with a certificate from
+    /// `ca`. Returns whether that node is a member.
     pub(super) fn read_answer(
         &self,
         to: &Greeting,
@@ -163,7 +163,7 @@ impl ClusterSecret {
         }
     }
 
-    /// Shows the cluster of `ca` that the node with this name and public key has the secret.
+    /// Proves to the cluster of `ca` that the node with this name and public key has the secret.
     pub(super) fn proof(&self, ca: Fingerprint, name: &str, key: &[u8; 32]) -> blake3::Hash {
         self.mac(&[b"join", &ca.0, name.as_bytes(), key])
     }
@@ -209,7 +209,7 @@ impl SecretAdmission<'_> {
             .await
             .map_err(|error| error.to_string())?;
         let (id, exists) = self.replica.read(|state| self.next(state, name, key))?;
-        // Keyed by what only members have, so the joiner cannot present this token by itself.
+        // Use a key that only members have, so that the joiner cannot present this token by itself.
         let members_key = self.identity.dir.session_key();
         let members_key = members_key.map_err(|_| "this node cannot read its session key")?;
         let members_key = blake3::derive_key("tollbook bootstrap token v1", &*members_key);
@@ -229,7 +229,7 @@ impl SecretAdmission<'_> {
             ),
         };
         match self.replica.commit(&Command::JoinTokenPut(put)).await {
-            // A conflict: another member has just made the same token.
+            // A conflict means that another member has just created the same token.
             Ok(CommandResult::Put { .. } | CommandResult::Conflict { .. }) => Ok((id, hash)),
             Ok(CommandResult::NotDecided(_)) => Err(
                 "two-person control of everything is on, so the cluster secret admits no node; use \
@@ -241,7 +241,7 @@ impl SecretAdmission<'_> {
         }
     }
 
-    /// The token's id, and whether the cluster has that token.
+    /// Returns the token's ID, and whether the cluster already has that token.
     fn next(
         &self,
         state: &State,
@@ -267,7 +267,8 @@ impl SecretAdmission<'_> {
                  member, and put the token into this node's `bootstrap.join_token_file`"
             ));
         }
-        // A token that has expired unused cannot be renewed, so the place gets a second one.
+        // A token that expired unused cannot be renewed, so each node ID has several possible
+        // tokens.
         let ids = (0..10).filter_map(|attempt| {
             let id = format!("bootstr{:04}{attempt}", admitted.saturating_add(1));
             id.as_bytes().try_into().ok().map(JoinTokenId)

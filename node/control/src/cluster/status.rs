@@ -20,12 +20,12 @@ use crate::identity::Identity;
 use crate::times::time;
 use crate::version::SOFTWARE;
 
-/// First byte of these questions among all that nodes' programs ask each other.
+/// The first byte of status requests, which selects their handler.
 pub(crate) const ASK: u8 = 2;
 const VERSION: u32 = 1;
-/// For a node's word on itself.
+/// The timeout for a node's status report.
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
-/// For the others to apply what was just committed.
+/// How long to wait for other nodes to apply a new commit.
 const APPLIED_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,9 +38,9 @@ struct StatusMessage {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
 enum StatusQuestion {
-    /// How far it has applied, once that is as far as `index`, or [`APPLIED_WITHIN`] has passed.
+    /// Asks for the node's applied index, once it reaches `index` or [`APPLIED_WITHIN`] has passed.
     Applied { index: u64 },
-    /// All of [`NodeReport`].
+    /// Asks for a full [`NodeReport`].
     Status,
 }
 
@@ -70,7 +70,7 @@ pub struct BookReach {
     pub bytes_missing: Option<u64>,
 }
 
-/// Asks nodes how they are, and answers for this one.
+/// Fetches other nodes' status, and answers their requests for this node's.
 #[derive(Debug)]
 pub(crate) struct Probe {
     pub(crate) cluster: Arc<Cluster>,
@@ -78,34 +78,34 @@ pub(crate) struct Probe {
     pub(crate) identity: Arc<Identity>,
 }
 
-/// What a node says of itself.
+/// A node's report of its own status.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct NodeReport {
     v: u32,
     /// Index of the newest entry that it has applied.
     pub(crate) applied: u64,
-    /// Index of the last entry of its log.
+    /// Index of the last entry of its Raft log.
     pub(crate) last_log: u64,
-    /// By the leader alone: index of the last entry that each member has.
+    /// Only from the leader: the index of the last entry that each member has.
     #[serde(default)]
     pub(crate) matched: BTreeMap<NodeId, u64>,
-    /// Version of the program.
+    /// The Tollbook version.
     pub(crate) software: String,
-    /// URL of its data plane.
+    /// The URL of its data listener.
     pub(crate) data: String,
-    /// How long syncs of its log take; none before the first.
+    /// The sync latency of its log; `None` before the first sync.
     #[serde(default)]
     pub(crate) sync: Option<SyncTimes>,
-    /// How far down its book reaches.
+    /// How much of the audit log it has.
     pub(crate) book: BookReach,
-    /// When the certificate ends that it shows its peers.
+    /// When its peer certificate expires.
     pub(crate) certificate_expires: String,
-    /// Calls on their way.
+    /// In-flight calls.
     pub(crate) calls: usize,
     /// Bytes that are free on its disk.
     #[serde(default)]
     pub(crate) disk_free: Option<u64>,
-    /// Why it should get no calls.
+    /// The reasons why it is not ready for calls.
     #[serde(default)]
     pub(crate) not_ready: Vec<String>,
     /// Its settings that should be the same on all nodes. Empty from older versions.
@@ -131,7 +131,7 @@ pub(crate) struct NodeReport {
     pub(crate) uncaptured_us: BTreeMap<String, u64>,
 }
 
-/// Answers other nodes' questions.
+/// The handler for other nodes' status requests.
 pub(crate) fn hook(probe: Arc<Probe>) -> AskHook {
     Arc::new(move |_from, message| {
         let probe = Arc::clone(&probe);
@@ -140,7 +140,7 @@ pub(crate) fn hook(probe: Arc<Probe>) -> AskHook {
 }
 
 impl Probe {
-    /// What this node says of itself.
+    /// Builds this node's status report.
     pub(crate) fn told(&self) -> NodeReport {
         let status = self.cluster.status();
         let matched = status
@@ -183,7 +183,8 @@ impl Probe {
         }
     }
 
-    /// Answers a question, without its first byte. What cannot be read gets an answer that cannot.
+    /// Answers a request whose first byte has been removed. An unreadable request gets an empty
+    /// response.
     pub(crate) async fn answer(&self, question: &[u8]) -> Bytes {
         let written = match serde_json::from_slice(question) {
             Ok(StatusMessage {
@@ -204,12 +205,12 @@ impl Probe {
     async fn applied(&self, index: u64) -> u64 {
         let mut progress = self.cluster.applied();
         let reached = progress.wait_for(|progress| progress.index >= index);
-        // Late or stopping: it says how far it came.
+        // On a timeout or at shutdown, report the index reached so far.
         drop(tokio::time::timeout(APPLIED_WITHIN, reached).await);
         progress.borrow().index
     }
 
-    /// What each member that answers in time says of itself; this one always does.
+    /// Collects the reports of all members that respond in time, always including this node.
     pub(crate) async fn ask_all(&self) -> BTreeMap<NodeId, NodeReport> {
         let question = encode(StatusQuestion::Status);
         let asked = self.cluster.members().others().into_iter().map(|id| {
@@ -221,14 +222,14 @@ impl Probe {
         });
         let mut told: BTreeMap<NodeId, NodeReport> =
             join_all(asked).await.into_iter().flatten().collect();
-        // Last: to have asked the others may be what makes this one ready.
+        // Build this node's report last, because contacting the others may have made it ready.
         told.insert(self.cluster.status().node, self.told());
         told
     }
 
-    /// Waits until all members that can be reached have applied what this one has, at most
-    /// [`APPLIED_WITHIN`]: so that nobody is handed a token that the next node does not know yet.
-    /// Names the members that have not.
+    /// Waits at most [`APPLIED_WITHIN`] until all reachable members have applied as much as this
+    /// node, so that no client gets a token that another node does not know yet. Returns the names
+    /// of the members that are still behind.
     pub(crate) async fn wait_until_applied(&self) -> Vec<String> {
         let index = self.cluster.applied().borrow().index;
         let question = encode(StatusQuestion::Applied { index });
@@ -241,7 +242,7 @@ impl Probe {
                 (!has_it).then_some(id)
             }
         });
-        // Who does not answer is down or slow, and applies it when it is back.
+        // A member that does not respond is down or slow, and catches up later.
         let late: Vec<NodeId> = join_all(asked).await.into_iter().flatten().collect();
         self.cluster.read(|state| {
             let members = state.members().nodes.iter();
@@ -250,11 +251,11 @@ impl Probe {
         })
     }
 
-    /// Until this node has applied all that was committed anywhere so far. Outlasts an election.
+    /// Waits until this node has applied everything committed so far, even across an election.
     pub(crate) async fn catch_up(&self) -> Result<(), CommitError> {
-        /// For a leader to be there that hears a quorum.
+        /// How long to wait for a leader with a quorum.
         const LEADER_WITHIN: Duration = Duration::from_secs(5);
-        /// Before it is looked for again.
+        /// The pause between attempts.
         const LEADER_AGAIN: Duration = Duration::from_millis(100);
         let clock = self.identity.clock;
         let end = clock.moment().after(LEADER_WITHIN);
@@ -267,7 +268,8 @@ impl Probe {
         }
     }
 
-    /// How far the leader has applied; none where this node leads, or the leader does not answer.
+    /// The leader's applied index; `None` if this node is the leader, or the leader does not
+    /// respond.
     pub(crate) async fn ask_leader(&self) -> Option<u64> {
         let status = self.cluster.status();
         let leader = status.leader.filter(|leader| *leader != status.node)?;
@@ -334,7 +336,7 @@ fn encode(question: StatusQuestion) -> Bytes {
     bytes.into()
 }
 
-/// The bounds under which half, and 99 of 100, of the syncs stay.
+/// Upper bounds of the median and the 99th percentile of the sync latency.
 fn sync_times(stats: &Stats) -> Option<SyncTimes> {
     let all: u64 = stats.sync_micros.iter().sum();
     let under = |wanted: u64| {

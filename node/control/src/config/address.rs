@@ -14,7 +14,7 @@ impl Address {
     /// Reads `HOST:PORT`.
     pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
-        // `u16::from_str` takes a sign.
+        // `u16::from_str` would accept a sign.
         if !port.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }

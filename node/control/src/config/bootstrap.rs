@@ -2,10 +2,10 @@
 
 use super::{Address, is_name};
 
-/// See the module.
+/// The `[bootstrap]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BootstrapSettings {
-    /// The first part of a new audit log's name.
+    /// The first part of a new audit log's ID.
     pub origin: String,
     /// All nodes of the cluster as `NAME=HOST:PORT`. The first one creates it.
     pub nodes: Vec<String>,

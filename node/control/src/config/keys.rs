@@ -12,7 +12,7 @@ use super::values::{WANTED_COUNT, WANTED_SIZE, address, bytes, count, list, text
 use super::{Address, Config, GivenValue, LogFormat, ProgramMode, read_duration};
 use super::{write_duration, write_size};
 
-/// One key.
+/// The definition of one setting.
 #[derive(Debug)]
 pub struct Setting {
     /// `[section]`.
@@ -22,7 +22,7 @@ pub struct Setting {
     pub(super) value: SettingValue,
 }
 
-/// The kind of a key's value, and its place in a [`Config`].
+/// The type of a setting's value, and the accessor for its field in a [`Config`].
 #[derive(Debug)]
 pub(super) enum SettingValue {
     Address(fn(&mut Config) -> &mut Address),
@@ -44,7 +44,7 @@ pub(super) enum SettingValue {
 const SIZE_MAX: usize = 1 << 30;
 const SETTING_DURATION_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// All keys, a section's together.
+/// All settings, grouped by section.
 pub const KEYS: &[Setting] = &[
     key(
         "listen",
@@ -458,7 +458,7 @@ impl fmt::Display for Setting {
 }
 
 impl Config {
-    /// Sets `key`. The error says what the key wants.
+    /// Sets `key`. The error describes the valid values.
     pub(super) fn set(
         &mut self,
         key: &Setting,
@@ -509,7 +509,7 @@ impl Config {
             },
             SettingValue::Text(slot, words) => *slot(self) = word(given, words)?,
             SettingValue::Time(slot) => {
-                // No wait may be nothing: every call would be past its deadline.
+                // A zero timeout is invalid, because every call would time out.
                 *slot(self) = text(given)
                     .and_then(read_duration)
                     .filter(|time| (Duration::from_millis(1)..=SETTING_DURATION_MAX).contains(time))
@@ -542,8 +542,8 @@ pub(super) fn sections() -> Vec<&'static str> {
     all
 }
 
-/// A TOML basic string. No value that gets here holds a quote, a backslash or a control character,
-/// but a log filter may: those are escaped.
+/// Formats a TOML basic string. Quotes, backslashes and control characters, which a log filter may
+/// contain, are escaped.
 fn quoted(text: &str) -> String {
     let mut out = String::from("\"");
     for c in text.chars() {

@@ -19,9 +19,9 @@ use crate::suggest::nearest;
 pub struct ConfigLayers {
     /// The result so far.
     pub config: Config,
-    /// By current name, for all that do not have their default.
+    /// The source of each setting that does not have its default, by current name.
     sources: BTreeMap<String, ValueOrigin>,
-    /// The first file: a missing key belongs there.
+    /// The first file, which errors name for a missing key.
     first_file: Option<String>,
 }
 
@@ -164,7 +164,7 @@ impl ConfigLayers {
         })
     }
 
-    /// Where a key, given by its current name, got its value; none: it has its default.
+    /// Where a key, given by its current name, got its value; `None` if it has its default.
     pub fn source(&self, key: &str) -> Option<&ValueOrigin> {
         self.sources.get(key)
     }

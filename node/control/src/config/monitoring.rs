@@ -1,6 +1,6 @@
 //! `[export]`, `[archive]` and `[traces]`: where this node writes and sends monitoring data.
 
-/// See the module.
+/// The `[export]`, `[archive]` and `[traces]` sections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MonitoringSettings {
     /// The folder for exports to a file.
@@ -11,7 +11,7 @@ pub struct MonitoringSettings {
     pub traces_endpoint: Option<String>,
     /// Headers for the collector, each with a reference to its value.
     pub traces_headers: Vec<String>,
-    /// Of the calls without a `traceparent`, one in so many is traced.
+    /// One in this many calls without a `traceparent` is traced.
     pub sample_one_in: u32,
 }
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// See the module.
+/// The `[replay]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RehearsalSettings {
-    /// If set, this node captures arguments, and retains payloads for at least so long.
+    /// If set, this node captures arguments, and retains payloads for at least this long.
     pub keep: Option<Duration>,
     /// Limits the files of the node-local store that earlier releases wrote.
     pub bytes: usize,

@@ -4,26 +4,26 @@ use std::time::Duration;
 
 use super::Address;
 
-/// See the module.
+/// The `[sso]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct People {
-    /// None: there is no such listener.
+    /// `None` disables the SSO listener.
     pub listen: Option<Address>,
-    /// Its public address, the same for all nodes. None: that of `listen`, on this machine.
+    /// The public URL, the same for all nodes. If `None`, the local address of `listen` is used.
     pub url: Option<String>,
-    /// For the routes that need no token, together.
+    /// The combined rate limit of the routes that need no token.
     pub requests_per_second: u32,
-    /// No access token lasts longer, whatever the rules say.
+    /// The maximum lifetime of an access token, regardless of the SSO rules.
     pub access_max: Duration,
-    /// For so long after it was asked for an account, the provider is not asked again.
+    /// The minimum interval between checks of an account at the identity provider.
     pub account_check: Duration,
-    /// For so long a refresh token that was used gets its answer again.
+    /// For this long, a refresh token that was already used gets the same response again.
     pub refresh_overlap: Duration,
     /// PEM file of CAs that are trusted for the identity provider, in addition to the system's.
     pub ca_file: Option<String>,
     /// Whether a client can bind its tokens to a key (RFC 9449).
     pub dpop: bool,
-    /// Whether it must.
+    /// Whether clients must bind their tokens.
     pub require_dpop: bool,
 }
 

@@ -78,7 +78,7 @@ fn the_environment_overrides_the_file() {
     );
 }
 
-/// (what is added to a good file, the code, a part of the message)
+/// Each case: the text appended to a valid file, the error code, and a part of the message.
 const BAD: &[(&str, &str, &str)] = &[
     (
         "[lisen]\n",

@@ -6,7 +6,7 @@ use tollbook_upstream::secret::{FixedHeader, Reference};
 
 use super::Address;
 
-/// What a text may be.
+/// A validator for a string setting, and the description of its valid values.
 #[derive(Debug)]
 pub(super) struct Words {
     pub(super) good: fn(&str) -> bool,
@@ -89,7 +89,8 @@ pub(super) const PUBLIC_URL: Words = Words {
     wanted: "a URL without a path, such as `https://mcp.example`",
 };
 
-/// The listener serves its routes with the path and without, so the two must not be confused.
+/// The SSO listener serves its routes both with and without the URL's path prefix, so the prefix
+/// must not collide with a route.
 fn is_sso_url(text: &str) -> bool {
     const OWN: [&str; 11] = [
         "authorize",
@@ -135,7 +136,7 @@ fn is_origin(text: &str) -> bool {
     let rest = text
         .strip_prefix("https://")
         .or_else(|| text.strip_prefix("http://"));
-    // With a port or without: `Address` wants one.
+    // The port is optional here, but `Address` requires one.
     rest.is_some_and(|rest| {
         Address::parse(rest)
             .or_else(|| Address::parse(&format!("{rest}:80")))

@@ -1,4 +1,4 @@
-//! Reads a given value as the type of its setting. An error says what is wanted.
+//! Parses a value as the type of its setting. An error describes the valid values.
 
 use super::text_formats::Words;
 use super::{Address, GivenValue, read_size};

@@ -1,11 +1,11 @@
-//! Reads the few fields of an intent or an outcome that the counts need. They all stand before the
-//! record's first list or object, so most of a record is never looked at.
+//! Reads the few fields of an intent or an outcome that the counts need. They all precede the
+//! record's first list or object, so most of a record is never parsed.
 
 use std::borrow::Cow;
 
 use memchr::{memchr, memchr2};
 
-/// What is read of a record.
+/// The fields of a record that the counts need.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct CountedFields<'r> {
     pub(super) call: Cow<'r, str>,

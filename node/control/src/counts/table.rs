@@ -9,12 +9,14 @@ pub(crate) const MINUTE_US: u64 = 60_000_000;
 const HOUR_US: u64 = 60 * MINUTE_US;
 const DAY_US: u64 = 24 * HOUR_US;
 pub(crate) const KEPT_US: u64 = 30 * DAY_US;
-/// Beyond so many rows in a minute or hour calls lose their grant; beyond twice, tool and rule.
+/// Once a minute or hour has this many rows, new rows omit the grant. At twice as many, they also
+/// omit the tool and the rule.
 const SPAN_ROWS: usize = 512;
-/// Beyond so many in all, minutes become hours early, and then the oldest hours go.
+/// Above this many rows in total, minutes are merged into hours early, and then the oldest hours
+/// are dropped.
 const ROWS_MAX: usize = 200_000;
 
-/// What calls are counted by. An empty name is none, or one that had no room.
+/// The fields that calls are grouped by. An empty name was absent, or dropped by the row limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct CountKey {
     pub(crate) grant: String,
@@ -31,23 +33,23 @@ pub(crate) struct CountKey {
 /// A call that has ended.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CountedCall {
-    /// Of its intent.
+    /// The index of its intent record.
     pub(crate) index: u64,
     pub(crate) t: u64,
     #[serde(flatten)]
     pub(crate) key: CountKey,
 }
 
-/// Calls of one key.
+/// Aggregated statistics of the calls with one key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CallSum {
     pub(crate) count: u64,
     pub(crate) first: u64,
     pub(crate) last: u64,
-    /// The newest one's intent, and the cause of its outcome.
+    /// The index of the newest call's intent record, and the cause of its outcome.
     pub(crate) index: u64,
     pub(crate) cause: Option<String>,
-    /// How many took each time, which is rounded down by at most a fifth.
+    /// A histogram of durations in microseconds, each rounded down by at most a fifth.
     durations: BTreeMap<u64, u64>,
 }
 
@@ -83,7 +85,7 @@ type SpanRows = Vec<(CountKey, CallSum)>;
 pub(crate) struct CountTable {
     minutes: BTreeMap<u64, SpanRows>,
     hours: BTreeMap<u64, SpanRows>,
-    /// Older counts have made room.
+    /// Counts before this time have been dropped.
     pub(crate) since: u64,
 }
 

@@ -17,12 +17,12 @@ const RECORD: &str = "config.path";
 pub(super) enum ConfigFile {
     /// The one that the node was last started with, if any.
     Recorded,
-    /// This one, or none.
+    /// An explicitly given file, or no file.
     Given(Option<PathBuf>),
 }
 
 impl Dir {
-    /// The same directory, with this file over its own configuration, or with none.
+    /// Sets the file that overrides the directory's own configuration; `None` for no override.
     #[must_use]
     pub fn with_config_file(self, file: Option<&Path>) -> Self {
         let absolute = |file: &Path| std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
@@ -44,7 +44,7 @@ impl Dir {
         Ok(self.config_layers()?.config)
     }
 
-    /// The same, with the source of each value.
+    /// Like [`Dir::config`], with the source of each value.
     pub fn config_layers(&self) -> Result<ConfigLayers, DirError> {
         let own = ConfigLayers::default().file(&self.path(CONFIG))?;
         Ok(self.over(own)?.with_identity()?)

@@ -20,14 +20,15 @@ use crate::config::Config;
 /// The peer key of a node that initialises itself. It is the first file written and is removed at
 /// the end, so it marks a directory as unfinished.
 const JOINING_KEY: &str = "joining.key";
-/// These do not make a directory used: a new file system's folder, and a cut-off first write.
+/// A directory with only these counts as empty: a new file system's folder, and an interrupted
+/// first write.
 const LEFTOVERS: [&str; 2] = ["lost+found", "joining.key.new"];
 
-/// A directory that is being made. Dropped before it is finished, what was made is taken away; what
-/// cannot be removed stays, and the next attempt names it.
+/// A data directory under construction. If it is dropped unfinished, the files created so far are
+/// removed. Anything that cannot be removed stays, and the next attempt reports it.
 ///
-/// A crash on the way leaves a directory without `tollbook.toml`, which is written last: `open`
-/// says that it is not whole, `init` that it is not empty. Nothing was signed with its keys.
+/// A crash leaves a directory without `tollbook.toml`, which is written last: `open` reports it as
+/// incomplete, and `init` as not empty. Nothing was signed with its keys.
 #[derive(Debug)]
 pub struct Making {
     dir: Dir,
@@ -36,7 +37,7 @@ pub struct Making {
 }
 
 impl Making {
-    /// Makes the directory and the node's own cosigning key. Refuses one that holds anything.
+    /// Creates the directory and the node's cosigning key. Fails if the directory is not empty.
     pub fn begin(root: &Path, name: &str) -> Result<Self, DirError> {
         let dir = Dir::at(root);
         let made_root = dir.make_root()?;
@@ -92,12 +93,12 @@ impl Making {
         self.dir.make_node_key(name)
     }
 
-    /// The directory, not whole yet.
+    /// The directory, which is still incomplete.
     pub fn dir(&self) -> &Dir {
         &self.dir
     }
 
-    /// Writes the rest, the configuration last.
+    /// Writes the remaining files, the configuration last.
     pub fn finish(mut self, config: &Config, keys: &ClusterKeys) -> Result<Dir, DirError> {
         let dir = &self.dir;
         let log_key = keys.log.to_secret_text();
@@ -143,7 +144,7 @@ impl Dir {
         self.path(JOINING_KEY).exists()
     }
 
-    /// True if the root did not exist.
+    /// Creates the root, or checks that it is empty. Returns true if it did not exist.
     fn make_root(&self) -> Result<bool, DirError> {
         let root = &self.root;
         let made = !root

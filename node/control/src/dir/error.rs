@@ -9,66 +9,60 @@ use tollbook_gate::token::TokenError;
 
 use crate::config::ConfigError;
 
-/// What is wrong with a node's directory.
+/// An error of a node's data directory.
 #[derive(Debug, Error)]
 pub enum DirError {
-    /// Its `tollbook.toml` is refused.
+    /// Its `tollbook.toml` is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A file is not what we wrote.
+    /// A file has unexpected content.
     #[error(
         "`{path}` is damaged or is the wrong file: {what}; check the path, or restore it from a \
          backup"
     )]
     Damaged {
-        /// Which.
         path: PathBuf,
         /// What is wrong.
         what: &'static str,
     },
-    /// Its book has another root than the cluster's.
+    /// Its audit log has a different Merkle root from the cluster's.
     #[error(
         "this node's audit log differs from the one that other nodes signed (see `{path}`), so it \
          must not serve; remove it from the cluster, join a new node, and keep this directory"
     )]
     Diverged {
-        /// Where both roots stand.
+        /// The file that records both roots.
         path: PathBuf,
     },
-    /// Another process has it.
+    /// Another process has locked the directory.
     #[error("`{path}` is in use by another process; stop that node first")]
     InUse {
         /// The directory.
         path: PathBuf,
     },
-    /// The system refuses.
+    /// A file operation failed.
     #[error("cannot {action} `{path}`; check that it exists and that this user has permission")]
     Io {
         /// `read`, `write`, …
         action: &'static str,
-        /// What.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// Something that `init` makes is not there.
+    /// A file that `init` creates is missing.
     #[error(
         "`{path}` is missing, so this is not a complete data directory; create one with `tollbook \
          init --dir D`, or restore a backup"
     )]
     Missing {
-        /// What.
         path: PathBuf,
     },
-    /// Others may read a secret.
+    /// Other users can read a secret.
     #[error("`{path}` is accessible to other users (mode {mode:04o}); run `chmod go= {path}`")]
     Mode {
-        /// Which.
         path: PathBuf,
-        /// Its mode.
         mode: u32,
     },
-    /// Nothing is ever overwritten.
+    /// The directory is not empty, and existing files are never overwritten.
     #[error(
         "`{path}` is not empty, and Tollbook does not overwrite files; give a new or empty \
          directory"
@@ -77,13 +71,12 @@ pub enum DirError {
         /// The directory.
         path: PathBuf,
     },
-    /// The log's name cannot be a key's name.
+    /// The log ID is not a valid key name.
     #[error("`{origin}` is not a valid log ID; give a name without spaces or `+`")]
     Origin {
-        /// As it was given.
         origin: String,
     },
-    /// No random bytes.
+    /// The random number generator failed.
     #[error("the operating system's random number generator failed; try again")]
     Random(#[source] getrandom::Error),
     /// Its disk was rolled back, or it is a copy.
@@ -92,7 +85,7 @@ pub enum DirError {
          was rolled back or it is a copy; remove the node from the cluster and join a new one"
     )]
     RolledBack {
-        /// The mark.
+        /// The marker file.
         path: PathBuf,
     },
     /// A checkpoint of this size was signed with another root.
@@ -101,7 +94,6 @@ pub enum DirError {
          compare the audit log with a backup, or run `tollbook audit verify`"
     )]
     SignedOther {
-        /// The size.
         size: u64,
     },
     /// A larger checkpoint was signed.
@@ -110,17 +102,15 @@ pub enum DirError {
          records are lost; see `tollbook backup restore`"
     )]
     SignedSmaller {
-        /// What was to be signed.
+        /// The size of the checkpoint to be signed.
         size: u64,
-        /// What was signed.
+        /// The size of the largest checkpoint already signed.
         signed: u64,
     },
-    /// `admin.token`, or a file given in its stead.
+    /// `admin.token`, or a file given instead, does not hold a valid token.
     #[error("`{path}` does not hold an admin token")]
     Token {
-        /// The file.
         path: PathBuf,
-        /// Why.
         source: TokenError,
     },
 }

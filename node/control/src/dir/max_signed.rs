@@ -16,7 +16,7 @@ use super::{DIVERGED, Dir, DirError, MAX_SIGNED, io_error, read_secret, write_wh
 
 const FIRST_LINE: &str = "tollbook max_signed 1";
 
-/// A size of the log and its root there.
+/// The size and Merkle root of a signed checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MaxSigned {
     /// Number of records.
@@ -41,8 +41,8 @@ impl Dir {
         }
     }
 
-    /// Durably notes that this checkpoint is going to be signed: only after this returns may the
-    /// signature leave the process. Refuses a smaller size, and another root at the same size.
+    /// Durably records that this checkpoint will be signed. The signature may leave the process
+    /// only after this returns. Rejects a smaller size, and a different root at the same size.
     /// Blocks.
     pub fn promise_signed(&self, size: u64, root: &[u8; 32]) -> Result<(), DirError> {
         let next = MaxSigned { size, root: *root };
@@ -67,8 +67,8 @@ impl Dir {
         write_whole(&self.path(MAX_SIGNED), next.write().as_bytes(), 0o600)
     }
 
-    /// Keeps two roots of one size, and the note that one of them came in, for people to look at.
-    /// Blocks.
+    /// Stores two different roots for one size, and the checkpoint that carried one of them, for
+    /// later investigation. Blocks.
     pub fn keep_divergence(&self, divergence: &Divergence) -> Result<(), DirError> {
         let Divergence {
             size,
@@ -86,12 +86,12 @@ impl Dir {
         write_whole(&self.divergence(), text.as_bytes(), 0o600)
     }
 
-    /// The file in which two roots of one size stand, if any do.
+    /// The path of the file that records a divergence. It exists only if one was found.
     pub fn divergence(&self) -> PathBuf {
         self.path(DIVERGED)
     }
 
-    /// Refuses a directory whose book was found to be another than the cluster's.
+    /// Fails if the directory's audit log was found to have diverged from the cluster's.
     pub fn check_undiverged(&self) -> Result<(), DirError> {
         let path = self.divergence();
         match path.try_exists() {
@@ -117,7 +117,7 @@ impl Dir {
     }
 }
 
-/// Files, written off the runtime's threads. Who drops a future drops the wait and not the write.
+/// The files are written on blocking threads. Dropping a future does not cancel its write.
 impl Notebook for Dir {
     fn promise(&self, size: u64, root: Root) -> BoxFuture<'static, Result<(), PromiseError>> {
         let dir = self.clone();
@@ -160,7 +160,7 @@ impl MaxSigned {
             size: lines.next()?.parse().ok()?,
             root: unhex(lines.next()?)?,
         };
-        // Written again and compared, so that the check and every byte count.
+        // Serialize again and compare, which verifies the checksum and every byte.
         (first == FIRST_LINE && parsed.write() == text).then_some(parsed)
     }
 }

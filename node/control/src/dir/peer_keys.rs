@@ -26,7 +26,7 @@ const ROLLED_BACK: &str = "keys/rolled_back";
 const STARTS: &str = "keys/starts";
 
 impl Dir {
-    /// The cluster's authority.
+    /// The cluster CA.
     pub fn authority(&self, origin: &str) -> Result<Authority, DirError> {
         let path = self.path(AUTHORITY);
         let text = read_secret(&path)?;
@@ -36,7 +36,7 @@ impl Dir {
         })
     }
 
-    /// What this node shows its peers.
+    /// The key and certificate that this node presents to its peers.
     pub fn peer_identity(&self, config: &Config) -> Result<PeerIdentity, DirError> {
         let path = self.path(IDENTITY);
         let text = read_secret(&path)?;
@@ -49,17 +49,17 @@ impl Dir {
         })
     }
 
-    /// Replaces what this node shows its peers. Durable on return. Blocks.
+    /// Replaces this node's peer identity. Durable on return. Blocks.
     pub fn keep_identity(&self, identity: &PeerIdentity) -> Result<(), DirError> {
         write_whole(&self.path(IDENTITY), identity.to_pem().as_bytes(), 0o600)
     }
 
-    /// Keeps the cluster's authority. Durable on return. Blocks.
+    /// Stores the cluster CA. Durable on return. Blocks.
     pub fn keep_authority(&self, text: &str) -> Result<(), DirError> {
         write_whole(&self.path(AUTHORITY), text.as_bytes(), 0o600)
     }
 
-    /// The authority that the cluster is going over to, if it is.
+    /// The new CA, if a rotation is in progress.
     pub(crate) fn next_authority(&self, origin: &str) -> Result<Option<Authority>, DirError> {
         let path = self.path(NEXT_AUTHORITY);
         let text = match read_secret(&path) {
@@ -75,18 +75,18 @@ impl Dir {
         })
     }
 
-    /// Keeps it. Durable on return. Blocks.
+    /// Stores the new CA of a rotation. Durable on return. Blocks.
     pub(crate) fn keep_next_authority(&self, text: &str) -> Result<(), DirError> {
         write_whole(&self.path(NEXT_AUTHORITY), text.as_bytes(), 0o600)
     }
 
-    /// The cluster has gone over to it. Safe to repeat; a crash may leave the file, and then the
-    /// same authority is gone over to once more.
+    /// Removes the new CA's file after a rotation. Safe to repeat. If a crash leaves the file, the
+    /// next rotation just uses the same CA again.
     pub(crate) fn forget_next_authority(&self) -> Result<(), DirError> {
         remove(&self.path(NEXT_AUTHORITY))
     }
 
-    /// Whether a node was ever started from this directory, or that cannot be told.
+    /// Whether a node was ever started from this directory. Also true if that cannot be determined.
     pub(super) fn has_started(&self) -> bool {
         self.path(STARTS).try_exists().unwrap_or(true)
     }
@@ -97,9 +97,9 @@ impl Dir {
         remove(&self.path(IDENTITY))
     }
 
-    /// Makes an authority and this node's first certificate, where there is neither: for the node
-    /// that begins a cluster, and for one that was made before nodes had peers. One without the
-    /// other is a directory that has lost a file: to make both anew would be another cluster.
+    /// Creates a CA and this node's first certificate, if neither exists: for a cluster's first
+    /// node, and for a node from before clustering. If only one exists, the directory has lost a
+    /// file. That is an error, because recreating both would start a different cluster.
     pub fn make_peer_keys(&self, config: &Config, now: Micros) -> Result<(), DirError> {
         let (authority, identity) = (self.path(AUTHORITY), self.path(IDENTITY));
         match (authority.exists(), identity.exists()) {
@@ -123,8 +123,8 @@ impl Dir {
             path: self.path(IDENTITY),
             source: io::Error::other(error),
         })?;
-        // A crash between the two leaves a certificate without its authority, which the next start
-        // names; nobody else has seen either.
+        // A crash between these writes leaves a certificate without its CA, which the next start
+        // reports. No other node has seen either.
         self.keep_identity(&identity)?;
         self.keep_authority(&authority.to_pem())
     }
@@ -139,9 +139,9 @@ impl Dir {
         })
     }
 
-    /// Makes that key, where the directory has no keys for peers at all: one that has lost it would
-    /// sign as somebody else. Its name begins with the node's and ends in what no other key has, so
-    /// that two nodes of one name are told apart for good.
+    /// Creates the cosigning key, but only if the directory has no peer keys: a node that has lost
+    /// its key would otherwise sign under a different identity. The key's name is the node's name
+    /// plus a random suffix, so that two nodes with the same name can always be told apart.
     pub fn make_node_key(&self, node: &str) -> Result<(), DirError> {
         let path = self.path(NODE_KEY);
         if path.exists() {
@@ -162,8 +162,8 @@ impl Dir {
         write_whole(&path, key.to_secret_text().as_bytes(), 0o600)
     }
 
-    /// Notes that a peer has seen a later start of this directory. It is not started again: with
-    /// one start more it would look newer than what it has forgotten. Blocks.
+    /// Records that a peer has seen a later start of this directory. The node must not start again:
+    /// with a higher start count, it would look newer than the state that it has lost. Blocks.
     pub fn mark_rolled_back(&self, why: &str) -> Result<(), DirError> {
         write_whole(
             &self.path(ROLLED_BACK),
@@ -172,18 +172,18 @@ impl Dir {
         )
     }
 
-    /// Refuses a directory that was found to be older than it was.
+    /// Fails if the directory was marked as rolled back.
     pub fn check_not_rolled_back(&self) -> Result<(), DirError> {
         let path = self.path(ROLLED_BACK);
         match path.try_exists() {
             Ok(false) => Ok(()),
-            // Who cannot look cannot know.
+            // If the marker cannot be checked, assume that it exists.
             Ok(true) | Err(_) => Err(DirError::RolledBack { path }),
         }
     }
 
-    /// Counts a start of this directory: one more than any before it, durable on return. Peers that
-    /// have seen a higher number know that the disk was rolled back, or copied. Blocks.
+    /// Increments and returns the directory's start counter. Durable on return. Peers that have
+    /// seen a higher number know that the disk was rolled back or copied. Blocks.
     pub fn next_start(&self) -> Result<u64, DirError> {
         let path = self.path(STARTS);
         let last = match read_secret(&path) {

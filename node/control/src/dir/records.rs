@@ -5,7 +5,7 @@ use tollbook_state::Micros;
 
 use super::{Dir, DirError, read_if_there, remove, write_whole};
 
-/// The certificates that the node may be showing, in hex, one a line.
+/// The certificates that the node may be presenting, in hex, one per line.
 const CERTIFICATES: &str = "run.tls";
 /// Microseconds since 1970.
 const LAST_BACKUP: &str = "last-backup";

@@ -14,7 +14,7 @@ use super::modes::OTHERS;
 use super::{ClusterKeys, Dir, DirError, SEAL_KEY, read_secret, write_whole};
 use crate::config::Config;
 
-/// The keys of a file's text, the newest first. None: there is no key in it, or something else.
+/// Parses the keys in a file's text, newest first. `None` if there is no key, or an invalid line.
 fn seal_keys_in(text: &str) -> Option<Vec<Token>> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let keys = lines.map(|line| Token::parse_as(TokenClass::Seal, line).ok());
@@ -41,7 +41,8 @@ pub(crate) fn supplied_seal_keys(reference: &Reference) -> Result<Vec<Token>, Di
 }
 
 impl ClusterKeys {
-    /// New keys. A node with `[seal] key` reads no other key-encryption key, so that one is used.
+    /// Generates the cluster's keys. If `[seal] key` is set, that key is used, because the node
+    /// reads no other key-encryption key.
     pub(crate) fn for_first_node(config: &Config) -> Result<Self, DirError> {
         let mut keys = Self::generate(&config.cluster.origin)?;
         if let Some(Ok(reference)) = config.seal.key.as_deref().map(Reference::parse) {
@@ -52,7 +53,7 @@ impl ClusterKeys {
 }
 
 impl Dir {
-    /// The keys; none where there is no file yet.
+    /// The key-encryption keys; empty if the file does not exist yet.
     pub fn seal_keys(&self) -> Result<Vec<Token>, DirError> {
         Self::seal_keys_at(&self.path(SEAL_KEY))
     }
@@ -80,7 +81,7 @@ impl Dir {
         seal_keys_in(&text).ok_or_else(|| damaged("not a key-encryption key"))
     }
 
-    /// Keeps these keys, the newest first. Blocks.
+    /// Stores these keys, newest first. Blocks.
     pub fn keep_seal_keys(&self, keys: &[Token]) -> Result<(), DirError> {
         let mut text = Zeroizing::new(String::new());
         for key in keys {

@@ -110,7 +110,7 @@ fn the_node_keeps_only_the_hash_of_the_admin_token() {
         let text = fs::read_to_string(dir.path(name)).unwrap();
         assert!(!text.contains(token.expose()), "{name}");
     }
-    // Once it is put away the node starts without it.
+    // The node also starts after the token file has been moved elsewhere.
     fs::remove_file(dir.admin_token_file()).unwrap();
     assert!(Dir::open(dir.root()).is_ok());
 }
@@ -131,7 +131,7 @@ fn init_refuses_what_is_not_empty_and_changes_nothing_there() {
     let error = Dir::init(dir.root(), &config()).unwrap_err();
     assert!(matches!(error, DirError::NotEmpty { .. }), "{error}");
     assert_eq!(fs::read(dir.path(LOG_KEY)).unwrap(), before);
-    // One file is enough, and a file is no directory.
+    // A single file makes a directory non-empty, and a file is rejected as the root.
     let space = TempDir::new().unwrap();
     let file = space.path().join("x");
     write_whole(&file, b"", 0o644).unwrap();
@@ -322,13 +322,13 @@ fn a_kept_note_is_there_under_its_size_and_as_the_newest() {
     assert_eq!(read("checkpoint"), "nine");
     assert_eq!(read("checkpoints/5.note"), "five");
     assert_eq!(read("checkpoints/9.note"), "nine");
-    // As a folder that takes no more names.
+    // Simulates a folder that accepts no more files.
     fs::create_dir_all(dir.log().join("checkpoints/12.note/x")).unwrap();
     dir.keep_note(12, "twelve").unwrap();
     assert_eq!(read("checkpoint"), "twelve");
 }
 
-/// Keys that others know a node by are never made a second time unseen.
+/// Keys by which peers identify a node are never silently regenerated.
 #[test]
 fn keys_for_peers_are_made_once() {
     let space = tempfile::tempdir().unwrap();

@@ -10,9 +10,9 @@ use crate::cluster::status::{NodeReport, Probe};
 use crate::config::current_name;
 use crate::times::time;
 
-/// A leader stops writing at five seconds.
+/// The clock offset that causes a warning. A leader stops writing at five seconds.
 const CLOCK_MICROS_MAX: u64 = 2_000_000;
-/// Nodes renew their peer certificates ten days before the end.
+/// Nodes renew their peer certificates ten days before they expire.
 const PEER_CERTIFICATE_DAYS_MIN: u64 = 7;
 
 pub(super) fn check(probe: &Probe, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<Diagnosis> {
@@ -191,7 +191,7 @@ fn check_peer_certificate(name: &str, report: &NodeReport, now: Micros) -> Optio
     (*expires < time(Micros(soon))).then(|| Diagnosis::warning("certificate", message))
 }
 
-/// Each node with its value, if they are not all the same.
+/// Lists each node with its value; `None` if all values are the same.
 fn differing(values: &[(&str, &str)]) -> Option<String> {
     let distinct: BTreeSet<&str> = values.iter().map(|(_, value)| *value).collect();
     let each = values

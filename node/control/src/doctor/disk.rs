@@ -19,7 +19,7 @@ const SYNCS: usize = 7;
 /// The audit log's growth is averaged over this many days.
 const GROWTH_DAYS: u64 = 7;
 const DAYS_LEFT_MIN: u64 = 14;
-/// A weekly backup is on time.
+/// Long enough for a weekly backup to cause no warning.
 const BACKUP_DAYS_MAX: u64 = 8;
 
 fn seconds_ago(time: SystemTime, now: Micros) -> u64 {

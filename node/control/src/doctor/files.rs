@@ -22,7 +22,7 @@ use crate::config::{Config, ProgramMode, current_name};
 use crate::dir::{Dir, DirError};
 use crate::reload::Reloader;
 
-/// A certificate is reported this long before its end, or in the last fifth of a shorter life.
+/// Warn this long before a certificate expires, or in the last fifth of a shorter lifetime.
 const RENEW_WITHIN_SECONDS: u64 = 14 * DAY_SECONDS;
 /// Descriptors for storage, peers, upstream servers and the admin API.
 const OTHER_DESCRIPTORS: u64 = 1024;
@@ -67,7 +67,7 @@ pub fn check_directory(dir: &Dir) -> Vec<Diagnosis> {
     found
 }
 
-/// What is wrong with a configuration that parses, or with the certificate files that it names.
+/// Checks a parsed configuration and the certificate files that it names.
 pub fn check_config(config: &Config) -> Vec<Diagnosis> {
     let mut found = Vec::new();
     match Certificates::read(config) {
@@ -145,7 +145,8 @@ fn check_sandbox(config: &Config) -> Option<Diagnosis> {
     }
 }
 
-/// Of a node that is not initialised yet: the secret is worthless once all nodes have joined.
+/// Checks `[bootstrap]`. Only for an uninitialised node, because the secret is worthless once all
+/// nodes have joined.
 pub fn check_bootstrap(config: &Config) -> Vec<Diagnosis> {
     let refused = bootstrap::check(config).err();
     let refused = refused.map(|error| Diagnosis::error("configuration", with_causes(&error)));
@@ -177,7 +178,7 @@ pub(super) fn check_pending(reloader: &Reloader) -> Option<Diagnosis> {
     (!keys.is_empty()).then(|| Diagnosis::warning("configuration", message))
 }
 
-/// Of this process, so only the node itself can run it.
+/// Checks this process's file descriptors, so only the node itself can run it.
 pub(super) fn check_descriptors(config: &Config) -> Option<Diagnosis> {
     let limit = getrlimit(Resource::Nofile).current?;
     let needed = (config.limits.connections as u64).saturating_add(OTHER_DESCRIPTORS);

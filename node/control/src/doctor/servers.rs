@@ -1,5 +1,5 @@
 //! Checks that this node can reach each upstream server. It connects, and sends no request.
-//! Of a server that it can reach, it repeats why the gateway's last list of tools failed.
+//! For a reachable server, it reports why the gateway last failed to list the tools.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use super::Diagnosis;
 use crate::config::ProgramMode;
 
 const AT_ONCE: usize = 64;
-/// For all servers together: commands wait 60 seconds for an answer.
+/// The timeout for all servers together. The CLI waits 60 seconds for a response.
 const CHECKED_WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) async fn check(gate: &Gate) -> Vec<Diagnosis> {
-    // The checks of the cluster have reported these.
+    // The cluster checks have already reported these.
     let outages = gate.outages();
     let servers: Vec<(String, Upstream, Option<String>)> = gate.replica.read(|state| {
         let all = state

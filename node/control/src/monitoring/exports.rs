@@ -17,7 +17,8 @@ use tollbook_upstream::secret::SecretValue;
 use super::sender::{RetryPauses, Senders, blocking};
 
 const READ_EVERY: Duration = Duration::from_millis(200);
-/// Each commit is a Raft entry. A new leader repeats what was confirmed since the last one.
+/// How often the position is committed, which costs a Raft entry. A new leader resends the records
+/// confirmed since the last commit.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped.

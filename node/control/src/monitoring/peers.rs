@@ -1,4 +1,4 @@
-//! Says in the process log when a member stops responding, and when it is back.
+//! Reports in the process log when a member stops responding, and when it is back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use tollbook_gate::gate::Gate;
 use tollbook_raft::{Member, NodeId};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// A member that was not heard for so many checks is down. The leader hears each several times a
-/// second.
+/// A member that is silent for this many checks is down. The leader normally hears from each member
+/// several times a second.
 const SILENT_CHECKS: u32 = 5;
 
 /// Whether the leader has heard this member recently.

@@ -1,4 +1,4 @@
-//! What the tasks of all destinations share: connections, credentials, positions and retries.
+//! Shared by all destinations' tasks: connections, credentials, positions and retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub(crate) struct Senders {
     pub(crate) attaching: Mutex<()>,
 }
 
-/// The pauses between attempts, which double.
+/// Exponential backoff between attempts.
 #[derive(Debug, Default)]
 pub(super) struct RetryPauses(Duration);
 

@@ -18,7 +18,7 @@ const SEND_EVERY: Duration = Duration::from_millis(100);
 /// About 1 MB.
 const BATCH_CALLS: usize = 512;
 const ATTEMPTS_MAX: usize = 3;
-/// For the last traces when the node stops.
+/// The timeout for sending the last traces at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const PATH: &str = "/v1/traces";
 

@@ -15,9 +15,10 @@ use super::sender::{RetryPauses, Senders};
 /// The time between two rounds of messages. Slack allows one message a second.
 const SEND_EVERY: Duration = Duration::from_secs(1);
 const WEBHOOK_ROUND_MAX: usize = 50;
-/// If more requests wait to be announced, a chat gets one message for all of them.
+/// If more approval requests are waiting to be announced, a chat gets one summary message.
 const CHAT_REQUESTS_MAX: usize = 5;
-/// A server is failing after so many failed calls in a row, until the last one is so old.
+/// A server counts as failing after this many consecutive failed calls, until the last one is older
+/// than `FAILURE_AGE_MAX_US`.
 const FAILURES_MIN: u64 = 5;
 const FAILURE_AGE_MAX_US: u64 = 600_000_000;
 
@@ -35,8 +36,8 @@ pub(super) async fn run(senders: &Senders, destination: &Destination) {
                 pauses = RetryPauses::default();
                 tokio::time::sleep(SEND_EVERY).await;
             }
-            // By Standard Webhooks, the receiver wants no more messages. A change of the
-            // destination starts a new task.
+            // In Standard Webhooks, 410 means that the receiver wants no more messages. A change of
+            // the destination starts a new task.
             Err(error) if error.status == Some(StatusCode::GONE) => {
                 let message = format!(
                     "the receiver responded with 410 Gone, so notifications are paused; to resume \
@@ -66,8 +67,8 @@ async fn send_due(
     });
     let is_wanted = |one: &Notification| one.kind.is_some_and(|it| settings.events.contains(&it));
     due.retain(is_wanted);
-    // The log's clock stands still in an idle cluster, and the position must not pass it. Any
-    // commit moves the clock on.
+    // The replicated time does not advance in an idle cluster, and the position must not pass it.
+    // Any commit advances it.
     if due.iter().any(|one| log_time < one.time) {
         senders.commit(destination, position).await;
         return Ok(());
@@ -109,8 +110,8 @@ async fn send_due(
     Ok(())
 }
 
-/// These come from the audit log and from this node's outages. They have no position, so a new
-/// leader may repeat one.
+/// Notifications about failing servers, from the audit log and from this node's outages. They have
+/// no position, so a new leader may repeat one.
 fn failing_servers(senders: &Senders, now: Micros) -> Vec<Notification> {
     let outages = senders.book.gate.outages();
     let counts = senders.counts.lock();

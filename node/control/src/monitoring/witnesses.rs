@@ -15,7 +15,8 @@ use tollbook_upstream::with_causes;
 
 use super::sender::{RetryPauses, Senders, blocking};
 
-/// The least time between two signatures. It bounds what the holder of the log's keys can rewrite.
+/// The minimum time between two signatures. It bounds what the holder of the log's keys can
+/// rewrite.
 const ASK_EVERY: Duration = Duration::from_mins(1);
 /// Another node can send a checkpoint a moment before this one has stored it.
 const AHEAD_ATTEMPTS: usize = 5;

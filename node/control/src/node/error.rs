@@ -12,33 +12,29 @@ use crate::dir::DirError;
 /// Why a node does not start. Nothing was served.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// A listener's address cannot be had.
+    /// A listener's address cannot be bound.
     #[error(
         "cannot listen on `{address}`; another process is using it, or it is not an address of \
          this machine"
     )]
     Bind {
-        /// Which.
         address: String,
-        /// Why.
         source: std::io::Error,
     },
-    /// The machine's clock is far from the log's.
+    /// The machine's clock is far ahead of the audit log's time.
     #[error(
         "this machine's clock is {days} days ahead of the audit log's time; if the clock is right, \
          start once with --accept-clock"
     )]
     Clock {
-        /// How far.
+        /// Clock skew in days.
         days: u64,
     },
-    /// The directory.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// The storage.
     #[error("cannot open the node's storage")]
     Engine(#[from] EngineError),
-    /// The log was begun with another signing key.
+    /// The audit log was created with another signing key.
     #[error(
         "`keys/log.key` is `{ours}`, but the audit log was created with `{log}`; restore that key"
     )]
@@ -48,17 +44,17 @@ pub enum NodeError {
         /// Verifier key of the file.
         ours: String,
     },
-    /// The log begins with another name than the configuration has.
+    /// The audit log's ID differs from the configured one.
     #[error("`{dir}` holds the audit log `{log}`, but its configuration says `{configured}`")]
     Origin {
         /// The directory.
         dir: String,
-        /// Origin of the log.
+        /// The log ID in the audit log.
         log: String,
-        /// Origin in the configuration.
+        /// The log ID in the configuration.
         configured: String,
     },
-    /// The cluster has gone on to what this program does not know.
+    /// The cluster version is newer than this binary supports.
     #[error(
         "the cluster is at version {cluster}, but this binary supports only version {SPEAKS}; \
          start a newer version"
@@ -70,25 +66,25 @@ pub enum NodeError {
     /// The first entries were not committed.
     #[error("the node's first entry was not committed: {reason}")]
     Begin {
-        /// What came instead.
+        /// The error or unexpected result.
         reason: String,
     },
-    /// The way to peers.
+    /// The peer transport failed.
     #[error(transparent)]
     Peers(#[from] QuicError),
-    /// Clients of other machines would send their tokens for all to read.
+    /// Remote clients would send their tokens unencrypted.
     #[error(
         "`{address}` accepts other machines without TLS; give `[tls]` a certificate and a key, or \
          set `[http] allow_plain_http_from_other_machines` behind a proxy that has TLS"
     )]
     Plain {
-        /// The data plane's address.
+        /// The listener's address.
         address: SocketAddr,
     },
-    /// Consensus.
+    /// Consensus failed to start.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// A certificate, key or CA file.
+    /// A certificate, key or CA file cannot be used.
     #[error(transparent)]
     Tls(#[from] CertificateFault),
 }

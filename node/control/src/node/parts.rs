@@ -43,7 +43,7 @@ use crate::oauth::fetch::Fetcher;
 use crate::oauth::store::TokenStore;
 use crate::vault::{Vault, VaultSecrets, VaultSigningKeys};
 
-/// Binds the address for peers. With port 0 it is another one at each start, and members are told.
+/// Binds the peer address. With port 0 it changes at each start, and the members are informed.
 pub(super) async fn bind_peers(
     dir: &Dir,
     config: &Config,
@@ -94,13 +94,13 @@ pub(crate) fn options(
         {
             tracing::error!(%error, "cannot mark the data directory as rolled back");
         }
-        // At once, and without a backtrace: the log line that says why is written by then.
+        // Abort immediately, without a backtrace. The cause has already been logged.
         std::process::abort()
     });
     Ok(options)
 }
 
-/// Where log, state and book are.
+/// The paths of the database and of the audit log's segments.
 pub(crate) fn paths(dir: &Dir) -> Paths {
     Paths {
         database: dir.db(),
@@ -142,7 +142,7 @@ pub(super) fn check_plain(
     }
 }
 
-/// Who this node is.
+/// Assembles this node's [`Identity`].
 pub(super) fn identity(
     dir: Dir,
     config: Config,
@@ -201,7 +201,7 @@ fn signer(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> RequestSign
 /// The client for destinations and the trace collector, and the secrets of its headers.
 pub(super) type ReceiverParts = (ReceiverClient, Secrets);
 
-/// What judges and forwards calls, what gets the tokens for them, and what reaches receivers.
+/// Builds the gateway, the token broker, and the client for destinations and traces.
 pub(super) fn gate(
     cluster: &Cluster,
     (identity, vault, people): (&Identity, &Arc<Vault>, People),
@@ -288,11 +288,11 @@ fn receiver_client(ways: &ConnectRules, trust: &ServerTrust, clock: Clock) -> Re
     }
 }
 
-/// Where calls come in.
+/// The listeners that accept calls.
 pub(super) type Listeners = Vec<(TcpListener, Option<Arc<PeopleDoor>>)>;
 
-/// Serves clients: on the thread of consensus, or on one of their own if somebody is told of frames
-/// there and may hold it up.
+/// Starts serving clients on the consensus thread. If a frame hook is set, which may block that
+/// thread, clients get their own thread.
 pub(super) fn take_calls(
     gate: &Arc<Gate>,
     listeners: Listeners,
@@ -304,7 +304,7 @@ pub(super) fn take_calls(
         source,
     };
 
-    // Two cores are busy with one thread of connections, and that of consensus.
+    // With two cores, one thread of connections and the consensus thread already keep both busy.
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     let spread = || Spread {
         stay: if cores > 2 { 16 } else { 256 },

@@ -6,7 +6,8 @@ use url::Url;
 use super::{NodeError, address, bind};
 use crate::config::{Config, People};
 
-/// The listener, if there is to be one, and `[sso]` with its address as clients compare it.
+/// Returns the listener, if one is configured, and `[sso]` with its URL normalized as clients
+/// compare it.
 pub(super) async fn listen(config: &Config) -> Result<(Option<TcpListener>, People), NodeError> {
     let mut people = config.people.clone();
     let Some(wanted) = &people.listen else {

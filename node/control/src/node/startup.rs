@@ -12,23 +12,23 @@ use crate::cluster::membership;
 use crate::identity::Identity;
 use crate::version::SOFTWARE;
 
-/// Between two words on what a start waits for.
+/// How often startup logs what it is waiting for.
 const SAID_EVERY: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// Commits a node's first entries at startup.
 pub(super) struct Beginning<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) identity: &'a Identity,
     pub(super) start: &'a StartOptions,
-    /// Counts the starts of the directory.
+    /// The directory's start counter.
     pub(super) started: u64,
 }
 
 impl Beginning<'_> {
-    /// Begins the log where there is none, and records this start. Closes what earlier boots of
-    /// this node left open. A member of a larger cluster waits here until the others can be heard.
+    /// Creates the audit log if there is none, and records this start, which closes the calls that
+    /// earlier runs of this node left open. A member of a larger cluster waits here for its peers.
     pub(super) async fn run(&self) -> Result<(), NodeError> {
-        // Alone, all that the log holds is applied by this time; with peers it may not be.
+        // A single node has applied its whole Raft log by now. A node with peers may not have.
         if !membership::begins(&self.identity.config) || self.cluster.status().members.len() > 1 {
             self.await_log().await?;
         }
@@ -42,7 +42,7 @@ impl Beginning<'_> {
         });
         let configured = self.identity.config.cluster.origin.clone();
         if let Some((log, key)) = known {
-            // Another key would sign what no auditor's trust file accepts.
+            // No auditor's trust file would accept signatures of another key.
             let ours = self.identity.log_key.verifier().to_string();
             if log == configured && key != ours {
                 return Err(NodeError::LogKey { log: key, ours });
@@ -85,7 +85,7 @@ impl Beginning<'_> {
         .await
     }
 
-    /// Until the others have sent the log's beginning.
+    /// Waits until the audit log's first entry has arrived from the other members.
     async fn await_log(&self) -> Result<(), NodeError> {
         let mut applied = self.cluster.applied();
         while self.cluster.read(|state| state.genesis().is_none()) {
@@ -103,12 +103,12 @@ impl Beginning<'_> {
         Ok(())
     }
 
-    /// Commits one of the first entries, for as long as it takes to find a quorum.
+    /// Commits one of the first entries, and retries until there is a quorum.
     async fn first(&self, command: Command) -> Result<(), NodeError> {
         loop {
             let reason = match self.cluster.commit(&command).await {
                 Ok(CommandResult::Recorded { .. }) => return Ok(()),
-                // A start that was recorded, whose receipt was lost, is not recorded twice.
+                // Retrying is safe: a start whose receipt was lost is not recorded twice.
                 Err(error @ (CommitError::NoLeader | CommitError::Unknown)) => {
                     tracing::warn!(%error, "the cluster has no quorum yet; waiting for one");
                     continue;
@@ -123,8 +123,8 @@ impl Beginning<'_> {
         }
     }
 
-    /// One entry stamped far in the future would freeze every window and expire every grant for
-    /// good, so a clock that ran away between two starts needs a person's word.
+    /// One entry stamped far in the future would permanently freeze every window and expire every
+    /// grant. So an operator must confirm a clock that jumped ahead between two starts.
     fn check_clock(&self, log: Micros, accepted: bool) -> Result<(), NodeError> {
         const DAY_US: u64 = 86_400_000_000;
         let days = self.identity.clock.wall().0.saturating_sub(log.0) / DAY_US;

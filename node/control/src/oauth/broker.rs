@@ -30,10 +30,10 @@ use super::rules::Rules;
 use super::store::TokenStore;
 use crate::config::People;
 
-/// How long anybody waits for tokens: longer than the lease of a node that has died.
+/// How long a caller waits for tokens. Longer than the renewal lease of a node that has crashed.
 const TOKENS_WITHIN: Duration = Duration::from_secs(15);
 
-/// See the module.
+/// Holds the node's OAuth clients, and supplies and renews their tokens.
 #[derive(Debug)]
 pub(crate) struct TokenBroker {
     pub(crate) store: TokenStore,
@@ -43,25 +43,25 @@ pub(crate) struct TokenBroker {
     pub(crate) provider_fetcher: Fetcher,
     /// `[sso]`, whose `url` is set wherever there is a listener.
     pub(crate) people: People,
-    /// Reads a client secret that stands in a file or a variable.
+    /// Reads a client secret from a file or an environment variable.
     secrets: Secrets,
     provider: Mutex<Option<Arc<Provider>>>,
     renewals: renew::Renewals,
     exchanged: exchange::Exchanged,
-    /// A renewal is a task of the node, away from the thread of calls.
+    /// Renewals run as node tasks, off the thread that serves calls.
     pub(crate) tasks: TaskTracker,
     threads: Handle,
     this: Weak<Self>,
 }
 
-/// What a connector holds of its client.
+/// Parses the OAuth client settings that a connector stores.
 pub(crate) fn settings(connector: &Connector) -> Result<ClientSettings, OAuthError> {
     serde_json::from_str(&connector.settings).map_err(|_| OAuthError::Unreadable {
         what: "server's OAuth settings",
     })
 }
 
-/// The known end of a server's upstream OAuth connection.
+/// When a server's upstream OAuth connection expires, if that is known.
 pub(crate) fn expiry(state: &State, server: &ServerId) -> Option<ConnectionExpiry> {
     settings(state.connector(server)?).ok()?.expiry
 }
@@ -89,7 +89,7 @@ impl TokenBroker {
         })
     }
 
-    /// An address of the people's listener.
+    /// The URL of `path` on the SSO listener.
     pub(crate) fn url(&self, path: &str) -> String {
         format!("{}{path}", self.people.url.as_deref().unwrap_or_default())
     }
@@ -101,7 +101,7 @@ impl TokenBroker {
             .unwrap_or_default()
     }
 
-    /// The rules in force, with their provider.
+    /// The active SSO rules, with their identity provider.
     pub(crate) fn provider(&self) -> Result<Arc<Provider>, OAuthError> {
         let mut known = self.provider.lock();
         let revision = known.as_ref().map(|known| known.revision);
@@ -123,7 +123,7 @@ impl TokenBroker {
         known.clone().ok_or(OAuthError::NoRules)
     }
 
-    /// The gate as a client of the company's provider.
+    /// The gateway's OAuth client for the identity provider.
     pub(crate) async fn provider_client(
         &self,
         provider: &Provider,
@@ -143,7 +143,7 @@ impl TokenBroker {
         provider.client(self.url("/signed-in"), secret).await
     }
 
-    /// The gate as a client of a server's issuer, and the connector that says so.
+    /// The gateway's OAuth client for a server's issuer, and the connector that configures it.
     pub(crate) fn server_client(
         &self,
         server: &ServerId,
@@ -157,7 +157,8 @@ impl TokenBroker {
         let secret = self
             .store
             .secret(&Reference::Stored(client_secret(server)))?;
-        // The secret of the next connector must not go to the issuer of this one.
+        // If the connector was replaced meanwhile, the new secret must not be sent to the old
+        // issuer.
         if read().as_ref() != Some(&connector) {
             return Err(OAuthError::Changed);
         }

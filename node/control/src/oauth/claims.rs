@@ -1,7 +1,7 @@
-//! Reads a user's name and groups from what the identity provider says.
+//! Reads a user's name and groups from the identity provider's claims.
 //!
-//! Groups that cannot be read are never taken as none: the rule for one of them may be stricter
-//! than the rule for everybody.
+//! Unreadable groups are never treated as no groups, because the rule for one of them may be
+//! stricter than the rule for all users.
 
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -23,14 +23,14 @@ impl UserClaims {
         self.find(name)?.as_str().filter(|text| !text.is_empty())
     }
 
-    /// None: no source has the claim.
+    /// The groups in the claim `name`; `None` if no source has that claim.
     pub(super) fn groups(&self, name: &str) -> Result<Option<Vec<String>>, OAuthError> {
         let unreadable = |why| OAuthError::Groups {
             claim: name.to_owned(),
             why,
         };
         let no_list = || unreadable("it is not a list of strings; correct `provider.groups`");
-        // Entra marks groups that do not fit into a token in either way.
+        // Entra uses either of these two markers when the groups do not fit into a token.
         let is_elsewhere = |claims: &Claims| {
             let names = claims.get("_claim_names").and_then(Value::as_object);
             names.is_some_and(|names| {
@@ -76,8 +76,8 @@ fn is_true(value: &Value) -> bool {
             .is_some_and(|text| text.eq_ignore_ascii_case("true"))
 }
 
-/// The claim with exactly this name, or else the one at this path, as `realm_access.roles`. A key
-/// may have dots itself. The error is a value on the path that is no object.
+/// The claim with exactly this name, or else the one at this path, such as `realm_access.roles`. A
+/// key may itself contain dots. The error is a value on the path that is not an object.
 fn nested<'a>(claims: &'a Claims, name: &str) -> Result<Option<&'a Value>, &'a Value> {
     let present = |key| claims.get(key).filter(|value| !value.is_null());
     if let Some(value) = present(name) {

@@ -28,9 +28,9 @@ use super::form::Parameters;
 use super::random::random_text;
 use super::reason::IssuerReason;
 
-/// A token is renewed no earlier than this before its end.
+/// A token is renewed at most this long before it expires.
 const RENEW_AHEAD_MAX: Duration = Duration::from_secs(60);
-/// Parameters of the address for the browser that nobody else may set.
+/// Parameters of the authorization URL that only the gateway may set.
 const OURS: [&str; 10] = [
     "client_id",
     "code_challenge",
@@ -43,8 +43,8 @@ const OURS: [&str; 10] = [
     "scope",
     "state",
 ];
-/// Domains of Microsoft Entra. It gives refresh tokens without `prompt=consent`, and with it keeps
-/// out all users of a tenant in which only administrators can consent.
+/// Domains of Microsoft Entra. It issues refresh tokens without `prompt=consent`. With that
+/// parameter, it locks out all users of a tenant in which only administrators can consent.
 const ENTRA_DOMAINS: [&str; 7] = [
     ".b2clogin.com",
     ".ciamlogin.com",
@@ -58,27 +58,28 @@ const UNREADABLE: OAuthError = OAuthError::Unreadable {
     what: "issuer's token response",
 };
 
-/// How a request shows the client's secret (RFC 6749, section 2.3.1).
+/// Where a request carries the client secret (RFC 6749, section 2.3.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SecretPlace {
     Body,
     Header,
-    /// The Python MCP SDK wants `client_id` in the body, too. Okta refuses that.
+    /// The Python MCP SDK also requires `client_id` in the body. Okta rejects that.
     HeaderWithId,
 }
 
-/// All of a client but its secret. Connectors store it as JSON: add members, change none.
+/// A client's settings, except its secret. Connectors store them as JSON, so fields may be added
+/// but not changed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClientSettings {
     pub(crate) metadata: IssuerMetadata,
     pub(crate) client_id: String,
     /// The secret goes into the body, and not into `Authorization`.
     pub(super) secret_in_body: bool,
-    /// The gate has registered this client itself, for `redirect` alone.
+    /// The gateway registered this client dynamically, for `redirect` only.
     pub(super) registered: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expiry: Option<ConnectionExpiry>,
-    /// Tokens are those of the client itself (RFC 6749, section 4.4).
+    /// Uses the client credentials grant (RFC 6749, section 4.4).
     #[serde(default)]
     pub(crate) client_credentials: bool,
     pub(super) redirect: String,
@@ -88,10 +89,10 @@ pub struct ClientSettings {
     pub(super) networks: Vec<String>,
 }
 
-/// See the module.
+/// An OAuth client of one issuer.
 #[derive(Clone, Debug)]
 pub struct IssuerClient {
-    /// What may be stored openly.
+    /// The settings that are not secret.
     pub settings: ClientSettings,
     pub(crate) secret: Option<ClientSecret>,
     pub(super) fetcher: Fetcher,
@@ -99,30 +100,32 @@ pub struct IssuerClient {
     pub proof_key: Option<Arc<JwsKey>>,
 }
 
-/// What is remembered while a browser is at the issuer.
+/// The secrets of one authorization attempt, held until the browser returns from the issuer.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Attempt {
-    /// What the answer must bring back.
+    /// The value that the authorization response must echo.
     pub state: String,
     pub(super) nonce: String,
     pub(crate) verifier: PkceCodeVerifier,
 }
 
-/// What an issuer gave. It is sealed as JSON: add members, change none.
+/// Tokens from an issuer. They are stored as encrypted JSON, so fields may be added but not
+/// changed.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Tokens {
     pub(super) access: String,
     pub(super) refresh: Option<String>,
-    /// When they were asked for, in microseconds since 1970.
+    /// When they were requested, in microseconds since 1970.
     pub(super) obtained_us: u64,
-    /// Of the access token; none: until a server refuses it.
+    /// The access token's lifetime in seconds. If `None`, it is used until a server rejects it.
     pub(super) life_s: Option<u64>,
-    /// They replace ones that a server had refused before their time.
+    /// These tokens replace ones that a server rejected before they were due for renewal.
     pub(super) after_refusal: bool,
-    /// They are the client's own, which gets the next ones without a refresh token.
+    /// These tokens come from the client credentials grant, and are renewed without a refresh
+    /// token.
     #[serde(default)]
     pub(super) of_client: bool,
-    /// Of the provider's tokens. None: an earlier release has stored them.
+    /// Only for the identity provider's tokens. `None` if an earlier release stored them.
     pub(super) groups_source: Option<GroupsSource>,
     /// They work only with a proof of possession.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -134,12 +137,12 @@ pub struct Tokens {
 /// Where the groups that are stored for a user came from.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct GroupsSource {
-    /// Empty: the rules named no claim.
+    /// The claim's name; empty if the rules named none.
     pub(super) claim: String,
-    /// The provider is known to give the claim without a browser, too. So if it is missing after a
-    /// refresh, the user has left the last group.
+    /// The provider is known to return the claim without a browser sign-in, too. So if it is
+    /// missing after a refresh, the user has left their last group.
     pub(super) is_renewed: bool,
-    /// They were in an ID token. A refresh without one says nothing about them.
+    /// The groups came from an ID token, so a refresh without an ID token says nothing about them.
     #[serde(default)]
     pub(super) in_id_token: bool,
 }
@@ -151,9 +154,9 @@ impl fmt::Debug for Tokens {
 }
 
 impl Tokens {
-    /// Reads a token response. Issuers differ from RFC 6749 in ways that leave its meaning clear.
+    /// Parses a token response. Tolerates deviations from RFC 6749 whose meaning is clear.
     fn read(response: &Value, asked: Micros, has_key: bool) -> Result<Self, OAuthError> {
-        // Slack has a user's tokens one level down, unless there is a bot's token.
+        // Slack nests a user's tokens one level down, unless there is a bot token.
         let issued = response
             .get("authed_user")
             .filter(|_| response.get("access_token").is_none())
@@ -162,7 +165,7 @@ impl Tokens {
             let text = issued.get(name).and_then(Value::as_str);
             text.filter(|text| !text.is_empty()).map(str::to_owned)
         };
-        // Slack says there whom its bearer token is for, and others leave the type out.
+        // Slack sets the type of its bearer tokens to `bot` or `user`, and other issuers omit it.
         let kind = text("token_type").map(|kind| kind.to_ascii_lowercase());
         let is_bound = has_key && kind.as_deref() == Some("dpop");
         if !is_bound && !matches!(kind.as_deref(), None | Some("bearer" | "bot" | "user")) {
@@ -189,7 +192,7 @@ impl Tokens {
         })
     }
 
-    /// The access token after this text, as a value that no log shows.
+    /// The access token prefixed with `before`, as a header value marked sensitive.
     pub fn header(&self, before: &str) -> HeaderValue {
         sensitive(format!("{before}{}", self.access))
     }
@@ -201,7 +204,7 @@ impl Tokens {
             .is_none_or(|source| source.claim == claim)
     }
 
-    /// Whether the next ones can be had without a browser.
+    /// Whether the tokens can be renewed without a browser.
     pub(super) const fn can_renew(&self) -> bool {
         self.of_client || self.refresh.is_some()
     }
@@ -224,14 +227,15 @@ impl Tokens {
             .saturating_sub(self.age(now))
     }
 
-    /// Whether four fifths of its life are over, and a minute or less is left.
+    /// Whether four fifths of the access token's lifetime have passed, and at most a minute is
+    /// left.
     pub fn is_due(&self, now: Micros) -> bool {
         let life = self.life_s.map(Duration::from_secs);
         life.is_some_and(|life| self.left(now) <= (life / 5).min(RENEW_AHEAD_MAX))
     }
 }
 
-/// A number of seconds, which may be a string and may have a fraction. None for zero.
+/// Parses a number of seconds, which may be a string and may have a fraction. `None` for zero.
 pub(super) fn seconds(value: &Value) -> Option<u64> {
     let text = value.to_string();
     let whole = text.trim_matches('"').split('.').next()?;
@@ -245,7 +249,7 @@ fn sensitive(text: String) -> HeaderValue {
 }
 
 impl Attempt {
-    /// Draws its secrets.
+    /// Generates a random state, nonce and PKCE verifier.
     pub fn draw() -> Self {
         let (_, verifier) = PkceCodeChallenge::new_random_sha256();
         Self {
@@ -256,7 +260,7 @@ impl Attempt {
     }
 }
 
-/// Refuses parameters that would stand twice in the address for the browser.
+/// Rejects parameters that the gateway itself sets in the authorization URL.
 pub(super) fn check_parameters(parameters: &BTreeMap<String, String>) -> Result<(), OAuthError> {
     match OURS.into_iter().find(|name| parameters.contains_key(*name)) {
         Some(name) => Err(OAuthError::Parameter {
@@ -282,7 +286,7 @@ fn consent_prompt(endpoint: &Url, scope: &str) -> Option<String> {
 }
 
 impl IssuerClient {
-    /// It reaches the networks that its settings name.
+    /// Creates a client that may also connect to the private networks in its settings.
     pub fn new(fetcher: &Fetcher, settings: ClientSettings, secret: Option<String>) -> Self {
         Self {
             fetcher: fetcher.reaching(&settings.networks),
@@ -302,7 +306,7 @@ impl IssuerClient {
         lists(algorithms, "ES256") == Some(true)
     }
 
-    /// Where the browser is sent.
+    /// The authorization URL that the browser is sent to.
     pub fn address(&self, attempt: &Attempt) -> Result<String, OAuthError> {
         let (settings, what) = (&self.settings, "issuer's metadata");
         let mut url = Url::parse(&settings.metadata.authorization_endpoint)
@@ -345,7 +349,7 @@ impl IssuerClient {
         Some(("resource", self.settings.resource.as_deref()?))
     }
 
-    /// Checks the answer that the browser brought, and gets the tokens for its code.
+    /// Validates the authorization response, and exchanges its code for tokens.
     pub async fn redeem(
         &self,
         attempt: &Attempt,
@@ -355,7 +359,7 @@ impl IssuerClient {
         if answer.get("state") != Some(&attempt.state) {
             return Err(wrong("has a different `state` than was sent"));
         }
-        // An exact comparison, before `error` is believed, too (RFC 9207, section 2.4).
+        // Compare the issuer exactly, before trusting even `error` (RFC 9207, section 2.4).
         let metadata = &self.settings.metadata;
         match (
             answer.get("iss"),
@@ -387,7 +391,7 @@ impl IssuerClient {
         .await
     }
 
-    /// The next tokens. Where no refresh token comes with them, the old one stays.
+    /// Refreshes the tokens. If the response has no refresh token, the old one is retained.
     pub async fn refresh(&self, old: &Tokens) -> Result<Tokens, OAuthError> {
         if self.settings.client_credentials {
             return self.own_tokens().await;
@@ -400,12 +404,12 @@ impl IssuerClient {
         Ok(new)
     }
 
-    /// Tokens for the client itself.
+    /// Requests tokens with the client credentials grant.
     pub(crate) async fn own_tokens(&self) -> Result<Tokens, OAuthError> {
         let scope = self.settings.scopes.join(" ");
         let mut form = vec![("grant_type", "client_credentials")];
         form.extend((!scope.is_empty()).then_some(("scope", &*scope)));
-        // An API may want more here, as Auth0 wants `audience`.
+        // An API may need extra parameters here. For example, Auth0 needs `audience`.
         let more = self.settings.parameters.iter();
         form.extend(more.map(|(name, value)| (&**name, &**value)));
         Ok(Tokens {
@@ -415,7 +419,8 @@ impl IssuerClient {
         })
     }
 
-    /// Whether the issuer still knows this client. It checks the client before a made-up code.
+    /// Whether the issuer still knows this client. Sends a bogus code, because issuers check the
+    /// client first.
     pub(super) async fn is_known(&self) -> Result<bool, OAuthError> {
         let Attempt {
             state, verifier, ..
@@ -432,7 +437,7 @@ impl IssuerClient {
         }
     }
 
-    /// Tokens for a grant of any type.
+    /// Sends a token request with any grant type.
     pub(super) async fn ask_for_tokens(&self, form: &[(&str, &str)]) -> Result<Tokens, OAuthError> {
         let (url, asked) = (
             &self.settings.metadata.token_endpoint,
@@ -446,12 +451,12 @@ impl IssuerClient {
         )
     }
 
-    /// Asks the issuer to end these tokens (RFC 7009). False: it has no address for that.
+    /// Revokes these tokens (RFC 7009). Returns false if the issuer has no revocation endpoint.
     pub(super) async fn revoke(&self, tokens: &Tokens) -> Result<bool, OAuthError> {
         let Some(url) = &self.settings.metadata.revocation_endpoint else {
             return Ok(false);
         };
-        // The access token ends with its refresh token (section 2.1).
+        // Revoking the refresh token also invalidates the access token (section 2.1).
         let form = match &tokens.refresh {
             Some(refresh) => [("token", &**refresh), ("token_type_hint", "refresh_token")],
             None => [
@@ -463,9 +468,9 @@ impl IssuerClient {
         Ok(true)
     }
 
-    /// Sends a form as this client. Metadata often misstate where an issuer looks for the secret,
-    /// so the other places are tried if it does not recognize the client. An issuer checks the
-    /// client first, so such a refusal has not used up a code or a refresh token.
+    /// Sends a form as this client. Metadata often misstates where an issuer expects the secret, so
+    /// the other places are tried if it does not recognize the client. An issuer checks the client
+    /// first, so such a rejection has not consumed a code or a refresh token.
     async fn post(&self, url: &str, form: &[(&str, &str)]) -> Result<Value, OAuthError> {
         let target = self.fetcher.target(url)?;
         let send = |place| {
@@ -486,7 +491,8 @@ impl IssuerClient {
         };
         for place in [second, SecretPlace::HeaderWithId] {
             match send(place).await {
-                // This may only say that the issuer dislikes the other place.
+                // This error may only mean that the issuer does not support this place for the
+                // secret.
                 Err(error) if !error.is_about_token() && !error.is_temporary() => {}
                 result => return result,
             }

@@ -52,10 +52,10 @@ impl fmt::Debug for ConnectOptions {
     }
 }
 
-/// The clients that the gate has already.
+/// The OAuth clients that the gateway already has.
 #[derive(Debug, Default)]
 pub struct KnownClients {
-    /// Of this server.
+    /// This server's current client.
     pub(crate) own: Option<IssuerClient>,
     /// Users have tokens of their own that were issued to `own`.
     pub(crate) has_users: bool,
@@ -63,14 +63,15 @@ pub struct KnownClients {
 }
 
 impl ClientSettings {
-    /// Whether what one of them holds may be sent to the other's issuer.
+    /// Whether both clients have the same issuer, so that one's secrets may be sent to the other's.
     pub(crate) fn has_issuer_of(&self, other: &Self) -> bool {
         let (ours, theirs) = (&self.metadata, &other.metadata);
         is_same_issuer(&ours.issuer, &theirs.issuer) && ours.token_endpoint == theirs.token_endpoint
     }
 }
 
-/// Whether an issuer says that it takes no secret in `Authorization`, which is the standard way.
+/// Whether the metadata says that the issuer does not accept the secret in `Authorization`, which
+/// is the default.
 pub(super) fn takes_secret_in_body(metadata: &IssuerMetadata) -> bool {
     lists(
         metadata.token_endpoint_auth_methods_supported.as_deref(),
@@ -78,7 +79,7 @@ pub(super) fn takes_secret_in_body(metadata: &IssuerMetadata) -> bool {
     ) == Some(false)
 }
 
-/// Finds a server's issuer and becomes its client.
+/// Discovers a server's issuer, and sets up a client for it.
 pub async fn discover(
     fetcher: &Fetcher,
     server: &Target,
@@ -98,7 +99,7 @@ pub async fn discover(
     if scopes.is_empty() {
         scopes = published.scopes_supported.unwrap_or_default();
         if options.client_credentials {
-            // These are about a user.
+            // These scopes apply only to users.
             scopes.retain(|scope| {
                 !matches!(&**scope, "openid" | "email" | "profile" | "offline_access")
             });
@@ -124,7 +125,7 @@ pub async fn discover(
         parameters: options.parameters,
         networks: options.networks,
     };
-    // Who asks for one more right does not mean to lose the others.
+    // Keep the previous scopes, so that requesting one more does not drop the others.
     if let Some(IssuerClient { settings: old, .. }) = &known.own
         && old.has_issuer_of(&settings)
         && old.client_credentials == settings.client_credentials
@@ -141,7 +142,7 @@ pub async fn discover(
     }
 }
 
-/// What the tokens are asked for. None: the issuer is not told.
+/// The `resource` parameter of token requests; `None` to omit it.
 fn resource(
     options: &ConnectOptions,
     published: &ResourceMetadata,
@@ -150,7 +151,7 @@ fn resource(
     match (&options.resource, &published.resource) {
         (Some(given), _) => Ok(Some(given.clone()).filter(|given| given != "none")),
         (None, Some(named)) if covers(named, server) => Ok(Some(named.clone())),
-        // A server must not obtain tokens that open another.
+        // A server must not obtain tokens that are valid for another server.
         (None, Some(named)) => Err(OAuthError::Resource {
             found: shown(named),
         }),
@@ -158,7 +159,7 @@ fn resource(
     }
 }
 
-/// Whether the options and the issuer have what the chosen way to get tokens needs.
+/// Checks that the options and the issuer support the chosen grant type.
 fn check_grant_type(metadata: &IssuerMetadata, options: &ConnectOptions) -> Result<(), OAuthError> {
     if options.client_credentials {
         let has_app = options.client_id.is_some() && options.client_secret.is_some();
@@ -181,7 +182,7 @@ fn check_grant_type(metadata: &IssuerMetadata, options: &ConnectOptions) -> Resu
         .ok_or(OAuthError::NoPkce)
 }
 
-/// Whether a resource is the server, or a part of its origin that it lies in.
+/// Whether a resource is the server's URL, or a path prefix of it at the same origin.
 fn covers(resource: &str, server: &Url) -> bool {
     let folder = |url: &Url| format!("{}/", url.path().trim_end_matches('/'));
     Url::parse(resource).is_ok_and(|resource| {
@@ -199,7 +200,7 @@ async fn issuer(
         .authorization_servers
         .as_deref()
         .unwrap_or_default();
-    // In 2025-03-26 a server was its own issuer.
+    // In MCP 2025-03-26, a server was its own issuer.
     let origin = server.origin().ascii_serialization();
     let name = given.or_else(|| named.first()).unwrap_or(&origin);
     let mut places = Vec::new();
@@ -215,10 +216,10 @@ async fn issuer(
     discovery::issuer(fetcher, &places, name).await
 }
 
-/// Takes the identity that the gateway has at this issuer, or registers one.
+/// Reuses a client that the gateway already has at this issuer, or registers a new one.
 ///
-/// Issuers forget clients that registered themselves, and then show the browser only an error
-/// page. So a registration is kept only where users would lose their tokens with it.
+/// Issuers forget dynamically registered clients, and then show the browser only an error page. So
+/// a registration is reused only if users would otherwise lose their tokens.
 async fn identify(
     mut client: IssuerClient,
     known: KnownClients,

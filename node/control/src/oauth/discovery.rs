@@ -13,11 +13,11 @@ use tollbook_upstream::headers::{BOTH_FORMS, JSON, challenge_parameter};
 use super::error::{OAuthError, shown};
 use super::fetch::{Fetcher, post};
 
-/// What the gate reads of an issuer's metadata. Connectors store it.
+/// The fields of an issuer's metadata that the gateway uses. Connectors store them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct IssuerMetadata {
     pub(crate) issuer: String,
-    /// Empty: the issuer serves only service accounts.
+    /// Empty if the issuer serves only service accounts.
     #[serde(default)]
     pub(super) authorization_endpoint: String,
     pub(super) token_endpoint: String,
@@ -35,13 +35,13 @@ pub struct IssuerMetadata {
     pub(super) dpop_signing_alg_values_supported: Option<Vec<String>>,
 }
 
-/// Whether a list of the metadata has this word; none: there is no list.
+/// Whether a metadata list contains this word; `None` if the list is absent.
 pub(super) fn lists(list: Option<&[String]>, word: &str) -> Option<bool> {
     list.map(|list| list.iter().any(|listed| listed == word))
 }
 
-/// Whether two names are those of one issuer. With a last slash or without, both have their
-/// metadata at the same addresses, so one party controls both.
+/// Whether two names identify the same issuer. A trailing slash is ignored: both forms have their
+/// metadata at the same URLs, so one party controls both.
 pub(super) fn is_same_issuer(one: &str, other: &str) -> bool {
     let normal = |name| {
         Some(
@@ -55,7 +55,7 @@ pub(super) fn is_same_issuer(one: &str, other: &str) -> bool {
     normal(one).is_some_and(|one| Some(one) == normal(other))
 }
 
-/// Corrects fields of metadata that have another type than the standard's, and a clear meaning.
+/// Corrects metadata fields that have a non-standard type but a clear meaning.
 fn normalized(mut metadata: Value) -> Value {
     let Some(fields) = metadata.as_object_mut() else {
         return metadata;
@@ -72,16 +72,17 @@ fn normalized(mut metadata: Value) -> Value {
     metadata
 }
 
-/// What a server says of its tokens.
+/// A server's protected resource metadata.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct ResourceMetadata {
     pub(super) resource: Option<String>,
     pub(super) authorization_servers: Option<Vec<String>>,
-    /// Those of its 401 come first.
+    /// The scopes in the server's 401 response take precedence.
     pub(super) scopes_supported: Option<Vec<String>>,
 }
 
-/// Asks a server without a token, and follows its 401. Empty where it publishes nothing.
+/// Fetches a server's resource metadata, following its 401 to a request without a token. Empty if
+/// it publishes none.
 pub(super) async fn resource(
     fetcher: &Fetcher,
     server: &Target,
@@ -122,7 +123,8 @@ pub(super) async fn resource(
     Ok(found)
 }
 
-/// The headers of a server's 401 to a request that runs nothing, in either era of MCP.
+/// The headers of a server's 401 to a request without side effects. Tries both MCP protocol
+/// generations.
 async fn refusal(fetcher: &Fetcher, server: &Target) -> Result<HeaderMap, OAuthError> {
     const MODERN: &str = "2026-07-28";
     let meta = json!({
@@ -148,7 +150,8 @@ async fn refusal(fetcher: &Fetcher, server: &Target) -> Result<HeaderMap, OAuthE
     Ok(HeaderMap::new())
 }
 
-/// Where an issuer's metadata may be, in the order that MCP gives. That of `OpenID` is the last.
+/// The candidate URLs of an issuer's metadata, in the order that MCP specifies. The `OpenID` URL is
+/// last.
 pub(super) fn places(fetcher: &Fetcher, issuer: &str) -> Result<Vec<String>, OAuthError> {
     fetcher.target(issuer)?;
     let url = Url::parse(issuer).map_err(|_| OAuthError::Address { url: shown(issuer) })?;
@@ -165,7 +168,7 @@ pub(super) fn places(fetcher: &Fetcher, issuer: &str) -> Result<Vec<String>, OAu
     Ok(places)
 }
 
-/// The first metadata at these places that name this issuer.
+/// The first metadata document at these URLs that names this issuer.
 pub(super) async fn issuer(
     fetcher: &Fetcher,
     places: &[String],

@@ -34,7 +34,7 @@ struct ProofClaims {
     ath: Option<String>,
 }
 
-/// A proof for one request. None if the URL is invalid, or the system has no randomness.
+/// Creates a proof for one request. `None` if the URL is invalid, or the system has no randomness.
 pub fn prove(
     key: &JwsKey,
     (method, url): (&Method, &str),
@@ -72,7 +72,7 @@ pub(crate) fn verify(
     if claims.htm != method.as_str() || !is_for_url || !is_for_token {
         return Err(SenderFault::ProofTarget);
     }
-    // It may have a fraction.
+    // `iat` may have a fraction.
     let made = claims
         .iat
         .to_string()

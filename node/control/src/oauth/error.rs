@@ -13,9 +13,9 @@ use tollbook_upstream::{Broken, NotSent};
 
 use super::reason::IssuerReason;
 
-/// Failures in a row after which a refusal without a clear meaning is final.
+/// After this many consecutive failures, an ambiguous rejection is treated as final.
 const UNCLEAR_REFUSALS_MAX: u64 = 3;
-/// Error codes by which issuers say "not now".
+/// Error codes that indicate a temporary failure.
 const PASSING: [&str; 11] = [
     "fatal_error",
     "internal_error",
@@ -30,7 +30,7 @@ const PASSING: [&str; 11] = [
     "too_many_requests",
 ];
 
-/// See the module.
+/// An error of the gateway's OAuth client.
 #[derive(Debug, Error)]
 #[expect(missing_docs, reason = "the text of each variant says what it is")]
 pub enum OAuthError {
@@ -146,7 +146,8 @@ pub enum OAuthError {
 }
 
 impl OAuthError {
-    /// An issuer's refusal. What does not look like an error code might be anything, even a token.
+    /// An issuer's rejection. A `code` that does not look like an error code is hidden, because it
+    /// might even be a token.
     pub(super) fn refused(code: &str, reason: Option<IssuerReason>) -> Self {
         let code = &*code.to_ascii_lowercase();
         let is_code =
@@ -157,7 +158,7 @@ impl OAuthError {
         }
     }
 
-    /// Whether the refresh token is over. GitHub and Slack have words of their own for that.
+    /// Whether the refresh token is no longer valid. GitHub and Slack use their own error codes.
     pub fn is_invalid_grant(&self) -> bool {
         let words = [
             "invalid_grant",
@@ -177,15 +178,15 @@ impl OAuthError {
             "bad_client_secret",
             "invalid_client_id",
         ];
-        // Auth0 says `access_denied` of a wrong secret, too.
+        // Auth0 also returns `access_denied` for a wrong secret.
         let is_auth0 = |why: &IssuerReason| why.mentions("Unauthorized");
         matches!(self, Self::Refused { code, reason } if words.contains(&code.as_str())
             || (code == "access_denied" && reason.as_ref().is_some_and(is_auth0)))
     }
 
-    /// Whether this refusal of a renewal is final. Issuers have many words for that (Dex says
-    /// `invalid_request`), so every refusal is, unless it is known to pass. `failures`: how many
-    /// renewals have failed in a row, with this one.
+    /// Whether this rejection of a renewal is final. Issuers use many codes for that (Dex uses
+    /// `invalid_request`), so every rejection counts unless it is known to be temporary. `failures`
+    /// is the number of consecutive failed renewals, including this one.
     pub(super) fn ends_tokens(&self, of_provider: bool, failures: u64) -> bool {
         let is_repeated = failures >= UNCLEAR_REFUSALS_MAX;
         if let Self::Refused { code, reason } = self {
@@ -193,18 +194,18 @@ impl OAuthError {
                 |why: &IssuerReason| why.mentions("secret") || why.mentions("credentials");
             match code.as_str() {
                 _ if self.is_temporary() => false,
-                // Keycloak has said this of a wrong secret, and Google says it of a token.
+                // Keycloak has returned this for a wrong secret, and Google returns it for a token.
                 "unauthorized_client" if of_provider => {
                     is_repeated && !reason.as_ref().is_some_and(names_secret)
                 }
-                // A client secret that has expired closes nobody's account.
+                // An expired client secret must not close users' accounts.
                 _ if of_provider => !self.may_be_about_client(),
                 "invalid_request" => true,
-                // Only an administrator can bring a server's tokens back, so make sure.
+                // Only an administrator can restore a server's tokens, so require clear evidence.
                 _ => self.is_invalid_grant() || self.is_invalid_client() || is_repeated,
             }
         } else {
-            // Without an error code it may be a firewall that answers.
+            // Without an error code, the response may come from a firewall.
             is_repeated
                 && matches!(self, Self::Status { status, .. }
                 if *status == 400 || (*status == 401 && !of_provider))
@@ -234,7 +235,7 @@ impl OAuthError {
                 if code != "invalid_client" && names_token(reason))
     }
 
-    /// Whether time may heal it.
+    /// Whether a later retry may succeed.
     pub fn is_temporary(&self) -> bool {
         if let Self::Refused { code, .. } = self {
             return PASSING.contains(&code.as_str());
@@ -258,7 +259,7 @@ impl OAuthError {
         )
     }
 
-    /// With its causes, in one line.
+    /// The error and its causes, on one line.
     pub fn explained(&self) -> String {
         let causes = std::iter::successors(self.source(), |error| (*error).source());
         causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
@@ -272,7 +273,7 @@ const fn redirect_note(status: u16) -> &'static str {
     }
 }
 
-/// An address from outside, safe to show: without user, query, and what a terminal would read.
+/// Makes an untrusted URL safe to display: removes user info, query and non-printable characters.
 pub(crate) fn shown(url: &str) -> String {
     let url = url.split(['?', '#']).next().unwrap_or_default();
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));

@@ -1,4 +1,4 @@
-//! The known end of an upstream OAuth connection, which only a new `connect-oauth` can prevent.
+//! The known expiry of an upstream OAuth connection, which only a new `connect-oauth` can prevent.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ impl ConnectionExpiry {
         Micros(seconds.saturating_mul(1_000_000))
     }
 
-    /// Whether it is within 7 days, or past.
+    /// Whether the expiry is within 7 days, or has passed.
     pub(crate) const fn is_near(self, now: Micros) -> bool {
         self.time().0.saturating_sub(now.0) <= NOTICE_US
     }

@@ -30,26 +30,27 @@ const THIS_MACHINE: [IpAddr; 2] = [
     IpAddr::V6(Ipv6Addr::LOCALHOST),
 ];
 
-/// The way to issuers. Clones share its connections.
+/// The HTTP client for issuers. Clones share a connection pool.
 #[derive(Clone, Debug)]
 pub struct Fetcher {
     pool: Pool,
     pub(super) clock: Clock,
     networks: Vec<IpNet>,
     deadline: Option<Moment>,
-    /// Addresses with its host and port are trusted by its private CA.
+    /// URLs with this server's host and port are verified with its private CA.
     server: Option<Target>,
 }
 
-/// Whether a text names a network, as `10.0.0.0/8`.
+/// Whether a text is a network in CIDR notation, such as `10.0.0.0/8`.
 pub fn is_network(text: &str) -> bool {
     text.parse::<IpNet>().is_ok()
 }
 
 impl Fetcher {
-    /// Reaches public addresses only.
+    /// Creates a client that connects only to public addresses.
     pub fn new(trust: &ServerTrust, ways: ConnectRules, clock: Clock) -> Self {
-        // Connections are kept briefly: a refresh token that crosses a closing might be spent.
+        // Keep idle connections only briefly. A refresh token that is sent on a closing connection
+        // might be consumed without a response.
         let limits = PoolLimits {
             idle: Duration::from_millis(500),
             ways,
@@ -70,7 +71,7 @@ impl Fetcher {
         }
     }
 
-    /// The same, which also reaches these networks.
+    /// A copy that may also connect to these networks.
     #[must_use]
     pub fn reaching(&self, networks: &[String]) -> Self {
         let networks = networks
@@ -83,7 +84,7 @@ impl Fetcher {
         }
     }
 
-    /// The same, which uses the private CA of `server` for that server's own host and port.
+    /// A copy that uses the private CA of `server` for that server's own host and port.
     #[must_use]
     pub fn for_server(&self, server: Option<Target>) -> Self {
         Self {
@@ -92,7 +93,7 @@ impl Fetcher {
         }
     }
 
-    /// The same, which sends no byte and takes no answer after this moment.
+    /// A copy that sends nothing and accepts no response after `deadline`.
     pub(super) fn until(&self, deadline: Moment) -> Self {
         Self {
             deadline: Some(deadline),
@@ -100,7 +101,7 @@ impl Fetcher {
         }
     }
 
-    /// Reads an address that may be asked, or that a browser may be sent to.
+    /// Parses a URL, and checks that it may be requested or that a browser may be sent to it.
     pub(super) fn target(&self, url: &str) -> Result<Target, OAuthError> {
         let refused = || OAuthError::Address { url: shown(url) };
         let target = Target::parse(url).map_err(|_| refused())?;
@@ -130,7 +131,7 @@ impl Fetcher {
             .unwrap_or_else(|| self.clock.moment().after(ANSWER_WITHIN))
     }
 
-    /// The response, of which only the head is read.
+    /// Sends a request, and returns once the response headers are read.
     pub(super) async fn send(
         &self,
         target: &Target,
@@ -153,7 +154,7 @@ impl Fetcher {
         }
     }
 
-    /// The JSON of a good answer; null where its body is none.
+    /// The JSON of a successful response; null if the body cannot be parsed.
     pub(super) async fn json(
         &self,
         target: &Target,
@@ -181,13 +182,13 @@ impl Fetcher {
         let json: Value = match body {
             Ok(body) => read_body(&text_files::plain(&body)),
             Err(source) if status < 300 => return Err(OAuthError::Broken { url, source }),
-            // A page for people may be long, and the status says enough.
+            // An HTML error page may be too long, and the status is enough.
             Err(_) => Value::Null,
         };
         let reason = || IssuerReason::of_response(&json, &head.headers, &secrets);
-        // GitHub and Slack refuse with the status 200.
+        // GitHub and Slack report errors with status 200.
         let code = json.get("error").and_then(Value::as_str);
-        // A proxy in front of the issuer repeats the status in words, which is no OAuth error.
+        // A proxy in front of the issuer repeats the status in words, which is not an OAuth error.
         let code = code.filter(|code| {
             !matches!(
                 (status, *code),
@@ -207,7 +208,8 @@ impl Fetcher {
         }
     }
 
-    /// The JSON at an address, and how long its headers let it be cached. None: there is nothing.
+    /// The JSON at a URL, and how long its headers allow caching it. `None` if there is no
+    /// document.
     pub(crate) async fn document(
         &self,
         url: &str,
@@ -217,7 +219,7 @@ impl Fetcher {
         Ok(found.map(|(json, headers)| (json, cache_lifetime(&headers, self.clock.wall()))))
     }
 
-    /// The JSON of a good answer to a GET.
+    /// Sends a GET, and returns the JSON of a successful response.
     pub(super) async fn get(
         &self,
         target: &Target,
@@ -235,7 +237,7 @@ impl Fetcher {
     }
 }
 
-/// Takes a permanent refusal to mean that there is nothing at an address.
+/// Treats a permanent rejection as the absence of a document.
 fn if_present<T>(result: Result<T, OAuthError>) -> Result<Option<T>, OAuthError> {
     match result {
         Err(error @ (OAuthError::Refused { .. } | OAuthError::Status { .. }))
@@ -255,7 +257,8 @@ const fn get(headers: HeaderMap) -> Outgoing {
     }
 }
 
-/// JSON, or the form that some issuers answer a token request with. Null: it is neither.
+/// Parses JSON, or the form encoding that some issuers use for token responses. Null if it is
+/// neither.
 fn read_body(body: &[u8]) -> Value {
     serde_json::from_slice(body).unwrap_or_else(|_| {
         let form: Value = url::form_urlencoded::parse(body.trim_ascii()).collect();
@@ -272,7 +275,7 @@ fn read_body(body: &[u8]) -> Value {
     })
 }
 
-/// A POST of this body.
+/// Builds a POST request with this content type and body.
 pub(super) fn post(kind: HeaderValue, body: String) -> Outgoing {
     let headers = HeaderMap::from_iter([(http::header::CONTENT_TYPE, kind)]);
     Outgoing {

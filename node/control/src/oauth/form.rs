@@ -8,16 +8,17 @@ use serde_json::Value;
 /// Parameters that may have several values: `resource` (RFC 8707), and the list `scope`.
 const LISTS: [&str; 2] = ["resource", "scope"];
 
-/// No value is empty. Each parameter but those in `LISTS` has one.
+/// Parsed parameters. No value is empty, and only those in `LISTS` can have more than one.
 pub struct Parameters(BTreeMap<String, BTreeSet<String>>);
 
 impl Parameters {
-    /// None: a parameter has two different values, so two readers might take different ones.
+    /// `None` if a parameter has two different values, because two parsers might pick different
+    /// ones.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         Self::of(url::form_urlencoded::parse(bytes).into_owned())
     }
 
-    /// The same for a request body, which some clients send as a JSON object.
+    /// Like [`Self::parse`], for a request body, which some clients send as a JSON object.
     pub(crate) fn parse_body(bytes: &[u8]) -> Option<Self> {
         let Ok(all) = serde_json::from_slice::<BTreeMap<String, Value>>(bytes) else {
             return Self::parse(bytes);
@@ -42,18 +43,18 @@ impl Parameters {
         is_clear.then_some(Self(all))
     }
 
-    /// The value of one.
+    /// The value of a parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.all(name).next()
     }
 
-    /// All values of one.
+    /// All values of a parameter.
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> + use<'_> {
         self.0.get(name).into_iter().flatten().map(String::as_str)
     }
 }
 
-/// Without the values, which may be tokens.
+/// Omits the values, which may be tokens.
 impl fmt::Debug for Parameters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()

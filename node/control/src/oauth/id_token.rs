@@ -14,13 +14,13 @@ use serde_json::{Map, Value};
 
 use super::error::OAuthError;
 
-/// What a token says.
+/// The claims of a JWT.
 pub(crate) type Claims = Map<String, Value>;
 
 /// Google's issuer.
 pub(super) const GOOGLE: &str = "https://accounts.google.com";
-/// Seconds by which the provider's clock may differ from the node's. A token comes straight from
-/// the provider, for a code or a refresh token of ours, so its times add little.
+/// The allowed clock skew between the provider and the node, in seconds. An ID token comes directly
+/// from the provider, in exchange for our code or refresh token, so its times add little security.
 const CLOCKS_DIFFER_S_MAX: u64 = 300;
 
 static RSA: [(Algorithm, &RsaParameters); 6] = [
@@ -31,7 +31,7 @@ static RSA: [(Algorithm, &RsaParameters); 6] = [
     (Algorithm::PS384, &by::RSA_PSS_2048_8192_SHA384),
     (Algorithm::PS512, &by::RSA_PSS_2048_8192_SHA512),
 ];
-/// No algorithm with a shared secret is among them.
+/// Algorithms with a shared secret are not accepted.
 static CURVES: [(Algorithm, &dyn VerificationAlgorithm); 3] = [
     (Algorithm::ES256, &by::ECDSA_P256_SHA256_FIXED),
     (Algorithm::ES384, &by::ECDSA_P384_SHA384_FIXED),
@@ -55,7 +55,7 @@ impl Verifier<Vec<u8>> for ByRing {
     fn verify(&self, message: &[u8], signed: &Vec<u8>) -> Result<(), signature::Error> {
         let holds = match self.1.kind() {
             DecodingKeyKind::RsaModulusExponent { n, e } => RSA.iter().any(|(name, way)| {
-                // Some providers write the modulus with a byte for its sign.
+                // Some providers prefix the modulus with a sign byte.
                 let key = RsaPublicKeyComponents {
                     n: n.strip_prefix(&[0]).unwrap_or(n),
                     e,
@@ -78,7 +78,7 @@ pub(super) fn install_verifiers() {
     let _installed_before = RING.install_default();
 }
 
-/// The claims of a token of this issuer for this client. None: none of these keys has signed it.
+/// Verifies an ID token from this issuer for this client. `None` if none of these keys signed it.
 pub(super) fn verify(
     token: &str,
     keys: &[Jwk],
@@ -117,13 +117,13 @@ pub(super) fn verify(
     Ok(Some(claims))
 }
 
-/// The keys of a JWKS. One key of an unknown kind does not spoil the others.
+/// The keys of a JWKS. Keys of an unknown kind are skipped.
 pub(crate) fn key_set(set: &Value) -> Option<Vec<Jwk>> {
     let keys = set.get("keys")?.as_array()?.iter();
     Some(keys.filter_map(|key| Jwk::deserialize(key).ok()).collect())
 }
 
-/// The claims of a JWT, or why it fails `checks`. None: none of these keys has signed it.
+/// The claims of a JWT, or why it fails `checks`. `None` if none of these keys signed it.
 pub(crate) fn signed_claims(
     token: &str,
     header: &Header,

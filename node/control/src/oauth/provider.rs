@@ -22,9 +22,9 @@ use super::fetch::Fetcher;
 use super::id_token::{self, Claims, GOOGLE};
 use super::rules::{ExchangeForm, MissingGroups, Rules};
 
-/// How long metadata and keys are believed.
+/// How long metadata and keys are cached.
 const BELIEVED_FOR: Duration = Duration::from_hours(1);
-/// How much longer where the provider does not answer.
+/// How much longer they stay in use if the provider does not respond.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 /// The provider of one revision of the rules.
@@ -42,7 +42,7 @@ struct Published {
     keys: Vec<Jwk>,
 }
 
-/// A person, as the provider has just described them.
+/// A user, as the provider has just identified them.
 #[derive(Debug)]
 pub(crate) struct Identified {
     pub(crate) owner: String,
@@ -50,14 +50,14 @@ pub(crate) struct Identified {
     pub(crate) groups: Vec<String>,
 }
 
-/// What the provider says of a user's groups after a refresh.
+/// The provider's report of a user's groups after a refresh.
 #[derive(Debug)]
 pub(super) enum GroupsNow {
     Listed {
         groups: Vec<String>,
         in_id_token: bool,
     },
-    /// The sources that there are have answered, and none has the claim.
+    /// All available sources have responded, and none has the claim.
     Missing,
     /// There is neither an ID token nor a userinfo endpoint.
     NoSource,
@@ -78,7 +78,7 @@ impl Provider {
         let now = self.fetcher.clock.moment();
         let old = match &mut *self.published.lock() {
             Some((known, until)) if now < *until => return Ok(Arc::clone(known)),
-            // One asks, and the others go on with what is known.
+            // One caller refreshes the cache, while the others continue with the stale entry.
             Some((known, until)) => {
                 *until = now.after(ASKED_AGAIN_AFTER);
                 Some(Arc::clone(known))
@@ -96,7 +96,7 @@ impl Provider {
         if metadata.authorization_endpoint.is_empty() {
             return Err(OAuthError::NoBrowser);
         }
-        // Entra has PKCE and does not say so. The nonce ties a code to its browser in any case.
+        // Entra supports PKCE without advertising it. The nonce ties a code to its browser anyway.
         if lists(metadata.code_challenge_methods_supported.as_deref(), "S256") == Some(false) {
             return Err(OAuthError::NoPkce);
         }
@@ -126,7 +126,7 @@ impl Provider {
             &self.rules.provider,
         );
         let mut parameters = given.parameters.clone();
-        // Google gives a refresh token for this, and refuses `offline_access`.
+        // Google issues a refresh token for this parameter, and rejects `offline_access`.
         if is_same_issuer(&given.issuer, GOOGLE) {
             parameters
                 .entry("access_type".to_owned())
@@ -151,7 +151,7 @@ impl Provider {
         Ok(IssuerClient::new(&self.fetcher, settings, secret))
     }
 
-    /// The scopes that the rules need and the provider lists: it may refuse any other.
+    /// The scopes that the rules need and the provider lists. It may reject any other scope.
     fn default_scopes(&self, metadata: &IssuerMetadata) -> Vec<String> {
         let given = &self.rules.provider;
         let listed = |scope| lists(metadata.scopes_supported.as_deref(), scope);
@@ -176,8 +176,8 @@ impl Provider {
         wanted.map(|(scope, _)| scope.to_owned()).collect()
     }
 
-    /// Who has signed in, by the tokens that came for this attempt. Notes in them where the groups
-    /// came from.
+    /// Identifies the user from the tokens of this attempt. Also records in `tokens` where the
+    /// groups came from.
     pub(crate) async fn identify(
         &self,
         tokens: &mut Tokens,
@@ -235,7 +235,7 @@ impl Provider {
         })
     }
 
-    /// A user's groups by renewed tokens.
+    /// Reads a user's groups with renewed tokens.
     pub(super) async fn groups_now(
         &self,
         tokens: &Tokens,
@@ -256,7 +256,7 @@ impl Provider {
             if claims.0.is_empty() {
                 return Ok(GroupsNow::NoSource);
             }
-            // `missing_groups` speaks of ID tokens, and none has come.
+            // `missing_groups` applies to ID tokens, and there is none.
             if tokens.id_token.is_none() && claims.groups(self.groups_claim())?.is_none() {
                 return Ok(GroupsNow::Missing);
             }
@@ -298,7 +298,8 @@ impl Provider {
                 .is_some_and(|name| claims.find(name).is_none())
     }
 
-    /// What the userinfo endpoint says of this account. None: the provider has no such endpoint.
+    /// The userinfo endpoint's claims for this account; `None` if the provider has no such
+    /// endpoint.
     async fn userinfo(&self, tokens: &Tokens, id: &str) -> Result<Option<Claims>, OAuthError> {
         let published = self.published().await?;
         let Some(url) = &published.metadata.userinfo_endpoint else {
@@ -317,8 +318,8 @@ impl Provider {
         Err(OAuthError::Userinfo(cause.into()))
     }
 
-    /// Whether a string is no group of the rules, but has one as a part. It may be `a,b` or a
-    /// single group with a space in its name, and a guess could give too much access either way.
+    /// Whether a string is not a group in the rules, but contains one. It may be `a,b` or a single
+    /// group with a space in its name, and a guess could give too much access either way.
     fn is_joined(&self, text: &str) -> bool {
         let is_edge =
             |c: Option<char>| c.is_none_or(|c| c.is_whitespace() || ",;|[]\"'".contains(c));
@@ -332,7 +333,7 @@ impl Provider {
         self.rules.groups().all(|group| group != text) && self.rules.groups().any(is_part)
     }
 
-    /// None: the claim is missing, and the rules do not say what that means.
+    /// `None` if the claim is missing, and the rules do not say what that means.
     fn groups(&self, claims: &UserClaims) -> Result<Option<Vec<String>>, OAuthError> {
         let given = &self.rules.provider;
         let Some(name) = &given.groups else {
@@ -363,7 +364,7 @@ impl Provider {
         }
     }
 
-    /// A person's token for another audience.
+    /// Exchanges a user's token for one with another audience.
     pub(super) async fn exchange(
         &self,
         client: &IssuerClient,

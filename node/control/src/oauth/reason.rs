@@ -1,4 +1,4 @@
-//! An issuer's own description of a refusal, made safe for the process log.
+//! An issuer's own description of a rejection, made safe for the process log.
 //!
 //! Some issuers repeat parts of the request in it, so every secret of the request is removed.
 
@@ -15,9 +15,10 @@ use tollbook_upstream::headers::challenge_parameter;
 use crate::names::is_invisible;
 
 const REASON_CHARS_MAX: usize = 600;
-/// A part of a secret is removed from this length on: some issuers repeat only the beginning.
+/// Parts of a secret with at least this length are redacted too. Some issuers repeat only a prefix.
 const PIECE_CHARS: usize = 8;
-/// So many letters and digits in a row are taken for a token, also if the request did not have it.
+/// This many consecutive letters and digits are treated as a token, even if the request did not
+/// contain them.
 const TOKEN_CHARS_MIN: usize = 28;
 const SECRET_PARAMETERS: [&str; 7] = [
     "assertion",
@@ -38,16 +39,17 @@ const FIELDS: [&str; 6] = [
     "/error",
 ];
 
-/// See the module. It is the source of an error, so users and their clients are not shown it.
+/// An issuer's error description, with secrets redacted. It is only used as an error's source, so
+/// users and their clients do not see it.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub struct IssuerReason(String);
 
 impl IssuerReason {
-    /// None: the text is empty.
+    /// Redacts `secrets` in `text`. `None` if the text is empty.
     pub(super) fn new(text: &str, secrets: &[String]) -> Option<Self> {
         let printable = |c: char| if is_invisible(c) { ' ' } else { c };
-        // The margin lets a secret be recognized where the end cuts it.
+        // The margin lets a secret be recognized even if the length limit cuts it.
         let text = text.chars().take(REASON_CHARS_MAX + TOKEN_CHARS_MIN);
         let text: String = text.map(printable).collect();
         let mut hidden = vec![false; text.len()];

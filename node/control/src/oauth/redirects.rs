@@ -25,7 +25,7 @@ pub(crate) fn allows(entry: &str, url: &Url) -> bool {
         let rest = rest.to_ascii_lowercase();
         !rest.is_empty() && !ESCAPES.iter().any(|escape| rest.contains(escape))
     };
-    // A query could tell the page there to pass the code on.
+    // A query could tell the target page to forward the code.
     (url.scheme(), url.authority(), url.query()) == (prefix.scheme(), prefix.authority(), None)
         && url
             .path()

@@ -19,7 +19,8 @@ const PUBLIC: &str = "none";
 pub(super) async fn register(client: IssuerClient) -> Result<IssuerClient, OAuthError> {
     let metadata = &client.settings.metadata;
     let offered = metadata.token_endpoint_auth_methods_supported.as_deref();
-    // Issuers that offer both agree best on the body. No list means the header (RFC 8414).
+    // Issuers that offer both work most reliably with the body. No list means the header (RFC
+    // 8414).
     let method = match (lists(offered, IN_BODY), lists(offered, IN_HEADER)) {
         (Some(true), _) => IN_BODY,
         (_, Some(true) | None) => IN_HEADER,

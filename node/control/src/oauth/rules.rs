@@ -19,15 +19,15 @@ use super::fetch::is_network;
 use super::redirects;
 use crate::config::read_duration;
 
-/// A document that was checked.
+/// A validated SSO rules document.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rules {
     version: String,
     pub(crate) provider: ProviderSettings,
-    /// For each server the first one that matches decides.
+    /// For each server, the first matching rule decides.
     pub grants: Vec<GrantRule>,
-    /// The first one that matches a user gives them their admin role.
+    /// The first rule that matches a user gives them their admin role.
     #[serde(default)]
     pub(crate) roles: Vec<RoleRule>,
     /// Older nodes cannot read the field, even if its list is empty.
@@ -52,14 +52,14 @@ pub(crate) struct ProviderSettings {
     pub(super) client_id: String,
     #[serde(default, deserialize_with = "secret")]
     pub(super) client_secret: Option<Reference>,
-    /// The claim that names a person.
+    /// The claim that names a user.
     pub(super) owner: String,
-    /// The claim that lists a person's groups.
+    /// The claim that lists a user's groups.
     pub(super) groups: Option<String>,
     pub(super) missing_groups: Option<MissingGroups>,
     /// The administrator vouches for addresses that the provider calls unverified.
     pub(super) trust_email: Option<bool>,
-    /// None: they are chosen by the provider's metadata.
+    /// If `None`, the scopes are chosen from the provider's metadata.
     #[serde(default, deserialize_with = "words")]
     pub(super) scopes: Option<Vec<String>>,
     #[serde(default)]
@@ -74,13 +74,14 @@ pub(crate) struct ProviderSettings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum MissingGroups {
-    /// An ID token without it is that of a user in no group. The userinfo endpoint is not asked.
+    /// An ID token without the claim means that the user is in no group. The userinfo endpoint is
+    /// not asked.
     Empty,
-    /// Every user has it, so the groups are unknown.
+    /// Every user should have the claim, so its absence is an error.
     Refuse,
 }
 
-/// How a person's token is exchanged for one of another audience.
+/// How a user's token is exchanged for one with another audience.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum ExchangeForm {
@@ -89,7 +90,7 @@ pub(super) enum ExchangeForm {
     Rfc8693,
 }
 
-/// Who gets a policy at a server.
+/// A rule that gives users a policy on a server.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GrantRule {
@@ -103,7 +104,7 @@ pub struct GrantRule {
     owners: Option<Vec<String>>,
 }
 
-/// Who gets an admin role.
+/// A rule that gives users an admin role.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RoleRule {
@@ -117,10 +118,10 @@ pub(crate) struct RoleRule {
     pub(crate) servers: Option<Vec<String>>,
 }
 
-/// Why a document is refused.
+/// Why a document is rejected.
 #[derive(Debug, Error)]
 pub enum RulesError {
-    /// It is no JSON, or has a member that is unknown, missing, or of another type.
+    /// It is not JSON, or has a field that is unknown, missing, or of the wrong type.
     #[error("the SSO rules cannot be read")]
     Shape(#[from] serde_json::Error),
     /// It has text that is often pasted along with JSON, but is not JSON.
@@ -128,15 +129,15 @@ pub enum RulesError {
     Decorated {
         /// What the text is, and what to do.
         advice: &'static str,
-        /// Says where it is.
+        /// The parser's error, with the position.
         source: serde_json::Error,
     },
-    /// A value is of the right type, and wrong.
+    /// A value has the right type, but is invalid.
     #[error("in the SSO rules, `{member}` must {wanted}")]
     Value {
-        /// Which.
+        /// The field's name.
         member: &'static str,
-        /// What it may be.
+        /// The requirement that it violates.
         wanted: &'static str,
     },
 }
@@ -157,7 +158,7 @@ fn explain(text: &str, source: serde_json::Error) -> RulesError {
 }
 
 impl Rules {
-    /// Reads and checks a document. Whether its servers and policies exist, it does not know.
+    /// Parses and validates a document. Does not check that its servers and policies exist.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
         let mut rules: Self = serde_json::from_str(text).map_err(|error| explain(text, error))?;
         rules.has_roles_field = serde_json::from_str::<Value>(text)?.get("roles").is_some();
@@ -228,7 +229,7 @@ impl Rules {
         Ok(rules)
     }
 
-    /// The cluster version from which on every node can read this document.
+    /// The lowest cluster version at which every node can read this document.
     pub(crate) fn cluster_version(&self) -> u16 {
         if self.has_roles_field {
             CHANGE_SETS
@@ -239,7 +240,7 @@ impl Rules {
         }
     }
 
-    /// Checks of a new document, which one that an earlier release has stored need not pass.
+    /// Additional checks for a new document. One that an earlier release stored need not pass them.
     pub(crate) fn check_new(&self) -> Result<(), RulesError> {
         let can_match = self
             .redirects
@@ -270,7 +271,7 @@ impl Rules {
         })
     }
 
-    /// The rule that decides for a person at a server, and its place from 0. None: no access.
+    /// The rule that decides a user's access to a server, and its index. `None` means no access.
     pub fn decide(
         &self,
         server: &str,
@@ -308,14 +309,15 @@ impl RoleRule {
 }
 
 impl GrantRule {
-    /// A stray blank would let its people fall through to the next rule, which may allow more.
+    /// A stray space would let the rule's users fall through to the next rule, which may allow
+    /// more.
     fn can_match(&self) -> bool {
         let people = self.groups.iter().chain(&self.owners).flatten();
         let mut names = people.chain([&self.server, &self.policy]);
         names.all(|name| !name.is_empty() && name.trim() == name)
     }
 
-    /// An empty list matches nobody; only a rule without any list is for everybody.
+    /// An empty list matches no user. Only a rule without any list matches all users.
     fn matches(&self, is_user: impl Fn(&str) -> bool, groups: &[String]) -> bool {
         (self.groups.is_none() && self.owners.is_none())
             || self.owners.iter().flatten().any(|named| is_user(named))
@@ -349,12 +351,12 @@ fn duration<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
         .ok_or_else(|| D::Error::custom("expected a duration such as `30m`, `1h` or `30d`"))
 }
 
-/// `null` is refused: taken as no list, it would open a rule to everybody.
+/// Rejects `null`. Treating it as an absent list would open a rule to all users.
 fn list<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
     Vec::deserialize(from).map(Some)
 }
 
-/// A list, or one text with blanks between its words.
+/// Deserializes a list, or a single string of space-separated words.
 fn words<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
     let value = Value::deserialize(from)?;
     match value.as_str() {
@@ -363,7 +365,8 @@ fn words<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::E
     }
 }
 
-/// What is no reference is most likely the secret itself, and is not repeated.
+/// A value that is not a reference is most likely the secret itself, so the error does not quote
+/// it.
 fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Reference>, D::Error> {
     match Reference::parse(&String::deserialize(from)?) {
         Ok(Reference::Exchange(_) | Reference::Own(_)) | Err(_) => Err(D::Error::custom(

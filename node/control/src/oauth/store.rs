@@ -17,17 +17,17 @@ use super::client::Tokens;
 use super::error::OAuthError;
 use crate::vault::Vault;
 
-/// For one command; longer than an election.
+/// The timeout for one commit; longer than an election.
 const COMMIT_WITHIN: Duration = Duration::from_secs(5);
-/// Others that change the same row at once.
+/// Attempts to change a row that other requests are changing concurrently.
 const TRIES: usize = 16;
 
-/// Whose tokens, and for what.
+/// Identifies a set of stored tokens.
 #[derive(Clone, Debug)]
 pub(crate) enum TokenSlot {
-    /// A person's, of the company's provider.
+    /// A user's tokens from the identity provider.
     Provider(String),
-    /// For a server: a person's, or everybody's.
+    /// Tokens for a server: a user's own, or shared ones if `None`.
     Server(ServerId, Option<String>),
 }
 
@@ -47,14 +47,14 @@ impl TokenSlot {
     }
 }
 
-/// Tokens as they were stored at one moment.
+/// One stored version of a set of tokens.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredTokens {
     pub(crate) at: CredentialVersion,
     pub(super) tokens: Tokens,
 }
 
-/// See the module.
+/// Reads and commits OAuth tokens, which are stored as encrypted credentials.
 #[derive(Debug)]
 pub(crate) struct TokenStore {
     pub(crate) replica: Replica,
@@ -62,12 +62,12 @@ pub(crate) struct TokenStore {
 }
 
 impl TokenStore {
-    /// The time by this node's clock, or the log's where that is ahead.
+    /// The time by this node's clock, or the replicated time if that is later.
     pub(crate) fn now(&self) -> Micros {
         self.replica.read(State::now).max(self.replica.now())
     }
 
-    /// None: nobody has connected, or the issuer has ended them.
+    /// `None` if no account was connected, or the issuer has invalidated the tokens.
     pub(crate) fn tokens(&self, slot: &TokenSlot) -> Result<Option<StoredTokens>, OAuthError> {
         let reference = Reference::Stored(slot.name());
         let found = self.vault.open(&reference, |state| {
@@ -89,7 +89,7 @@ impl TokenStore {
         }))
     }
 
-    /// The text of a credential that is everybody's.
+    /// The value of a shared credential.
     pub(super) fn secret(&self, reference: &Reference) -> Result<Option<String>, OAuthError> {
         let found = self
             .vault
@@ -100,7 +100,7 @@ impl TokenStore {
         Ok(line.map(|line| String::from_utf8_lossy(line.as_bytes()).into_owned()))
     }
 
-    /// Seals tokens to follow this value, or as a new credential.
+    /// Encrypts tokens as the successor of the version `after`, or as a new credential.
     pub(crate) fn seal(
         &self,
         slot: &TokenSlot,
@@ -120,7 +120,7 @@ impl TokenStore {
             .ok_or(OAuthError::TokensTooLarge)
     }
 
-    /// Seals tokens that a browser has brought, in place of whatever is stored now.
+    /// Encrypts tokens from a browser sign-in, to replace any that are stored now.
     pub(crate) fn seal_in_place(
         &self,
         slot: &TokenSlot,
@@ -129,7 +129,7 @@ impl TokenStore {
         let after = self.vault.version(&slot.name(), slot.owner());
         let mut tokens = tokens.clone();
         if let (TokenSlot::Provider(_), Ok(Some(old))) = (slot, self.tokens(slot)) {
-            // Some providers give a refresh token the first time only. The account is the same one.
+            // Some providers issue a refresh token only the first time. The account is the same.
             tokens.refresh = tokens.refresh.or(old.tokens.refresh);
             if let Some((new, old)) = tokens.groups_source.as_mut().zip(old.tokens.groups_source) {
                 new.is_renewed |= old.is_renewed && old.claim == new.claim;
@@ -146,7 +146,8 @@ impl TokenStore {
         Ok(commit.await.unwrap_or(Err(CommitError::Unknown))?)
     }
 
-    /// Commits what `make` gives, anew for as long as another change comes first.
+    /// Commits the command that `make` builds, and rebuilds it after a conflict, up to `TRIES`
+    /// times.
     pub(crate) async fn apply(
         &self,
         make: impl Fn() -> Result<OAuthCommand, OAuthError>,
@@ -160,7 +161,7 @@ impl TokenStore {
     }
 }
 
-/// False: another change came first, and the command may be made anew.
+/// Returns false after a conflict with another change. The command can then be rebuilt and retried.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "any other result is a refusal"

@@ -42,32 +42,30 @@ mod objects;
 /// The state's file in a backup.
 pub const STATE: &str = "state";
 
-/// Why there is no backup, or none to go by.
+/// Why a backup cannot be created or trusted.
 #[derive(Debug, Error)]
 pub enum BackupError {
-    /// The book itself.
+    /// The audit log failed verification.
     #[error(
         "cannot verify the audit log in `{dir}`: {}; see `tollbook audit verify {dir}`",
         report.finding.as_ref().map_or_else(|| "it is not valid".to_owned(), ToString::to_string)
     )]
     Book {
-        /// The backup.
+        /// The backup's directory.
         dir: String,
-        /// What was found.
+        /// The verification result.
         report: Box<Report>,
     },
-    /// Writing its files.
+    /// Writing the backup's files failed.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// The system refuses.
+    /// A file operation failed.
     #[error("cannot read or write `{path}`")]
     Io {
-        /// What.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// The log has not begun, or a node sent less than it said.
+    /// The audit log is empty, or a node sent less of it than it announced.
     #[error("the node's audit log is behind its state; create the backup again")]
     Short,
     /// An earlier backup ends before the first record that the node still has.
@@ -76,33 +74,31 @@ pub enum BackupError {
          updated and is unchanged; create the new backup in another directory"
     )]
     Gap,
-    /// The state's file is not what was written.
+    /// The state file fails its checksum.
     #[error("`{path}` is damaged; use another backup")]
     Damaged {
-        /// The file.
         path: PathBuf,
     },
     /// The state cannot be read.
     #[error("`{path}` is not a state file that this version can read")]
     State {
-        /// The file.
         path: PathBuf,
-        /// Why.
         source: LoadError,
     },
-    /// The state is not the one that the book tells of.
+    /// The state does not match the audit log.
     #[error("the backup's state does not match its audit log: {what}; do not use it")]
     StateDiffers {
         /// What differs.
         what: String,
     },
-    /// The record of the state may be under a checkpoint that does not count.
+    /// The record of the state may be covered only by a checkpoint that the trust file does not
+    /// accept.
     #[error(
         "no checkpoint that this trust file accepts covers the backup's state; use the trust file \
          from the time of the backup, or add the cosignatures that this one requires"
     )]
     NotCosigned,
-    /// The book's records cannot be read.
+    /// The audit records cannot be read.
     #[error("cannot read the audit log's records")]
     Records(#[from] RecordsError),
 }
@@ -110,9 +106,9 @@ pub enum BackupError {
 /// A backup that was verified.
 #[derive(Debug)]
 pub struct Backup {
-    /// What the verification of its book found.
+    /// The verification result of its audit log.
     pub report: Report,
-    /// The state that a restore takes over.
+    /// The state to restore.
     pub state: State,
     /// Whether a signed checkpoint covers all of the state. If not, it is an older backup.
     pub is_state_signed: bool,
@@ -123,9 +119,9 @@ pub struct Backup {
 /// A backup's state, with the digest of its bytes.
 #[derive(Debug)]
 pub struct StateFile {
-    /// What the bytes say.
+    /// The decoded state.
     pub state: State,
-    /// `query` of the record that covers it.
+    /// The `query` of the `access` record that covers it.
     recorded_as: String,
 }
 
@@ -146,12 +142,13 @@ impl StateFile {
     }
 }
 
-/// Reads a backup and holds its book against the trust file, and its state against the book.
+/// Reads a backup, verifies its audit log against the trust file, and its state against the audit
+/// log.
 pub fn open_backup(root: &Path, trust: Option<PathBuf>) -> Result<Backup, BackupError> {
     check(root, read_state(root)?, trust, None)
 }
 
-/// Reads the state of a backup, and holds it against its own checksum.
+/// Reads the state of a backup, and verifies its checksum.
 pub fn read_state(root: &Path) -> Result<StateFile, BackupError> {
     let path = root.join(STATE);
     let bytes = fs::read(&path).map_err(|source| io_error(&path, source))?;
@@ -161,8 +158,8 @@ pub fn read_state(root: &Path) -> Result<StateFile, BackupError> {
     StateFile::decode(&path, whole.ok_or_else(damaged)?.0)
 }
 
-/// Verifies the book, and that the state is the one that it tells of. With the state of an earlier
-/// backup, which was held against the records before: only what came since.
+/// Verifies the audit log, and that the state matches it. If `earlier` is the already verified
+/// state of an earlier backup, only the records since then are checked.
 pub fn check(
     root: &Path,
     file: StateFile,
@@ -207,14 +204,14 @@ pub fn check(
     })
 }
 
-/// What an `access` record says.
+/// The relevant fields of an `access` record.
 #[derive(Deserialize)]
 struct RecordedAccess {
     action: String,
     query: Option<String>,
 }
 
-/// Finds the signed record of this state, which stands after the records that the state counts.
+/// Finds the signed record of this state, which follows the records that the state includes.
 /// Returns how many signed changes are newer than the state.
 fn find_record(root: &Path, file: &StateFile, report: &Report) -> Result<u64, BackupError> {
     let (mut is_found, mut changes) = (false, 0);
@@ -244,7 +241,7 @@ fn unrecorded(report: &Report) -> BackupError {
     BackupError::StateDiffers { what }
 }
 
-/// Number of records under the newest checkpoint that counts.
+/// The number of records covered by the newest checkpoint that the trust file accepts.
 const fn signed(report: &Report) -> u64 {
     match report.covered {
         Covered::To { size, .. } => size,
@@ -252,13 +249,13 @@ const fn signed(report: &Report) -> u64 {
     }
 }
 
-/// Number of records that a state counts.
+/// The number of records that a state includes.
 fn size(state: &State) -> u64 {
     state.head().map_or(0, Head::size)
 }
 
 impl Backup {
-    /// What the verification does not vouch for, a sentence each.
+    /// The limits of the verification, one sentence each.
     pub fn not_checked(&self) -> Vec<String> {
         let mut lines = Vec::new();
         if !self.is_state_signed {
@@ -299,14 +296,13 @@ impl Backup {
         lines
     }
 
-    /// Whether only what an earlier backup did not have was verified.
+    /// Whether only the records added since an earlier backup were verified.
     pub fn is_update(&self) -> bool {
         let finding = self.report.finding.as_ref();
         finding.is_some_and(|finding| finding.check == Check::Part)
     }
 
-    /// The three lines of the newest checkpoint: what the next log names as the one that it
-    /// continues.
+    /// The three lines of the newest checkpoint, which a restored log names as its predecessor.
     pub fn newest_checkpoint(&self) -> Option<String> {
         let Covered::To { size, root } = self.report.covered else {
             return None;
@@ -316,7 +312,7 @@ impl Backup {
     }
 }
 
-/// Where a backup has the segment that begins with this record.
+/// The path in a backup of the segment that begins with this record.
 pub fn segment_path(root: &Path, first: u64) -> PathBuf {
     let folder = root.join("log").join(layout::SEGMENTS);
     folder.join(layout::segment_name(first))

@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::dir::{Dir, Lock};
 use crate::node::{NodeError, StartOptions, options, paths};
 
-/// Opens the storage of a directory; nobody else has it meanwhile.
+/// Locks a data directory and opens its storage.
 pub fn storage(dir: &Dir) -> Result<(Rocks, Lock), NodeError> {
     let lock = dir.lock()?;
     dir.check_undiverged()?;
@@ -22,18 +22,18 @@ pub fn storage(dir: &Dir) -> Result<(Rocks, Lock), NodeError> {
     Ok((Rocks::open(&paths(dir))?, lock))
 }
 
-/// The one voter of its cluster, without listeners, peers and clients.
+/// A single-voter cluster without listeners, peers or clients, for offline commands.
 #[derive(Debug)]
 pub struct Alone {
     cluster: Cluster,
-    /// Counts the starts of the directory.
+    /// The directory's start counter.
     pub(crate) started: u64,
     _lock: Lock,
 }
 
 impl Alone {
-    /// Starts, and returns when it leads. An empty storage begins a cluster of one. `tell` hears
-    /// why the process ends, should the disk fail.
+    /// Starts the node, and returns once it is the leader. Empty storage creates a single-node
+    /// cluster. If the disk fails, `tell` is called with the reason before the process aborts.
     pub async fn start(
         dir: &Dir,
         config: &Config,
@@ -45,7 +45,8 @@ impl Alone {
         let mut options = options(dir, config, &start, &stamps)?;
         options.begins = true;
         options.start = dir.next_start()?;
-        // Only where the port is any free one, and then the node tells its peers when it serves.
+        // Used only if the configured port is 0. The node then publishes its real address when it
+        // serves.
         let unbound = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         options.peer = membership::peer(dir, config, unbound)?;
         options.on_failure = Arc::new(move |failure| {
@@ -63,7 +64,7 @@ impl Alone {
 
     /// Commits these in order, many at a time; the results are in the same order.
     pub async fn commit(&self, commands: &[Command]) -> Result<Vec<CommandResult>, NodeError> {
-        /// Within what may wait at once.
+        /// Stays within the limit of pending commands.
         const AT_ONCE: usize = 1024;
         let mut results = Vec::with_capacity(commands.len());
         for some in commands.chunks(AT_ONCE) {
@@ -79,7 +80,7 @@ impl Alone {
         Ok(results)
     }
 
-    /// Makes all durable and lets go of the directory.
+    /// Flushes everything and releases the directory.
     pub async fn close(self) {
         self.cluster.shutdown().await;
     }

@@ -32,67 +32,65 @@ mod credentials;
 
 pub use self::credentials::RestoreKey;
 
-/// Who the changes are by, in the new log.
+/// The actor of the changes in the new log.
 const ACTOR: &str = "restore";
 
-/// What becomes of the backup's grants.
+/// How a restore treats the backup's grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Grants {
-    /// None is taken over: each client gets a new one.
+    /// No grant is restored, so each client needs a new one.
     Drop,
-    /// All that were live are live again, also one that was revoked after the backup.
+    /// All grants that were active are restored, even one that was revoked after the backup.
     Keep,
 }
 
-/// Why nothing was restored. The directory is as it was.
+/// Why nothing was restored. The directory is unchanged.
 #[derive(Debug, Error)]
 pub enum RestoreError {
-    /// The new directory.
+    /// The new directory cannot be created.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// No signed checkpoint vouches for the backup's book.
+    /// No signed checkpoint covers the backup's audit log.
     #[error("no signed checkpoint covers the backup's audit log; use another backup")]
     NoCheckpoint,
-    /// The new log.
+    /// The new audit log cannot be started or written.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The key that was given is another.
+    /// The given key does not decrypt the credentials.
     #[error(
         "the key does not decrypt the backup's credentials; omit the key to restore everything \
          else"
     )]
     Credentials(#[from] VaultError),
-    /// A change was not taken.
+    /// The state machine rejected a command.
     #[error("cannot restore {what} from the backup: {answer}")]
     Refused {
-        /// Of what.
+        /// The kind of object.
         what: &'static str,
-        /// What came instead.
+        /// The unexpected result.
         answer: String,
     },
 }
 
-/// How much was taken over.
+/// Counts of the restored objects.
 #[derive(Clone, Debug, Default)]
 pub struct Restored {
-    /// Servers.
     pub servers: usize,
-    /// Policies.
     pub policies: usize,
-    /// Grants that are live.
+    /// Active grants.
     pub grants: usize,
-    /// Counters of windows that are not over.
+    /// Counters whose window has not ended.
     pub counters: usize,
-    /// Credentials.
     pub credentials: usize,
-    /// Names of credentials that no key was given for.
+    /// The names of credentials that were lost because no key was given.
     pub lost: Vec<String>,
-    /// Sealed day keys of restored grants that no key was given for.
+    /// Encrypted day keys of restored grants that were lost because no key was given.
     pub lost_day_keys: usize,
 }
 
-/// Makes the directory of a cluster's first node. It is whole when this returns, or not there.
-/// `tell`: see [`Alone::start`]. `opens`: the backup's credentials; without it they are lost.
+/// Creates the data directory of a cluster's first node. On return it is either complete or absent.
+/// For `tell`, see [`Alone::start`]. `opens` decrypts the backup's credentials, which are otherwise
+/// lost.
 pub async fn restore(
     backup: &Backup,
     (grants, opens): (Grants, Option<&RestoreKey>),
@@ -107,7 +105,8 @@ pub async fn restore(
     let open = open.transpose()?;
     let making = Making::begin(root, &config.node.name)?;
     let keys = ClusterKeys::for_first_node(config)?;
-    // Also without credentials: who signs in brings tokens that must be sealed.
+    // Create a data key even without credentials, because users who sign in bring tokens to
+    // encrypt.
     let sealed = match (backup.state.vault(), &keys.seal) {
         (Some(_), Some(seal)) => credentials::seal(open.as_deref().unwrap_or_default(), seal)?,
         _ => Vec::new(),
@@ -122,7 +121,8 @@ pub async fn restore(
         prior: Some(prior),
     };
     let alone = Alone::start(dir, config, storage(dir)?, tell).await?;
-    // Closed in any case: its threads hold files of a directory that may be taken away again.
+    // Always close the node, because its threads hold files in a directory that may be removed
+    // again.
     let with = (grants, &*sealed, open.is_some());
     let restored = take_over(&alone, genesis, &backup.state, with, now).await;
     alone.close().await;
@@ -189,22 +189,22 @@ async fn take_over(
     })
 }
 
-/// What the commands of a restore are made from.
+/// The inputs from which a restore's commands are built.
 struct RestoreSource<'a> {
     state: &'a State,
     grants: Grants,
-    /// The grants that are taken over.
+    /// The grants to restore.
     live: BTreeSet<GrantId>,
     /// Already encrypted for the new cluster.
     credentials: &'a [Command],
-    /// Whether they include the payload secret, which sealed day keys need.
+    /// Whether the credentials include the payload secret, which encrypted day keys need.
     has_key: bool,
     now: Micros,
 }
 
 impl RestoreSource<'_> {
-    /// What errors call the rows of a kind, and the commands that take them over. The match names
-    /// every kind, so that a new one does not compile until its fate is decided here.
+    /// The name of a kind of row in errors, and the commands that restore those rows. The match
+    /// lists every kind, so that a new one does not compile until it is handled here.
     fn commands(&self, kind: RowKind) -> (&'static str, Vec<Command>) {
         let state = self.state;
         match kind {
@@ -236,7 +236,7 @@ RowKind::User => ("a user's ID", users(state)),
             | RowKind::Call
             // An approval may have been used since the backup.
             | RowKind::Request
-            // Everybody signs in again: clients' tokens rest on a key that no backup has.
+            // All users sign in again, because clients' tokens depend on a key that no backup has.
             | RowKind::Session => ("nothing", Vec::new()),
         }
     }
@@ -260,7 +260,7 @@ RowKind::User => ("a user's ID", users(state)),
             .collect()
     }
 
-    /// The restored node seals the plaintext keys of an older backup when it starts.
+    /// The restored node encrypts the plaintext keys of an older backup when it starts.
     fn day_keys(&self) -> Vec<Command> {
         let plain = self.state.plain_day_keys();
         let plain = plain.filter(|(grant, ..)| self.live.contains(grant));
@@ -294,8 +294,8 @@ RowKind::User => ("a user's ID", users(state)),
         grants.flat_map(|grant| self.sealed_keys(*grant)).count()
     }
 
-    /// Those whose window is not over.
-    /// An earlier release counted each spelling of a user's name by itself.
+    /// The counters whose window has not ended. An earlier release counted each spelling of a
+    /// user's name separately, so those are merged.
     fn counters(&self) -> Vec<Counter> {
         let mut totals = BTreeMap::<_, u64>::new();
         for (key, used) in self.state.counters().filter(|(key, _)| self.now < key.end) {
@@ -355,7 +355,7 @@ fn shadow(shadow: &tollbook_state::ShadowPolicy) -> Command {
     })
 }
 
-/// With the token before, where two are valid: the newer one follows.
+/// Restores a grant. If two tokens are valid, this uses the older one, and [`turn`] adds the newer.
 fn grant(grant: &Grant, now: Micros) -> Command {
     Command::GrantPut(GrantPut {
         actor: ACTOR.to_owned(),
@@ -371,7 +371,7 @@ fn grant(grant: &Grant, now: Micros) -> Command {
     })
 }
 
-/// A grant's own server comes first, so that its usual prefix is free for another.
+/// A grant's own server comes first, so that its default prefix is free for another.
 fn parts(state: &State, grant: &Grant) -> Vec<Command> {
     let mut parts: Vec<_> = state.parts_of(grant).collect();
     parts.sort_by_key(|(_, part)| part.is_part());
@@ -389,7 +389,7 @@ fn parts(state: &State, grant: &Grant) -> Vec<Command> {
     parts.into_iter().map(add).map(Command::from).collect()
 }
 
-/// The newer of two tokens that are valid.
+/// Repeats a grant's last rotation, if the previous token is still valid.
 fn turn(grant: &Grant, now: Micros) -> Option<Command> {
     let former = grant.former.filter(|former| now < former.until)?;
     Some(Command::GrantRotate(GrantRotate {
@@ -440,7 +440,8 @@ fn users(state: &State) -> Vec<Command> {
     imports.map(Command::from).collect()
 }
 
-/// Users, with what bars them. `kept`: the grants that are taken over.
+/// Restores SSO users, including their removal and their revoked grants. `kept` holds the restored
+/// grants.
 fn people(state: &State, kept: &BTreeSet<GrantId>) -> Vec<Command> {
     let people = state.people().cloned().map(|mut person| {
         person

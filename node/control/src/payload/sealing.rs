@@ -1,5 +1,5 @@
-//! Seals the day keys that are stored as plaintext: after an upgrade, after the restore of an older
-//! backup, and in a cluster that had no payload secret yet.
+//! Encrypts the day keys that are stored as plaintext: after an upgrade, after the restore of an
+//! older backup, and in a cluster that had no payload secret yet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::vault::{RotateError, Vault};
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
-/// Seals keys while this node leads, until it stops.
+/// Encrypts plaintext day keys while this node is the leader. Runs until the node stops.
 pub(crate) async fn watch(vault: Arc<Vault>, gate: Arc<Gate>) {
     let (health, mut has_warned) = (&gate.health, false);
     loop {
@@ -35,7 +35,8 @@ pub(crate) async fn watch(vault: Arc<Vault>, gate: Arc<Gate>) {
     }
 }
 
-/// Creates the payload secret if there is a key to seal. Several nodes may do this at once.
+/// Encrypts all plaintext day keys, creating the payload secret if needed. Several nodes may do
+/// this concurrently.
 pub(crate) async fn seal_all(vault: &Vault, members: &Members) -> Result<(), RotateError> {
     let replica = vault.replica();
     let next = |state: &State| Vec::from_iter(state.plain_day_keys().take(limits::DAY_KEYS_PUT));

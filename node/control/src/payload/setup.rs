@@ -15,7 +15,7 @@ use crate::version::SOFTWARE;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// Sets up payload capture at startup.
 pub(crate) struct CaptureSetup {
     vault: Arc<Vault>,
     gate: Arc<Gate>,
@@ -36,8 +36,8 @@ impl CaptureSetup {
         }
     }
 
-    /// Does what can be done before the node announces itself. A cluster with several members is
-    /// left to [`Self::watch`], because a start must not wait for them.
+    /// Sets up a single-node cluster before the node announces itself. A cluster with several
+    /// members is left to [`Self::watch`], because startup must not wait for them.
     pub(crate) async fn begin(&self) {
         if self.gate.members.status().members.len() == 1
             && let Err(error) = self.step().await
@@ -46,7 +46,7 @@ impl CaptureSetup {
         }
     }
 
-    /// Sets capture up and seals day keys, until the node stops.
+    /// Sets up capture and encrypts day keys, until the node stops.
     pub(crate) async fn watch(self) {
         let sealing = sealing::watch(Arc::clone(&self.vault), Arc::clone(&self.gate));
         tokio::join!(Box::pin(self.wait_for_secret()), sealing);
@@ -91,7 +91,7 @@ impl CaptureSetup {
         Ok(())
     }
 
-    /// None if the cluster has a setting, or keeps the default.
+    /// The initial setting to commit; `None` if the cluster has one, or keeps the default.
     fn first_setting(&self, state: &State) -> Option<CaptureSetting> {
         if state.has_capture_setting() {
             None
@@ -119,7 +119,8 @@ fn began_here(state: &State) -> bool {
     genesis.is_some_and(|genesis| genesis.software == SOFTWARE && genesis.prior.is_none())
 }
 
-/// Neither upgraded nor restored. It also holds if the first start was interrupted.
+/// Whether the cluster is neither upgraded nor restored. Also true if the first start was
+/// interrupted.
 fn is_new(state: &State) -> bool {
     began_here(state) && (state.version() == 1 || state.servers().next().is_none())
 }

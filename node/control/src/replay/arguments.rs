@@ -16,14 +16,15 @@ use tollbook_state::command::{CallId, DayKey};
 use super::files::KeptFiles;
 use crate::identity::Identity;
 
-/// First byte of a peer's question. Indexes of intents follow (u64, little endian); rows answer it.
+/// The first byte of a peer's request. Intent indexes follow (u64, little endian), and the response
+/// is their rows.
 pub(crate) const ASK: u8 = 6;
 const EXPIRE_EVERY: Duration = Duration::from_secs(60);
 
-/// See the module.
+/// The legacy node-local store of arguments for replay.
 pub(crate) struct KeptArguments {
     identity: Arc<Identity>,
-    /// Read when they are first needed, so that no start waits for it.
+    /// Loaded on first use, so that startup does not wait for them.
     files: Mutex<Option<KeptFiles>>,
 }
 
@@ -79,7 +80,7 @@ impl KeptArguments {
         }
     }
 
-    /// Answers the node that rehearses.
+    /// The handler for requests from the node that runs a replay.
     pub(crate) fn hook(self: Arc<Self>) -> AskHook {
         Arc::new(move |_from, message| {
             let kept = Arc::clone(&self);

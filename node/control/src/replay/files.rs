@@ -15,11 +15,11 @@ const ARGUMENTS_BYTES_MAX: usize = 256 << 10;
 const HEAD_BYTES: u64 = 12;
 /// Rows are read in blocks of about this size.
 const BLOCK_BYTES: u64 = 64 << 10;
-/// An answer to another node ends after so many.
+/// A response to another node is cut off after this many bytes.
 const ANSWER_BYTES: usize = 1 << 20;
 const DAY_US: u64 = 86_400_000_000;
 
-/// Where some rows stand in a file, and between which indexes they lie.
+/// The byte range of some rows in a file, and the range of their indexes.
 #[derive(Debug)]
 struct RowBlock {
     bytes: Range<u64>,
@@ -63,7 +63,7 @@ fn length(blocks: &[RowBlock]) -> u64 {
     blocks.last().map_or(0, |block| block.bytes.end)
 }
 
-/// Notes where further rows stand.
+/// Adds further rows to a file's block index.
 fn extend(blocks: &mut Vec<RowBlock>, rows: impl Read) {
     for (index, sealed) in read_rows(rows) {
         let bytes = length(blocks)..length(blocks) + HEAD_BYTES + sealed.len() as u64;
@@ -113,7 +113,7 @@ impl KeptFiles {
         self.files.is_empty()
     }
 
-    /// Deletes what is too old or too much.
+    /// Deletes the oldest files while they are expired or exceed the size limit.
     pub(super) fn trim(&mut self, now: u64) -> io::Result<()> {
         while let Some(name) = self.files.keys().next().copied() {
             let bytes: u64 = self.files.values().map(|blocks| length(blocks)).sum();
@@ -131,7 +131,8 @@ impl KeptFiles {
         Ok(())
     }
 
-    /// A row for each of the first of these ascending indexes; an empty one where nothing is kept.
+    /// Returns a row for each of these ascending indexes, up to the response size limit. The row is
+    /// empty if nothing is stored.
     pub(super) fn find(&self, wanted: &[u64]) -> Vec<u8> {
         let is_wanted = |block: &RowBlock| {
             wanted.first() <= Some(block.indexes.end())

@@ -57,7 +57,7 @@ pub struct RehearsedCall {
 }
 
 impl Rehearsal {
-    /// How many calls were judged.
+    /// How many calls were evaluated.
     pub fn calls(&self) -> u64 {
         self.unchanged + self.denied.count + self.passed.count + self.unknown.count
     }

@@ -19,7 +19,7 @@ use crate::counts::is_of_call;
 
 /// Agents choose the names of tools, so there could be any number of rows.
 const CHANGES_MAX: usize = 1000;
-/// Stands for the tools of all further rows.
+/// The tool name under which all rows beyond the limit are combined.
 const OTHER_TOOLS: &str = "(other tools)";
 
 /// What would change if a shadow policy were enforced.

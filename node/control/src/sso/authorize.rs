@@ -21,7 +21,7 @@ use super::{AuthorizationServer, Routed, SCOPE, page};
 use crate::oauth::client::Attempt;
 use crate::oauth::form::Parameters;
 
-/// Stands for the server until the user has chosen one. No server has this id.
+/// A placeholder until the user has chosen a server. No server has this ID.
 const NO_SERVER: ServerId = ServerId([0; 16]);
 /// What the consent page calls the choice of all servers. No server's name has a space.
 const EVERY_SERVER: &str = "all of your servers";
@@ -29,7 +29,8 @@ const EVERY_SERVER: &str = "all of your servers";
 const CHALLENGE_CHARS: usize = 43;
 
 impl AuthorizationServer {
-    /// Until client and address are known to belong together, a refusal is a page.
+    /// Errors are shown as a page, not redirected, until the client and its redirect URI are
+    /// validated.
     pub(super) async fn authorize(&self, asked: &Parameters, headers: &HeaderMap) -> Routed {
         let provider = self.broker.provider()?;
         let id = asked.get("client_id").unwrap_or_default();
@@ -44,7 +45,7 @@ impl AuthorizationServer {
             name: known.name(),
             redirect: known.redirect(asked.get("redirect_uri"), &provider.rules)?,
             state: asked.get("state").map(str::to_owned),
-            // Some clients leave the padding of base64 on it.
+            // Some clients include the base64 padding.
             challenge: asked
                 .get("code_challenge")
                 .unwrap_or_default()
@@ -156,8 +157,8 @@ impl AuthorizationServer {
         Ok(found)
     }
 
-    /// The server that `resource` (RFC 8707) names, and its name. None: there is no `resource`, or
-    /// it names only the gateway.
+    /// The server that `resource` (RFC 8707) names, and its name. `None` if there is no `resource`,
+    /// or it names only the gateway.
     pub(super) fn resource_server(
         &self,
         asked: &Parameters,
@@ -202,7 +203,8 @@ impl AuthorizationServer {
         })
     }
 
-    /// A person comes without a client, to let the gate call a server in their name.
+    /// Starts a flow without a client, in which a user lets the gateway call a server on their
+    /// behalf.
     pub(super) fn connect(&self, name: &str, headers: &HeaderMap) -> Routed {
         self.broker.provider()?;
         let unknown = || {
@@ -231,8 +233,8 @@ impl AuthorizationServer {
         )
     }
 
-    /// The form of the consent page. Another site knows no `state` that this browser has a cookie
-    /// for, so it cannot send it.
+    /// Handles the consent form. Another site cannot forge it, because it does not know a `state`
+    /// for which this browser has a cookie.
     pub(super) async fn consented(&self, form: &Parameters, headers: &HeaderMap) -> Routed {
         let flow = self.flow(form, headers)?;
         let FlowStep::Consent = flow.step else {

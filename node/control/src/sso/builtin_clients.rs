@@ -1,5 +1,5 @@
 //! The built-in clients of the authorization server: the console, "My access" and `tollbook login`.
-//! Their sign-ins create no grant. Whoever began one exchanges the code for a cookie or a token.
+//! Their sign-ins create no grant. The client exchanges the code for a cookie or a token.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ const LOGIN_CODE_WITHIN: Duration = Duration::from_mins(5);
 /// The page that shows the code for `tollbook login --headless`.
 pub(super) const LOGIN_CODE: &str = "/login-code";
 
-/// Anybody can make a link to this page, so it repeats nothing but a well-formed code.
+/// Anyone can link to this page, so it echoes only a well-formed code.
 pub(super) fn code_page(answer: &Parameters) -> Response<Bytes> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     match answer
@@ -62,7 +62,7 @@ impl AuthorizationServer {
         ))
     }
 
-    /// The first step, with the same consent as any client's.
+    /// Starts a built-in client's sign-in, with the same consent page as for any other client.
     pub(super) fn authorize_own(
         &self,
         own: OwnPage,
@@ -136,7 +136,7 @@ impl AuthorizationServer {
         )
     }
 
-    /// Before anything is stored of a person.
+    /// Checks that the user may use this page, before anything about the user is stored.
     pub(super) fn check_own_access(
         &self,
         own: OwnPage,
@@ -170,7 +170,7 @@ impl AuthorizationServer {
         }
     }
 
-    /// The last step: the browser goes back to the page with a code.
+    /// Completes the sign-in by redirecting the browser back to the page with a code.
     pub(super) async fn finish_own(&self, own: OwnPage, flow: &Flow, owner: String) -> Routed {
         let (client, store) = (flow.client.as_ref().ok_or_else(lost)?, &self.broker.store);
         let (purpose, life) = match own {

@@ -21,7 +21,7 @@ use crate::oauth::random::random_text;
 use crate::oauth::store::TokenSlot;
 use crate::times::after;
 
-/// For a client to use its code.
+/// The lifetime of an authorization code.
 const CODE_WITHIN: Duration = Duration::from_secs(60);
 
 impl AuthorizationServer {
@@ -88,7 +88,8 @@ impl AuthorizationServer {
         ))
     }
 
-    /// Who has a grant with a static token may connect an account for it, whatever the rules say.
+    /// Checks the SSO rules. A user who has a grant with a static token may connect an account for
+    /// it regardless of the rules.
     fn check_access(
         &self,
         flow: &Flow,
@@ -127,8 +128,8 @@ impl AuthorizationServer {
         )))
     }
 
-    /// The way on, where the server wants an account of the person's own that the gate lacks,
-    /// and the ticket by which the person is known on coming back.
+    /// If the server needs a per-user account that is not connected yet, returns the redirect to
+    /// its issuer, and the ticket that identifies the user on return.
     fn send_to_issuer(
         &self,
         flow: &Flow,
@@ -175,7 +176,7 @@ impl AuthorizationServer {
         }
         let tokens = client.redeem(&flow.attempt, answer).await?;
         self.catch_up().await?;
-        // It is gone if the person was removed while the browser was away.
+        // The ticket is gone if the user was removed while the browser was at the issuer.
         let ticket = store.replica.read(|state| state.code(ticket).cloned());
         let ticket = ticket.filter(|one| {
             one.proof == flow.proof() && one.server == server && store.now() < one.until
@@ -201,7 +202,7 @@ impl AuthorizationServer {
         Ok(response)
     }
 
-    /// The last answer to the browser, and the code that must be stored before it is given.
+    /// The final response to the browser, and the code that must be stored before it is sent.
     fn finish(
         &self,
         flow: &Flow,

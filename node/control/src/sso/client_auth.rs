@@ -23,11 +23,11 @@ const ASSERTION_TYPE: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-be
 /// A used assertion is remembered until it expires.
 const ASSERTION_SECONDS_MAX: u64 = 3600;
 const CLOCK_SKEW_SECONDS: u64 = 60;
-/// How the hash of a confidential client begins. Sign-ins store it, so it must not change.
+/// The prefix of a confidential client's hash. Sign-ins store it, so it must not change.
 const CONFIDENTIAL: [u8; 8] = *b"key-auth";
 
-/// What codes and sign-ins store of their client. A confidential client's hash is marked, because a
-/// request can omit the client ID, and a document can change.
+/// The hash by which codes and sign-ins identify their client. A confidential client's hash is
+/// marked, because a request can omit the client ID, and a document can change.
 pub(super) fn client_hash(id: &str, is_confidential: bool) -> [u8; 32] {
     let mut hash: [u8; 32] = Sha256::digest(id).into();
     if let Some(start) = hash.first_chunk_mut().filter(|_| is_confidential) {
@@ -41,7 +41,8 @@ pub(super) fn is_same_client(client: Option<[u8; 32]>, owner: &[u8; 32]) -> bool
     client.map_or_else(|| !owner.starts_with(&CONFIDENTIAL), |hash| hash == *owner)
 }
 
-/// The client id in `Authorization: Basic`. Clients here have no secret, so none is looked at.
+/// The client ID in `Authorization: Basic`. Clients here have no secret, so the password is
+/// ignored.
 fn basic_id(headers: &HeaderMap) -> Option<String> {
     let (scheme, both) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let both = Base64::decode_vec(both.trim()).ok();
@@ -57,7 +58,7 @@ fn rejected(why: &str) -> Rejected {
 }
 
 impl AuthorizationServer {
-    /// The [`client_hash`] of a request's client. None: the request names no client.
+    /// The [`client_hash`] of a request's client; `None` if the request names no client.
     pub(super) async fn client_of(
         &self,
         form: &Parameters,
@@ -125,7 +126,7 @@ impl AuthorizationServer {
         Err(rejected("it is not signed by any of the client's keys"))
     }
 
-    /// Makes an assertion work once in the whole cluster.
+    /// Consumes an assertion, so that it works only once in the whole cluster.
     async fn use_assertion(&self, id: &str, claims: &Claims) -> Result<(), Rejected> {
         let store = &self.broker.store;
         if store.replica.read(State::version) < SENDERS {

@@ -18,9 +18,9 @@ use crate::oauth::rules::Rules;
 const ID_PREFIX: &str = "tbc_";
 const ID_BYTES_MAX: usize = 4096;
 const NAME_CHARS_MAX: usize = 64;
-/// Refused addresses of one registration that are logged.
+/// The maximum number of rejected redirect URIs that are logged per registration.
 const NAMED_MAX: usize = 8;
-/// Where known clients take their answers, beside the person's own computer.
+/// The redirect URIs of known clients, which are allowed in addition to loopback addresses.
 const KNOWN_REDIRECTS: [&str; 5] = [
     // Some releases of Cursor put the server's name into the path.
     "cursor://anysphere.cursor-mcp/oauth/*",
@@ -30,18 +30,18 @@ const KNOWN_REDIRECTS: [&str; 5] = [
     "https://vscode.dev/redirect",
 ];
 
-/// What is read of a registration or a document.
+/// The fields of a registration or a metadata document that the gateway uses.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct ClientMetadata {
     client_name: Option<String>,
     redirect_uris: Vec<String>,
-    /// The keys with which a confidential client signs its assertions. None: it is public.
+    /// The keys with which a confidential client signs its assertions; `None` for a public client.
     #[serde(skip)]
     pub(super) keys: Option<Vec<Jwk>>,
 }
 
 impl ClientMetadata {
-    /// Without characters that hide or turn text.
+    /// The client's name, without characters that hide or reorder text.
     pub(super) fn name(&self) -> String {
         let name = self.client_name.as_deref().unwrap_or_default().chars();
         let name = name.filter(|c| c.is_alphanumeric() || matches!(c, ' '..='~'));
@@ -53,7 +53,7 @@ impl ClientMetadata {
         .to_owned()
     }
 
-    /// Where the answer goes, if the client has named that address and the rules allow it.
+    /// The redirect URI, if the client has registered it and the rules allow it.
     pub(super) fn redirect(&self, asked: Option<&str>, rules: &Rules) -> Result<Url, Rejected> {
         let asked = match (asked, self.redirect_uris.as_slice()) {
             (Some(asked), _) => asked,
@@ -62,7 +62,7 @@ impl ClientMetadata {
         };
         let url = allowed(asked, rules)
             .ok_or_else(|| Rejected::request(&not_allowed(&self.name(), asked)))?;
-        // A program on the person's computer takes any free port (RFC 8252, section 7.3).
+        // A native app on the user's computer may use any port (RFC 8252, section 7.3).
         let is_alike = |named: Url| {
             is_loopback(&url)
                 && is_loopback(&named)
@@ -101,7 +101,7 @@ fn allowed(text: &str, rules: &Rules) -> Option<Url> {
     (is_bare && (is_listed || is_loopback(&url))).then_some(url)
 }
 
-/// Logs an address that no rule allows, and gives the sentence for the client.
+/// Logs a redirect URI that no rule allows, and returns the error message for the client.
 pub(super) fn not_allowed(client: &str, address: &str) -> String {
     let query = if address.contains('?') { "?…" } else { "" };
     let address = shown(address) + query;
@@ -158,7 +158,7 @@ impl AuthorizationServer {
         Ok(json(StatusCode::CREATED, &registered))
     }
 
-    /// The client of an id that was registered here. None: the id is an address.
+    /// Decodes the ID of a client that registered here. `None` if the ID is a URL.
     pub(super) fn registered(&self, id: &str) -> Result<Option<ClientMetadata>, Rejected> {
         if id.len() <= ID_BYTES_MAX && Url::parse(id).is_ok() {
             return Ok(None);

@@ -18,9 +18,9 @@ use crate::oauth::client::Attempt;
 use crate::oauth::form::Parameters;
 use crate::times::after;
 
-/// For each step.
+/// The timeout for each step.
 pub(super) const STEP_WITHIN: Duration = Duration::from_mins(10);
-/// Cookies from which on a browser's oldest sign-ins make room: clients begin several at once.
+/// At this many cookies, a browser's oldest sign-ins are evicted. Clients begin several at once.
 const OPEN_MAX: usize = 8;
 /// Browsers drop a cookie of more than 4,096 bytes.
 const COOKIE_BYTES_MAX: usize = 3900;
@@ -32,9 +32,9 @@ pub(super) struct Flow {
     pub(super) step: FlowStep,
     pub(super) attempt: Attempt,
     pub(super) server: ServerId,
-    /// None: the person came to `/connect/SERVER`.
+    /// `None` if the user came to `/connect/SERVER`.
     pub(super) client: Option<WaitingClient>,
-    /// The client is a page of the gate's own, and `server` is none.
+    /// Set for a built-in client. `server` is then unused.
     #[serde(default)]
     pub(super) own: Option<OwnPage>,
 }
@@ -47,21 +47,21 @@ pub(super) enum OwnPage {
     Login,
 }
 
-/// Where the browser is.
+/// The current step of a sign-in.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum FlowStep {
     Consent,
-    /// At the company's provider, which has this name.
+    /// At the identity provider with this issuer name.
     Provider(String),
-    /// At the issuer of the server. Who has signed in stands in the state, under `ticket`: a
-    /// removed member still has the key of cookies, and could write any name here.
+    /// At the server's issuer. The user's name is in the replicated state under `ticket`, because a
+    /// removed member still has the cookie key and could forge any name here.
     Issuer {
         ticket: SignInId,
         connector: [u8; 16],
     },
 }
 
-/// What an MCP client has asked for.
+/// An MCP client's authorization request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct WaitingClient {
     /// Hash of its id.
@@ -73,7 +73,7 @@ pub(super) struct WaitingClient {
 }
 
 impl Flow {
-    /// What only this step's cookie can show for its ticket. No code of a client has such a proof.
+    /// Binds a ticket to this step's cookie. No client's authorization code can have such a proof.
     pub(super) fn proof(&self) -> TokenHash {
         TokenHash(blake3::derive_key(
             "tollbook sign-in ticket 1",
@@ -105,7 +105,7 @@ pub(super) fn lost() -> Rejected {
 }
 
 impl AuthorizationServer {
-    /// How names of cookies begin, and what they end with. Browsers take `__Host-` by `https` only.
+    /// The cookies' name prefix and extra attribute. Browsers accept `__Host-` only over `https`.
     fn cookie_form(&self) -> (&'static str, &'static str) {
         if self.broker.url("").starts_with("https:") {
             ("__Host-tollbook-", "; Secure")
@@ -114,7 +114,7 @@ impl AuthorizationServer {
         }
     }
 
-    /// Sets the cookies of a step. With no `life` they are removed.
+    /// Sets the cookies of a step. A zero `life` removes them.
     fn set_cookies(
         &self,
         response: &mut Response<Bytes>,
@@ -135,7 +135,7 @@ impl AuthorizationServer {
                 .ok()
                 .filter(|_| life > 0)
                 .unwrap_or_default();
-            // With `Strict` it would be missing when the provider sends the browser back.
+            // With `Strict`, the cookie would be missing when the provider sends the browser back.
             let cookie = format!(
                 "{prefix}{name}={value}; Max-Age={life}; Path=/; HttpOnly; SameSite=Lax{secure}"
             );
@@ -146,7 +146,7 @@ impl AuthorizationServer {
         Some(())
     }
 
-    /// What this browser has open, the newest first, each with the number of its cookies.
+    /// This browser's sign-ins in progress, newest first, each with the number of its cookies.
     fn flows(&self, headers: &HeaderMap) -> Vec<(Flow, usize)> {
         let (now, (prefix, _)) = (self.broker.store.now(), self.cookie_form());
         let lines = headers.get_all(COOKIE).iter();
@@ -172,7 +172,7 @@ impl AuthorizationServer {
         flows.into_iter().rev().map(|(_, flow)| flow).collect()
     }
 
-    /// The sign-in that an answer belongs to.
+    /// The sign-in that a response belongs to.
     pub(super) fn flow(&self, answer: &Parameters, headers: &HeaderMap) -> Result<Flow, Rejected> {
         self.flows(headers)
             .into_iter()
@@ -190,7 +190,8 @@ impl AuthorizationServer {
         Ok(response)
     }
 
-    /// The same for a first step, for which the oldest sign-ins make room.
+    /// Like [`Self::remember`], for a first step. Also evicts the oldest sign-ins if there are too
+    /// many.
     pub(super) fn begin(
         &self,
         flow: &Flow,
@@ -207,7 +208,8 @@ impl AuthorizationServer {
         self.remember(flow, page)
     }
 
-    /// Ends a step: its cookie goes, and a client that waits is told of a refusal.
+    /// Ends a step: removes its cookie, and reports a rejection to the waiting client, if there is
+    /// one.
     pub(super) fn leave(&self, flow: &Flow, next: Routed) -> Response<Bytes> {
         let mut response = next.unwrap_or_else(|rejected| match &flow.client {
             Some(client) => self.refuse(client, &rejected),
@@ -218,7 +220,7 @@ impl AuthorizationServer {
     }
 
     pub(super) fn refuse(&self, client: &WaitingClient, rejected: &Rejected) -> Response<Bytes> {
-        // Many clients show their user nothing of this.
+        // Log the reason, because many clients do not show it to their user.
         tracing::info!(
             client = client.name,
             reason = rejected.why,
@@ -233,7 +235,7 @@ impl AuthorizationServer {
         )
     }
 
-    /// Sends the browser to the client, with `state` and `iss` (RFC 9207) beside the answer.
+    /// Redirects the browser to the client, adding `state` and `iss` (RFC 9207) to the response.
     pub(super) fn send_back(
         &self,
         client: &WaitingClient,

@@ -9,8 +9,8 @@ use subtle::ConstantTimeEq as _;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::SignInId;
 
-/// Of the 32 characters of a refresh token's secret, so many are secret (130 bits). The others
-/// are a MAC, by which an old token is told from a made-up one without any being remembered.
+/// This many of the 32 characters of a refresh token's secret are random (130 bits). The others are
+/// a MAC, which distinguishes an old token from a forged one without storing either.
 const SECRET_DIGITS: usize = 22;
 
 pub(super) struct SignInKeys {
@@ -19,7 +19,7 @@ pub(super) struct SignInKeys {
     tokens: [u8; 32],
 }
 
-/// What a client gets for a code or a refresh token.
+/// The tokens that a client gets for a code or a refresh token.
 pub(super) struct NextTokens {
     pub(super) access: Token,
     pub(super) refresh: Token,
@@ -35,7 +35,7 @@ impl SignInKeys {
         }
     }
 
-    /// A MAC and the bytes, as text.
+    /// Encodes the bytes, prefixed with their MAC, as text.
     pub(super) fn sign(&self, bytes: &[u8]) -> String {
         let mac = blake3::keyed_hash(&self.clients, bytes);
         Base64UrlUnpadded::encode_string(&[mac.as_bytes(), bytes].concat())
@@ -63,8 +63,8 @@ impl SignInKeys {
         self.cookies.decrypt(&XNonce::from(*nonce), body).ok()
     }
 
-    /// The tokens that follow a secret. The same refresh token gives the same ones at every node,
-    /// so an answer can be repeated although it is stored nowhere.
+    /// Derives the next tokens from a secret. The same refresh token yields the same tokens on
+    /// every node, so a response can be repeated without being stored.
     pub(super) fn next(&self, id: SignInId, secret: &str) -> NextTokens {
         NextTokens {
             access: Token::derived(
@@ -76,7 +76,7 @@ impl SignInKeys {
         }
     }
 
-    /// A refresh token that this cluster has issued, at whatever time.
+    /// Parses a refresh token, if this cluster has ever issued it.
     pub(super) fn issued(&self, text: &str) -> Option<Token> {
         let token = Token::parse_as(TokenClass::Refresh, text).ok()?;
         let genuine = self.refresh_token(SignInId(token.id()), token.secret());
@@ -95,7 +95,7 @@ impl SignInKeys {
         Token::derived(TokenClass::Refresh, id.0, digits)
     }
 
-    /// Numbers below 62.
+    /// Derives 32 base-62 digits.
     fn digits(&self, purpose: u8, id: SignInId, input: &[u8]) -> [u32; 32] {
         let mut words = [[0; 4]; 32];
         let mut hash = blake3::Hasher::new_keyed(&self.tokens);

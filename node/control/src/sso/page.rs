@@ -8,8 +8,8 @@ use sha2::{Digest as _, Sha256};
 
 const STYLE: &str = include_str!("page.css");
 
-/// Asks whether a sign-in is to go on. `facts`: what the person must see, each with its label.
-/// `servers`: those among which the user must choose, if any. `prefix`: the path of `sso.url`.
+/// The consent page. `facts` are the labelled details that the user must see, `servers` are the
+/// choices, if any, and `prefix` is the path of `sso.url`.
 pub(super) fn consent(
     title: &str,
     facts: &[(&str, &str)],
@@ -44,7 +44,7 @@ Next, you sign in with your identity provider.</p>
     page(StatusCode::OK, title, &body)
 }
 
-/// One sentence under a title. What stands in backticks is shown as code.
+/// A page with one sentence under a title. Text in backticks is shown as code.
 pub(super) fn message(status: StatusCode, title: &str, text: &str) -> Response<Bytes> {
     let parts = text.split('`').map(escaped).enumerate();
     let parts = parts.map(|(at, part)| {

@@ -13,7 +13,7 @@ use crate::oauth::dpop;
 use crate::oauth::store::is_applied;
 
 /// Replaces the PKCE challenge of a code that is bound to a key with `dpop_jkt` (section 10). It is
-/// no SHA-256, so no verifier alone matches it.
+/// not a SHA-256 hash, so no verifier alone matches it.
 pub(super) fn bound_challenge(challenge: &str, key: &str) -> String {
     let both = format!("{challenge} {key}");
     let hash = blake3::derive_key("tollbook sign-in bound code 1", both.as_bytes());
@@ -21,8 +21,8 @@ pub(super) fn bound_challenge(challenge: &str, key: &str) -> String {
 }
 
 impl AuthorizationServer {
-    /// The thumbprint of the key that a token request has proven to have. `sign_in` is the one that
-    /// it refreshes, which keeps the key that it began with, or none.
+    /// The thumbprint of the key whose possession a token request has proven. `sign_in` is the
+    /// sign-in being refreshed, which stays bound to its original key, or unbound.
     pub(super) async fn proven_key(
         &self,
         headers: &HeaderMap,

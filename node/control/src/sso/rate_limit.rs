@@ -13,9 +13,9 @@ const SECOND: Duration = Duration::from_secs(1);
 
 pub(super) struct RateLimit {
     clock: Clock,
-    /// What one request takes of a second.
+    /// The share of a second that one request uses up.
     each: Duration,
-    /// Up to when the requests so far have used the time.
+    /// The time up to which earlier requests have used the budget.
     used: Mutex<Moment>,
 }
 

@@ -13,9 +13,9 @@ use crate::oauth::error::OAuthError;
 #[derive(Debug)]
 pub(super) struct Rejected {
     status: StatusCode,
-    /// OAuth's word for it.
+    /// The OAuth error code.
     pub(super) error: &'static str,
-    /// Only of characters that `error_description` may have (RFC 6749, section 5.2).
+    /// Contains only characters that `error_description` allows (RFC 6749, section 5.2).
     pub(super) why: String,
 }
 
@@ -67,7 +67,7 @@ impl Rejected {
 }
 
 impl From<OAuthError> for Rejected {
-    /// The causes are for the log: they may name files and addresses of the company.
+    /// The causes are only logged, because they may name internal files and addresses.
     fn from(error: OAuthError) -> Self {
         let later = |why: &str| {
             Self::new(

@@ -30,10 +30,10 @@ use crate::oauth::random::random_text;
 use crate::oauth::store::is_applied;
 use crate::times::after;
 
-/// Other refreshes and changes of the rules that may come first.
+/// Attempts to issue tokens despite concurrent refreshes and changes of the rules.
 const TRIES: usize = 4;
 
-/// What only the client that asked for a code can show of it.
+/// The stored hash of a code, which binds it to its client and its PKCE challenge.
 pub(super) fn proof(client: &[u8; 32], challenge: &str, code: &str) -> TokenHash {
     let parts = [
         b"tollbook code v1\n".as_slice(),
@@ -44,7 +44,7 @@ pub(super) fn proof(client: &[u8; 32], challenge: &str, code: &str) -> TokenHash
     TokenHash(Sha256::digest(parts.concat()).into())
 }
 
-/// The public handle of a new sign-in or grant.
+/// A random public ID for a new sign-in or grant.
 pub(super) fn random_id() -> Result<[u8; 12], OAuthError> {
     Ok(Token::generate(TokenClass::Access)
         .map_err(|_| VaultError::Random)?
@@ -106,12 +106,12 @@ impl AuthorizationServer {
         ))
     }
 
-    /// The step before may have been made at another node.
+    /// Catches up with the leader, because another node may have handled the previous step.
     pub(super) async fn catch_up(&self) -> Result<(), OAuthError> {
         Ok(self.probe.catch_up().await?)
     }
 
-    /// None: something changed meanwhile, and it is to be looked at again.
+    /// Exchanges a code for tokens. `None` means that a concurrent change requires a retry.
     async fn redeem(
         &self,
         form: &Parameters,
@@ -159,7 +159,7 @@ impl AuthorizationServer {
         .await
     }
 
-    /// The code of a request, if it waits for this client with this verifier and proven key.
+    /// Finds the request's code, if it is valid for this client, verifier and proven key.
     async fn code(
         &self,
         form: &Parameters,
@@ -197,7 +197,7 @@ impl AuthorizationServer {
             .ok_or_else(unknown)
     }
 
-    /// None: as for a code.
+    /// Exchanges a refresh token. `None` means that a concurrent change requires a retry.
     async fn refresh(
         &self,
         form: &Parameters,
@@ -235,7 +235,7 @@ impl AuthorizationServer {
                 })
                 .await
             }
-            // Another process of the client was first. This one gets the newest tokens, too.
+            // Another process of the client refreshed first. Return the newest tokens here too.
             Some([next, later @ ..]) if store.now() < after(next.issued, overlap) => {
                 for _ in later {
                     tokens = self.keys.next(id, tokens.refresh.expose());
@@ -255,7 +255,7 @@ impl AuthorizationServer {
         }
     }
 
-    /// The sign-in that a token names, if it lasts and is not another client's.
+    /// The sign-in that a token names, if it is active and belongs to this client.
     async fn sign_in_of(
         &self,
         token: &Token,
@@ -281,7 +281,7 @@ impl AuthorizationServer {
         }
     }
 
-    /// Stores the hashes of new tokens by this command, and gives the answer with them.
+    /// Stores the hashes of new tokens with this command, and returns the token response.
     async fn issue(
         &self,
         tokens: &NextTokens,
@@ -314,7 +314,8 @@ impl AuthorizationServer {
         }
     }
 
-    /// Gives the user's grant for all servers what the rules allow now. False: they have changed.
+    /// Updates the user's all-servers grant to what the rules allow. False if the rules have
+    /// changed.
     async fn set_servers(&self, admission: &Admission) -> Result<bool, Rejected> {
         let parts = admission.servers.iter().map(|(server, policy)| {
             Ok(NewPart {
@@ -353,7 +354,8 @@ impl AuthorizationServer {
         json(StatusCode::OK, &answer)
     }
 
-    /// Either token ends the whole sign-in. One that is unknown is no error (RFC 7009, 2.2).
+    /// Revoking either token ends the whole sign-in. An unknown token is not an error (RFC 7009,
+    /// 2.2).
     pub(super) async fn revoke(&self, form: &Parameters, headers: &HeaderMap) -> Routed {
         let text = form
             .get("token")

@@ -18,18 +18,18 @@ use super::rotate::RotateError;
 use crate::config::SealConfig;
 use crate::dir::{Dir, DirError, supplied_seal_keys};
 
-/// The sealing keys, and where they are kept.
+/// The key-encryption keys, and their source.
 pub(super) struct SealKeys {
     dir: Dir,
-    /// `[seal] key`; none: `keys/seal.key`, which this program writes.
+    /// `[seal] key`. If `None`, the keys are in `keys/seal.key`, which Tollbook writes.
     given: Option<Reference>,
     program: Option<SealProgram>,
-    /// The newest first; none where they cannot be used.
+    /// Newest first; empty if the keys cannot be read.
     tokens: RwLock<Vec<Token>>,
 }
 
 impl SealKeys {
-    /// Reads them. Keys that cannot be used leave a node that serves what needs none.
+    /// Reads the keys. If they are unusable, the node still serves whatever needs no credential.
     pub(super) fn new(dir: Dir, seal: &SealConfig) -> Self {
         let given = seal.key.as_deref();
         let program = seal.program.as_ref();
@@ -43,7 +43,7 @@ impl SealKeys {
         keys
     }
 
-    /// Reads them again: somebody may have put the right file there.
+    /// Reads the keys again, because an operator may have installed the right file.
     pub(super) fn look(&self) {
         let tokens = self.read().unwrap_or_else(|error| {
             let error: &dyn std::error::Error = &error;
@@ -60,12 +60,12 @@ impl SealKeys {
         }
     }
 
-    /// Whether this program may write them.
+    /// Whether Tollbook manages the key file, and may write it.
     pub(super) fn are_ours(&self) -> bool {
         self.given.is_none()
     }
 
-    /// The key to seal by; one is made where this node may have none.
+    /// The key that wraps new data keys. It is generated if there is none.
     pub(super) fn newest(&self) -> Result<Token, RotateError> {
         if let Some(key) = self.tokens.read().first() {
             return Ok(key.clone());
@@ -75,7 +75,7 @@ impl SealKeys {
         Ok(made)
     }
 
-    /// Keeps a key before those that there are. Keys that cannot be read are not written over.
+    /// Stores a key as the newest. A key file that cannot be read is not overwritten.
     pub(super) fn take(&self, key: Token) -> Result<(), RotateError> {
         if !self.are_ours() {
             return Err(RotateError::KeyGiven);
@@ -90,11 +90,11 @@ impl SealKeys {
         Ok(())
     }
 
-    /// Puts another key before those that have leaked. Where others keep the keys, they must have
-    /// done so: the first one opens nothing yet.
+    /// Adds a new key in front of leaked ones. If the keys are managed externally, the operator
+    /// must already have done that: the first key must not unwrap any data key yet.
     pub(super) fn replace(&self, row: Option<&VaultRow>) -> Result<(), RotateError> {
         if self.program.is_some() {
-            // The program has its own way to another key.
+            // The plugin manages its own key rotation.
             return Ok(());
         }
         let tokens = self.tokens.read();
@@ -109,7 +109,7 @@ impl SealKeys {
         self.take(Token::generate(TokenClass::Seal).map_err(|_| VaultError::Random)?)
     }
 
-    /// Lets go of the keys before the newest, once that one opens all.
+    /// Removes all keys but the newest, once the newest unwraps all data keys.
     pub(super) fn forget(&self, opens_all: impl Fn(&Token) -> bool) {
         let mut tokens = self.tokens.write();
         let newest = tokens.first().filter(|newest| opens_all(newest)).cloned();
@@ -123,14 +123,14 @@ impl SealKeys {
         }
     }
 
-    /// Unwraps a data key by one of the keys.
+    /// Unwraps a data key with any of the keys.
     pub(super) fn unwrap(&self, vault: &VaultId, wrapped: &[u8]) -> Option<DataKey> {
         let tokens = self.tokens.read();
         let mut opened = tokens.iter().map(|token| by(token).unwrap(vault, wrapped));
         opened.find_map(Result::ok)
     }
 
-    /// Unwraps it by the program; none: there is no program.
+    /// Unwraps a data key with the seal plugin; `None` if no plugin is configured.
     pub(super) async fn unwrap_outside(
         &self,
         number: u32,
@@ -145,7 +145,7 @@ impl SealKeys {
         Some(key.ok_or_else(|| super::plugin::SealProgramError::Wrong.into()))
     }
 
-    /// Wraps a data key: by the program where there is one.
+    /// Wraps a data key, with the seal plugin if one is configured.
     pub(super) async fn wrap(
         &self,
         vault: &VaultId,
@@ -160,14 +160,14 @@ impl SealKeys {
         }
     }
 
-    /// What members that lack it are given.
+    /// The key to send to members that lack it; `None` if the keys are managed externally.
     pub(super) fn to_hand_on(&self) -> Option<Token> {
         let tokens = self.tokens.read();
         tokens.first().filter(|_| self.are_ours()).cloned()
     }
 }
 
-/// What a token wraps by.
+/// The wrapping key that a token holds.
 pub(crate) fn by(token: &Token) -> WrappingKey {
     WrappingKey::new(token.id(), token.key())
 }

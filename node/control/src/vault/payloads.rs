@@ -15,7 +15,7 @@ use tollbook_upstream::vault::{SealContext, VaultError};
 
 use super::{RotateError, Vault, rotate};
 
-/// A new secret is encrypted again if the data key changed meanwhile, so many times.
+/// Attempts to store a new secret, which must be encrypted again if the data key changes meanwhile.
 const TRIES: usize = 3;
 
 /// The generations that were decrypted, and the lock for creating the first.
@@ -53,7 +53,7 @@ pub(crate) fn read_secret(generation: u32, value: &[u8]) -> Option<PayloadSecret
 }
 
 impl Vault {
-    /// None if there is no such generation, or this node cannot decrypt it.
+    /// `None` if there is no such generation, or this node cannot decrypt it.
     pub(crate) fn payload_secret(&self, generation: u32) -> Option<PayloadSecret> {
         let cache = &self.payload_secrets.decrypted;
         let is_it = |secret: &&PayloadSecret| secret.generation == generation;

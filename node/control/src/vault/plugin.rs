@@ -14,15 +14,15 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use zeroize::Zeroizing;
 
-/// For one answer: people wait for it, and a node that starts.
+/// The timeout for one run. Users, or a starting node, are waiting for it.
 const PROGRAM_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: usize = 4096;
 
-/// The program, by its path.
+/// The seal plugin, identified by the path of its executable.
 #[derive(Clone, Debug)]
 pub(super) struct SealProgram(pub(super) PathBuf);
 
-/// Why it gave nothing.
+/// Why the plugin returned no usable output.
 #[derive(Debug, Error)]
 pub(crate) enum SealProgramError {
     #[error("`[seal] program` ended with {status}; its output is in this node's process log")]
@@ -39,12 +39,12 @@ pub(crate) enum SealProgramError {
     Wrong,
 }
 
-/// Ends the program with all that it started, however its caller ends.
+/// Kills the plugin and all its child processes when dropped, even if the caller is cancelled.
 struct ProcessGroup(Child);
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        // Once it was waited for, its number may be another's.
+        // There is no PID once the child has been reaped, because the number may have been reused.
         let number = self.0.id().and_then(|id| i32::try_from(id).ok());
         if let Some(group) = number.and_then(Pid::from_raw) {
             let _gone = kill_process_group(group, Signal::KILL);
@@ -53,7 +53,7 @@ impl Drop for ProcessGroup {
 }
 
 impl SealProgram {
-    /// What it makes of `input`. `verb`: `wrap` or `unwrap`.
+    /// Runs the plugin with `input` on stdin, and returns its stdout. `verb` is `wrap` or `unwrap`.
     pub(super) async fn run(
         &self,
         verb: &'static str,
@@ -79,7 +79,7 @@ async fn answer(
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let write = async {
         if let Some(mut stdin) = stdin {
-            // One that answers before it has read all has what it needs.
+            // A plugin may respond without reading all of its input.
             let _unread = stdin.write_all(input).await;
         }
         Ok(())
@@ -134,7 +134,8 @@ mod tests {
             .map_err(|error| error.to_string())
     }
 
-    /// One after the other: a script that is still open for writing cannot be started.
+    /// The cases run sequentially, because a script that is still open for writing cannot be
+    /// executed.
     #[tokio::test]
     async fn what_it_prints_counts_if_it_ends_well_and_in_time() {
         assert_eq!(run("cat").await, Ok(vec![7; 32]));
@@ -145,7 +146,7 @@ mod tests {
         assert!(silent.ends_with("printed nothing"), "{silent}");
         let long = run("yes").await.unwrap_err();
         assert!(long.contains("4096 bytes"), "{long}");
-        // The clock jumps to the end.
+        // With the clock paused, the timeout fires immediately.
         tokio::time::pause();
         let late = run("sleep 3600 & wait").await.unwrap_err();
         assert!(late.contains("10 s"), "{late}");

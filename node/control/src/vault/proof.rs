@@ -19,21 +19,21 @@ use tollbook_upstream::vault::{DataKey, VaultError};
 use super::{RotateError, Vault};
 use crate::cluster::rpc::marked;
 
-/// First byte of these messages among all that nodes' programs send each other.
+/// The first byte of key challenges, which selects their handler.
 pub(crate) const ASK: u8 = 5;
 const VERSION: u32 = 1;
-/// For a member to write a small file, and to answer.
+/// The timeout for a member to write a small file and respond.
 const PROOF_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Serialize, Deserialize)]
 struct KeyChallenge {
     v: u32,
     vault: String,
-    /// Of the data key.
+    /// The data key's number.
     number: u32,
     wrapped: String,
     nonce: String,
-    /// For members that have none.
+    /// The key-encryption key, for members that lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     seal_key: Option<String>,
 }
@@ -47,7 +47,7 @@ struct KeyProof {
     refused: Option<String>,
 }
 
-/// Answers other members.
+/// The handler for other members' key challenges.
 pub(crate) fn hook(vault: Arc<Vault>) -> AskHook {
     Arc::new(move |_from, message| {
         let vault = Arc::clone(&vault);
@@ -67,7 +67,7 @@ pub(crate) fn hook(vault: Arc<Vault>) -> AskHook {
 }
 
 impl Vault {
-    /// Keeps a sealing key that it lacks, and opens what was wrapped.
+    /// Stores the key-encryption key if it is new, unwraps the data key, and returns the proof.
     async fn prove(&self, message: &[u8]) -> Result<[u8; 32], String> {
         let question: KeyChallenge = serde_json::from_slice(message).map_err(|_| "unreadable")?;
         let read = || {
@@ -77,7 +77,7 @@ impl Vault {
         };
         let (nonce, vault, wrapped) = read().ok_or("unreadable")?;
         let handed_on = question.seal_key.map(Zeroizing::new);
-        // Whose key is given by the configuration has it from there.
+        // A node with `[seal] key` uses only the configured key.
         if let Some(text) = handed_on.filter(|_| self.keys.are_ours()) {
             let key =
                 Token::parse_as(TokenClass::Seal, &text).map_err(|error| error.to_string())?;
@@ -90,13 +90,13 @@ impl Vault {
                 None => return Err("its key-encryption key does not decrypt it".to_owned()),
             },
         };
-        // From the moment on at which it is put to use, no call waits for a program.
+        // Cache the key now, so that no call waits for the seal plugin once the key is in use.
         self.remember(&wrapped, &key);
         Ok(key.prove(&nonce))
     }
 }
 
-/// An error with its causes, for somebody at another node.
+/// Formats an error with its causes, to send to another node.
 fn told(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -107,7 +107,7 @@ fn told(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Asks all other members whether they can open a data key.
+/// Asks all other members to prove that they can unwrap a data key.
 pub(super) async fn ask_all(
     members: &Members,
     (vault, wrapped, key): (&VaultId, &[u8], &DataKey),
@@ -126,7 +126,7 @@ pub(super) async fn ask_all(
     let question = Zeroizing::new(serde_json::to_vec(&question).unwrap_or_default());
     let wanted = tollbook_audit::hex(&key.prove(&nonce));
     let status = members.status();
-    // Learners too: each may serve before the next look.
+    // Include learners, because one may start serving before the next check.
     for member in status.members.into_keys().filter(|id| *id != status.node) {
         let answer = members
             .ask(member, marked(ASK, &question), PROOF_ANSWERED_WITHIN)

@@ -21,7 +21,7 @@ use super::plugin::SealProgramError;
 use super::{VAULT_CHECK_EVERY, Vault, proof};
 use crate::dir::DirError;
 
-/// Why there is no other data key.
+/// Why a key was not created or rotated.
 #[derive(Debug, Error)]
 pub(crate) enum RotateError {
     #[error(
@@ -56,7 +56,7 @@ pub(crate) enum RotateError {
     Vault(#[from] VaultError),
 }
 
-/// Where the recovery key is sealed, as if it were a credential.
+/// The encryption context of the recovery key, which is encrypted like a credential.
 pub(super) const fn recovery_place(vault: VaultId) -> SealContext {
     SealContext {
         vault,
@@ -65,8 +65,8 @@ pub(super) const fn recovery_place(vault: VaultId) -> SealContext {
     }
 }
 
-/// Puts another data key to use; the first one, if there is none. `leaked`: nobody who has a key of
-/// today may open anything by it, so the sealing key and the recovery key are others, too.
+/// Activates a new data key, or the first one. With `leaked`, no current key may give access to the
+/// new one, so the key-encryption key and the recovery key are replaced too.
 pub(crate) async fn rotate(
     vault: &Vault,
     members: &Members,
@@ -100,7 +100,7 @@ pub(crate) async fn rotate(
     let put = key_put(actor, (id, &key, wrapped), &recovery, leaked)?;
     let put = Command::Vault(VaultCommand::KeyPut(put));
     let result = vault.replica.commit(&put).await?;
-    // Or somebody else was first.
+    // Any other result means that a concurrent rotation came first.
     let is_put = matches!(result, CommandResult::Put { .. });
     is_put.then_some(next).ok_or(RotateError::Busy)
 }
@@ -111,7 +111,7 @@ pub(crate) fn new_id() -> Result<VaultId, VaultError> {
     Ok(VaultId(id))
 }
 
-/// The command that puts a data key to use.
+/// Builds the command that activates a data key.
 pub(crate) fn key_put(
     actor: String,
     (vault, key, wrapped): (VaultId, &DataKey, Vec<u8>),
@@ -132,14 +132,14 @@ pub(crate) fn key_put(
 }
 
 impl Vault {
-    /// The key that opens the data key alone.
+    /// The recovery key, which unwraps the data key without a key-encryption key.
     pub(crate) fn recovery_key(&self) -> Result<String, VaultError> {
         let row = self.replica.read(|state| state.vault().cloned());
         let (_, recovery) = self.former(&row.ok_or(VaultError::Closed)?)?;
         Ok(recovery.expose().to_owned())
     }
 
-    /// The data key that is in use, and the recovery key beside it.
+    /// The newest data key, and the recovery key.
     fn former(&self, row: &VaultRow) -> Result<(DataKey, Token), VaultError> {
         let newest = row.newest().ok_or(VaultError::Closed)?;
         let key = self.unwrapped(row, newest)?;
@@ -149,8 +149,8 @@ impl Vault {
         Ok((key, recovery.map_err(|_| VaultError::Closed)?))
     }
 
-    /// The next values that another key than the newest seals, sealed by it. Those that do not open
-    /// are named in the log once and added to `damaged`, so that they hold up no other.
+    /// Re-encrypts the next batch of values that an older key encrypts. Values that cannot be
+    /// decrypted are logged once and added to `damaged`, so that they do not block the others.
     fn next_values(&self, damaged: &mut Damaged) -> Result<Vec<Resealed>, VaultError> {
         let (row, newest) = self.sealing()?;
         for key in &row.keys {
@@ -195,7 +195,7 @@ impl Vault {
         Ok(anew)
     }
 
-    /// What takes a change of keys one step further, if anything does.
+    /// The next command of a key rotation, if there is one.
     fn next_step(&self, damaged: &mut Damaged) -> Result<Option<VaultCommand>, VaultError> {
         let values = self.next_values(damaged)?;
         if !values.is_empty() {
@@ -211,11 +211,11 @@ impl Vault {
     }
 }
 
-/// Values that do not open, by credential and version.
+/// Values that cannot be decrypted, by credential and version.
 type Damaged = HashSet<(CredentialId, u64)>;
 
-/// Where this node leads, seals all values by the newest key and then lets go of the one before,
-/// until the node stops.
+/// On the leader, re-encrypts all values with the newest data key, and then removes the previous
+/// key. Runs until the node stops.
 pub(crate) async fn keep_sealed(vault: Arc<Vault>, gate: Arc<Gate>) {
     let mut damaged = Damaged::new();
     loop {

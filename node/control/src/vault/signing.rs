@@ -17,7 +17,7 @@ use tollbook_upstream::with_causes;
 
 use super::{RotateError, Vault};
 
-/// A new key is encrypted again if the data key changed meanwhile, so many times.
+/// Attempts to store a new key, which must be encrypted again if the data key changes meanwhile.
 const TRIES: usize = 3;
 
 /// The gateway's access to the signing keys.

@@ -60,7 +60,8 @@ pub struct Configuration {
     pub settings: Option<SettingsConfig>,
 }
 
-/// Reads a section that has only comments. Not for a field whose absence lifts a restriction.
+/// Deserializes null, such as a YAML section with only comments, as empty. Do not use this for a
+/// field whose absence lifts a restriction.
 fn or_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     from: D,
 ) -> Result<T, D::Error> {

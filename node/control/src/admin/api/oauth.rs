@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// How many sets of tokens were not revoked at their issuers, by the reason.
+/// The number of token sets that were not revoked at their issuers, by reason.
 pub type NotRevoked = BTreeMap<String, usize>;
 
 /// The active SSO rules.

@@ -18,7 +18,7 @@ pub struct GrantBinding {
     pub networks: Vec<String>,
 }
 
-/// A template's unset variable leaves a field without a value, which must not mean "unbound".
+/// Rejects null. An unset template variable leaves the field null, which must not mean "unbound".
 fn not_null<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     String::deserialize(from).map(Some)
 }

@@ -3,19 +3,19 @@
 
 use tollbook_policy::json::{Kind, ProfileLimits, Value, parse_syntax};
 
-/// A number with a larger exponent keeps it.
+/// Numbers with a larger exponent stay in exponent notation.
 const PLACES_MAX: usize = 400;
 
 /// Compact JSON with sorted keys, no needless escape, and numbers without an exponent.
 pub(super) fn canonical(json: String) -> String {
     match parse_syntax(json.clone(), &ProfileLimits::CALL) {
         Ok(parsed) => write(parsed.root()),
-        // A node with higher limits has read it.
+        // A node with higher limits parsed this call. Show it unchanged.
         Err(_too_deep) => json,
     }
 }
 
-/// The depth of a call bounds the recursion.
+/// The parser's depth limit bounds the recursion.
 fn write(value: Value<'_>) -> String {
     let raw = || value.raw().to_owned();
     match value.kind() {
@@ -38,7 +38,7 @@ fn write(value: Value<'_>) -> String {
     }
 }
 
-/// `0.05e7` as `500000`, digit by digit, so that nothing is rounded.
+/// Rewrites `0.05e7` as `500000`. Works on the digits, so that nothing is rounded.
 fn without_exponent(number: &str) -> Option<String> {
     let (digits, exponent) = number.split_once(['e', 'E'])?;
     let (sign, digits) = digits.split_at(digits.starts_with('-').into());

@@ -1,8 +1,8 @@
 //! Lets `admin.token` approve or reject calls under `tollbook dev`.
 //!
-//! Only a user with a role can decide. So a stand-in gets a role, as `admin.token` could assign by
-//! hand. The role has no token and is limited to servers, so it cannot approve changes and does not
-//! count for two-person control.
+//! Only a user with a role can decide, so a placeholder user is assigned a role, as `admin.token`
+//! could do by hand. The role has no token and is limited to servers, so it cannot approve changes
+//! and does not count for two-person approval.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::admin::operations::roles;
 use crate::admin::problem::{self, AdminRefusal};
 use crate::times::after;
 
-/// The stand-in's name in the audit log.
+/// The placeholder user's name in the audit log.
 pub(super) const APPROVER: &str = "tollbook-dev";
 /// An approval is valid only while its approver has the role.
 const ROLE_OUTLASTS_REQUEST: Duration = Duration::from_hours(24);

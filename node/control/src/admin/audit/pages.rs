@@ -20,7 +20,7 @@ use crate::admin::respond::{self, Queried};
 
 const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 500;
-/// The book is read backwards in steps of so many records, and one answer takes so many steps.
+/// The audit log is read backwards in steps of this many records, at most `STEPS_MAX` per page.
 const STEP_RECORDS: u64 = 2000;
 const STEPS_MAX: usize = 50;
 
@@ -53,7 +53,7 @@ pub(in crate::admin) async fn page(
     )
 }
 
-/// Index of the first record from this time on; none if the book ends before.
+/// The index of the first record at or after `time`; `None` if there is no such record.
 fn index_at(log: &Path, time: u64) -> io::Result<Option<u64>> {
     let is_late = |bytes: &[u8]| {
         serde_json::from_slice::<super::FilterFields<'_>>(bytes)

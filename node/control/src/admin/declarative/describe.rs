@@ -83,7 +83,7 @@ fn parsed(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_default()
 }
 
-/// The end of a period that begins only when the change is approved.
+/// Formats the end of a period that starts only when the change is approved.
 fn postponed(end: Micros) -> String {
     format!("{}, plus the time that this request waits", time(end))
 }
@@ -175,7 +175,7 @@ impl Describer<'_> {
                     ..item(Change, "setting", "two_person", details)
                 }
             }
-            // The link belongs to the grant before it.
+            // The link is part of the preceding grant's item.
             ConsoleCommand::TicketPut(_) => return None,
             _ => unknown(),
         })
@@ -396,7 +396,8 @@ impl Describer<'_> {
         item
     }
 
-    /// Adds the other servers that a grant's token opens, unless the plan has items for them.
+    /// Adds the other servers that a grant's token gives access to, unless the plan has items for
+    /// them.
     fn further_servers(&self, item: &mut PlanItem, grant: &Grant) {
         for (_, part) in self.state.parts_of(grant) {
             if part.id != grant.id

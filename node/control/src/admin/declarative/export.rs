@@ -85,7 +85,7 @@ pub(super) fn configuration(state: &State, now: Micros) -> ExportedConfiguration
     }
 }
 
-/// The grants that files describe: those that have a token and are not revoked.
+/// The grants that configuration files manage: those that have a token and are not revoked.
 pub(super) fn managed_grants(state: &State) -> impl Iterator<Item = &Grant> {
     state.grants_after("").filter(|one| one.has_token())
 }
@@ -98,7 +98,7 @@ pub(super) fn assigned_roles(state: &State) -> impl Iterator<Item = &Staff> {
     state.staff().filter(|one| !state.is_sso_role(&one.person))
 }
 
-/// The same policy with Unix line ends, and without a byte order mark.
+/// Exports a policy's text with Unix line endings and without a byte order mark.
 fn policy(name: &str, text: &str) -> (String, PolicyConfig) {
     let text = text.trim_start_matches('\u{feff}').trim();
     let config = PolicyConfig {

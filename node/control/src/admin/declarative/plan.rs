@@ -29,13 +29,14 @@ use crate::admin::problem::AdminRefusal;
 use crate::config::ProgramMode;
 use crate::oauth::rules::Rules;
 
-/// Errors that one response names.
+/// The maximum number of errors in one response.
 const ERRORS_MAX: usize = 100;
 const ID_BYTES: usize = 8;
-/// Bytes of a plan's lines as JSON. An approval request has them twice, and the CLI reads 64 MiB.
+/// The size limit of a plan's lines as JSON. An approval request contains them twice, and the CLI
+/// reads at most 64 MiB.
 const PLAN_BYTES_MAX: usize = 28 << 20;
 
-/// What the planner needs to know beside the state.
+/// The planner's inputs other than the state.
 pub(super) struct PlanContext {
     pub(super) actor: String,
     pub(super) now: Micros,
@@ -145,7 +146,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// A plan is never shortened, so one that a client could not read is refused.
+    /// Describes the commands. A plan is never truncated, so a plan that is too large for a client
+    /// is rejected.
     fn describe(&mut self) {
         let changes = describe::plan(self.state, &self.planned.commands);
         let bytes = changes
@@ -187,7 +189,7 @@ impl<'a> Planner<'a> {
         });
     }
 
-    /// The value, or else notes the error.
+    /// Returns the value, or records the error at `path`.
     fn at<T>(&mut self, path: &[&str], result: Result<T, AdminRefusal>) -> Option<T> {
         result
             .map_err(|refusal| self.error(path, with_causes(&refusal)))
@@ -237,7 +239,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Refuses files that would leave too few approvers for two-person approval.
+    /// Rejects files that would leave too few approvers for two-person approval.
     fn check_approvers(&mut self) {
         let old = self.state.second_person();
         let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
@@ -292,7 +294,7 @@ fn capture_change(wanted: &CaptureConfig) -> Result<CaptureChange, AdminRefusal>
     })
 }
 
-/// RFC 6901.
+/// Builds a JSON Pointer (RFC 6901).
 fn pointer(path: &[&str]) -> String {
     let escaped = |name: &&str| format!("/{}", name.replace('~', "~0").replace('/', "~1"));
     path.iter().map(escaped).collect()

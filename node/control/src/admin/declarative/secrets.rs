@@ -4,7 +4,7 @@ use tollbook_clients::literal_secrets;
 
 use crate::admin::api::ServerConfig;
 
-/// What an export has in place of a secret.
+/// The placeholder for a secret in an export.
 pub(super) const HIDDEN: &str = "<redacted>";
 
 /// Replaces each secret, and returns the paths of the fields that have one or had one.
@@ -34,7 +34,7 @@ pub(super) fn hide(server: &mut ServerConfig) -> Vec<Vec<String>> {
         if word.starts_with("--") && !word.contains('=') {
             flag.clone_from(word);
         } else {
-            // Another flag is not the value of the one before it.
+            // A flag is not the value of the preceding flag.
             let name = if word.starts_with("--") { "" } else { &name };
             hide_in(&["command"], name, word);
         }

@@ -14,8 +14,8 @@ pub(in crate::admin) const SECOND_US: u64 = 1_000_000;
 const LIMIT_BYTES: RangeInclusive<u64> = 1..=PAYLOAD_BYTES as u64;
 const RETENTION_SECONDS: RangeInclusive<u64> = 1..=36_500 * 86_400;
 
-/// The setting with the fields that the request has. The payload secret must be created first, so
-/// that no call is refused for the lack of it.
+/// Returns the setting with the request's fields applied. The payload secret must be created first,
+/// so that no call is rejected because it is missing.
 pub(in crate::admin) fn put(
     state: &State,
     change: &CaptureChange,

@@ -13,10 +13,10 @@ use crate::config::{is_name, read_duration};
 use crate::names::is_user_name;
 
 const LIFE_DEFAULT: Duration = Duration::from_hours(90 * 24);
-/// Longer than anyone remembers what a grant was for.
+/// The maximum lifetime of a grant or role: ten years.
 const LIFE_MAX: Duration = Duration::from_hours(3653 * 24);
 
-/// Refuses a change that not all members could read.
+/// Rejects a change that needs a newer cluster version, and names the members that are too old.
 pub(in crate::admin) fn version(state: &State, version: u16) -> Result<(), AdminRefusal> {
     if state.version() >= version {
         return Ok(());
@@ -29,7 +29,7 @@ pub(in crate::admin) fn version(state: &State, version: u16) -> Result<(), Admin
     Err(AdminRefusal::TooOld { node })
 }
 
-/// Refuses a name that could be taken for an ID, or that a path or a terminal would mangle.
+/// Rejects a name that could be mistaken for an ID, or that a path or a terminal would mangle.
 pub(in crate::admin) fn name(what: &'static str, name: &str) -> Result<(), AdminRefusal> {
     if is_name(name) && Uuid::try_parse(name).is_err() {
         return Ok(());
@@ -38,19 +38,19 @@ pub(in crate::admin) fn name(what: &'static str, name: &str) -> Result<(), Admin
     Err(AdminRefusal::Name { what, name })
 }
 
-/// Refuses a new user name that could be mistaken for another.
+/// Rejects a new user name that could be mistaken for another.
 pub(in crate::admin) fn user(state: &State, name: Option<&str>) -> Result<(), AdminRefusal> {
     let is_good = name.is_none_or(|name| is_user_name(state, name));
     is_good.then_some(()).ok_or(AdminRefusal::Owner)
 }
 
-/// Refuses a reason that the audit log could not hold in full.
+/// Rejects a reason that is empty, or too long to be recorded in full.
 pub(in crate::admin) fn reason(reason: &str) -> Result<(), AdminRefusal> {
     let is_good = !reason.trim().is_empty() && tollbook_audit::fits(reason, limits::REASON_BYTES);
     is_good.then_some(()).ok_or(AdminRefusal::Reason)
 }
 
-/// A client's text, made safe to repeat in an error.
+/// Truncates a client's text and removes control characters, so that an error can quote it.
 pub(in crate::admin) fn shortened(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(64).collect()
 }

@@ -19,7 +19,7 @@ use crate::config::is_name;
 const SECRET_IN_URL: &str = "the URL contains a secret; with the type `http`, store the whole URL \
                              with `tollbook credential set`, and give only the credential";
 
-/// The command, unless the destination has these settings already.
+/// Builds the command; `None` if the destination already has these settings.
 pub(in crate::admin) fn put(
     state: &State,
     actor: &str,
@@ -49,7 +49,7 @@ pub(in crate::admin) fn put(
     }))
 }
 
-/// The settings as the API and configuration files have them.
+/// Converts stored settings to the form that the API and configuration files use.
 pub(in crate::admin) fn config(settings: &DestinationSettings) -> DestinationConfig {
     let settings = settings.clone();
     DestinationConfig {
@@ -125,7 +125,7 @@ fn check_fields(config: &DestinationConfig) -> Result<(), String> {
         DestinationKind::File => (&[], &["format", "skip_existing"]),
         DestinationKind::Syslog => (&["url"], &["format", "skip_existing", "ca", "credential"]),
         DestinationKind::Splunk => (&["url", "credential"], &["format", "skip_existing", "ca"]),
-        // Then the credential is the whole URL.
+        // Without `url`, the credential holds the whole URL.
         DestinationKind::Http if config.url.is_none() && config.credential.is_some() => {
             (&["credential"], &["format", "skip_existing", "ca"])
         }

@@ -1,4 +1,4 @@
-//! Turns a request for erasure into commands, and says what they do.
+//! Turns an erasure request into commands, with warnings about their effects.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -19,7 +19,7 @@ const NAMED_GRANTS: usize = 20;
 
 /// The commands of one erasure. One approval covers them all.
 pub(in crate::admin) struct ErasurePlan {
-    /// Such as `2026-12-31 of grant ci-bot`.
+    /// Describes the erased data, such as `2026-12-31 of grant ci-bot`.
     pub(in crate::admin) subject: String,
     pub(in crate::admin) commands: Vec<Command>,
     pub(in crate::admin) warnings: Vec<String>,
@@ -161,7 +161,8 @@ fn check_one_user(state: &State, keys: &BTreeSet<(GrantId, u32)>) -> Result<(), 
     Ok(())
 }
 
-/// Names the users who may be the same person, such as one who was removed and came back.
+/// Warns about other user IDs that may be the same individual, such as a user who was removed and
+/// later returned.
 fn related_users_warning(
     state: &State,
     id: UserId,

@@ -23,7 +23,7 @@ impl PartTerms<'_> {
     }
 }
 
-/// A grant's servers as they are after the commands that were made so far.
+/// Tracks a grant's servers as they will be after the commands built so far.
 pub(in crate::admin) struct PartPlan<'a> {
     actor: &'a str,
     grant: GrantId,

@@ -17,7 +17,7 @@ use crate::tickets::TicketPurpose;
 
 const LINK_FOR: Duration = Duration::from_hours(72);
 
-/// What a new grant is made of. Its server and policy may be added by the same change set.
+/// The settings of a new grant. Its server and policy may be added by the same change set.
 pub(in crate::admin) struct GrantTerms<'a> {
     pub(in crate::admin) name: &'a str,
     pub(in crate::admin) server: ServerId,
@@ -26,7 +26,7 @@ pub(in crate::admin) struct GrantTerms<'a> {
     pub(in crate::admin) expires: Micros,
 }
 
-/// A new grant, and its token.
+/// Builds the command that creates a grant, and generates the grant's token.
 pub(in crate::admin) fn create(
     state: &State,
     actor: &str,
@@ -72,7 +72,7 @@ pub(in crate::admin) fn update(
     Command::GrantPut(put)
 }
 
-/// Gives a grant this binding. None if it has it already.
+/// Builds the command that sets a grant's binding; `None` if the binding is unchanged.
 pub(in crate::admin) fn bind(
     state: &State,
     actor: &str,
@@ -114,7 +114,7 @@ pub(in crate::admin) fn link(grant: GrantId, now: Micros) -> (Command, String) {
     (command, format!("/me/#code={code}"))
 }
 
-/// By ID; else the active grant of that name; else the newest that had the name.
+/// Finds a grant by ID, or else the active grant with that name, or else the newest that had it.
 pub(in crate::admin) fn find<'s>(state: &'s State, text: &str) -> Result<&'s Grant, AdminRefusal> {
     let id = text.as_bytes().try_into().ok().map(GrantId);
     let newest = || {
@@ -145,7 +145,7 @@ pub(in crate::admin) fn unrevoked(state: &State, name: &str) -> Result<(Grant, u
         let name = name.to_owned();
         return Err(AdminRefusal::GrantRevoked { name });
     }
-    // A token of its own would outlast the account.
+    // An SSO grant must not get a token of its own, which would outlast the user's account.
     if grant.is_of_sign_ins() {
         return Err(AdminRefusal::GrantOfSignIns);
     }

@@ -15,7 +15,7 @@ use crate::admin::problem::AdminRefusal;
 /// The cluster version from which every node can load a policy that names `secrets_v2` or
 /// `approvers`.
 const NEWER_POLICY_WORDS: u16 = 13;
-/// What a grant without a policy is held to.
+/// The deny-all policy that applies to a grant without a policy.
 const NOTHING_ALLOWED: &str = r#"{"version":"1"}"#;
 
 /// Checks and compiles a policy, which takes milliseconds. `is_label` says whether another policy
@@ -32,7 +32,7 @@ pub(in crate::admin) fn compile(
     Ok((policy_put(actor, name, text, &policy), policy))
 }
 
-/// Refuses a policy that not every node can load.
+/// Rejects a policy that not every node can load. Returns the keys that the policy needs.
 pub(in crate::admin) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminRefusal> {
     if policy.controls_tools() {
         checks::version(state, TOOL_CONTROL)?;
@@ -47,7 +47,7 @@ pub(in crate::admin) fn admit(state: &State, policy: &Policy) -> Result<KeysNeed
     }
     Ok(KeysNeeded {
         vault: policy.asks(),
-        // An older cluster accepts the level `sealed`, and captures from its upgrade on.
+        // An older cluster accepts the level `sealed`, and starts capturing once it is upgraded.
         payloads: policy.captures() && state.version() >= PAYLOADS,
     })
 }
@@ -70,8 +70,8 @@ pub(in crate::admin) fn active(state: &State, name: &str) -> Option<(PolicyDiges
     state.policy(name).map(|old| (old.digest, old.text.clone()))
 }
 
-/// How a draft differs from the active revision. It is stricter if it tightens something, and all
-/// else is neutral and leaves what the audit log records.
+/// Compares a draft with the active revision. The draft counts as stricter if it tightens
+/// something, all other differences are neutral, and it does not change what the audit log records.
 pub(in crate::admin) fn compare(
     active: Option<(PolicyDigest, String)>,
     draft: &str,
@@ -110,7 +110,7 @@ pub(in crate::admin) fn unknown(name: String) -> AdminRefusal {
     AdminRefusal::PolicyUnknown { name }
 }
 
-/// Refuses the name of a policy that does not exist.
+/// Rejects the name of a policy that does not exist.
 pub(in crate::admin) fn check_exists(state: &State, name: &str) -> Result<(), AdminRefusal> {
     let policy = state.policy(name);
     policy.map(drop).ok_or_else(|| unknown(name.to_owned()))

@@ -16,7 +16,7 @@ const FOREVER: &str = "forever";
 const RETENTION: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_hours(36_500 * 24);
 
-/// The command, unless the setting has this value already.
+/// Builds the command; `None` if the setting already has this value.
 pub(in crate::admin) fn put(
     state: &State,
     actor: &str,
@@ -38,7 +38,8 @@ fn parse(text: &str) -> Result<Option<u64>, &'static str> {
     if text.trim().eq_ignore_ascii_case(FOREVER) {
         return Ok(None);
     }
-    // Whoever writes `6m` or `1y6m` here means months, and would lose records too early.
+    // In `6m` or `1y6m` the user means months. Reading that as minutes would delete records too
+    // early.
     let mut units = text.split(|letter: char| !letter.is_ascii_alphabetic());
     if units.any(|unit| unit.eq_ignore_ascii_case("m")) {
         return Err("`m` means minutes; for months, give days, such as `180d`");
@@ -48,7 +49,7 @@ fn parse(text: &str) -> Result<Option<u64>, &'static str> {
     Ok(Some(time.as_secs() * 1_000_000))
 }
 
-/// The setting as it is given.
+/// Formats the setting as a user would write it.
 pub(in crate::admin) fn written(retention_us: Option<u64>) -> String {
     retention_us.map_or_else(
         || FOREVER.to_owned(),
@@ -56,7 +57,8 @@ pub(in crate::admin) fn written(retention_us: Option<u64>) -> String {
     )
 }
 
-/// A hold cannot be changed, so that it is never narrowed by mistake.
+/// Builds the command that places a hold. A hold cannot be changed, so that it is never narrowed by
+/// mistake.
 pub(in crate::admin) fn hold(
     state: &State,
     actor: &str,
@@ -113,8 +115,8 @@ pub(in crate::admin) fn hold_config(hold: &LegalHold) -> HoldConfig {
     }
 }
 
-/// Names the hold or the export for which the state machine would refuse to prune the records below
-/// `before`. `since` is that record's time.
+/// Fails with the hold or export because of which the state machine would reject pruning the
+/// records below `before`. `since` is the time of the record at `before`.
 pub(in crate::admin) fn check_prunable(
     state: &State,
     (before, since): (u64, Micros),

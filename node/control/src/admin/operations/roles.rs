@@ -12,7 +12,7 @@ use crate::names::is_reserved_actor;
 
 const UNUSABLE_ZEROS: usize = 16;
 
-/// Refuses a name under which no user may act.
+/// Rejects a name that is reserved or is not a valid user name.
 pub(in crate::admin) fn check_name(state: &State, person: &str) -> Result<(), AdminRefusal> {
     if is_reserved_actor(person) || checks::user(state, Some(person)).is_err() {
         return Err(AdminRefusal::Person);
@@ -20,8 +20,8 @@ pub(in crate::admin) fn check_name(state: &State, person: &str) -> Result<(), Ad
     Ok(())
 }
 
-/// Gives a user this role, in place of the one that they have, if any. Whether the servers exist is
-/// the caller's to check.
+/// Assigns a role to a user, replacing any current role. The caller must check that the servers
+/// exist.
 pub(in crate::admin) fn assign(
     state: &State,
     actor: &str,
@@ -42,7 +42,7 @@ pub(in crate::admin) fn assign(
         && !state.is_sso_role(&staff.person)
         && current.is_none_or(|old| old.role == staff.role);
     let command: Command = if keeps_terms {
-        // Members of older versions know this one.
+        // Prefer the older command, which members of older versions understand.
         let put = ToolCommand::RolePut {
             actor,
             staff,
@@ -91,14 +91,15 @@ pub(in crate::admin) fn next_token(
     Ok((token.hash(), Some(token.expose().to_owned())))
 }
 
-/// A hash that only identifies a role. No token can be found for it, which its leading zeros show.
+/// A placeholder hash that only identifies a role. No token matches it, and its leading zeros mark
+/// it as unusable.
 pub(in crate::admin) fn no_token() -> Result<TokenHash, AdminRefusal> {
     let mut hash = new_token()?.hash();
     hash.0[..UNUSABLE_ZEROS].fill(0);
     Ok(hash)
 }
 
-/// Whether anyone can have a token with this hash.
+/// Whether this can be the hash of a real token, and not a placeholder from [`no_token`].
 pub(in crate::admin) fn is_usable(hash: TokenHash) -> bool {
     !hash.0.starts_with(&[0; UNUSABLE_ZEROS])
 }

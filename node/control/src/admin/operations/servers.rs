@@ -38,7 +38,7 @@ pub(in crate::admin) fn put(
     if state.server_by_name(&name).is_some_and(|one| one.id != id) {
         return Err(AdminRefusal::ServerNameTaken { name });
     }
-    // An older client does not send these settings, and must not remove them by that.
+    // An older client does not send these settings, so their absence must not remove them.
     let stored = old.map(|old| &old.upstream).filter(|_| new.url.is_some());
     let or_stored = |new: Option<String>, read: fn(&Upstream) -> Option<&str>| {
         let value = new.or_else(|| stored.and_then(read).map(str::to_owned));
@@ -50,7 +50,7 @@ pub(in crate::admin) fn put(
         .sign_requests
         .or_else(|| stored.map(Upstream::signs_requests));
     let upstream = upstream(new, stdio)?;
-    // What the gateway could not use is never committed.
+    // Never commit a definition that the gateway could not use.
     let route = Route::new(&upstream).map_err(AdminRefusal::ServerInvalid)?;
     if !upstream.options().is_empty() {
         checks::version(state, upstream.version())?;
@@ -93,7 +93,7 @@ pub(in crate::admin) fn new_id() -> ServerId {
     ServerId(Uuid::new_v4().into_bytes())
 }
 
-/// By id, else by name.
+/// Finds a server by ID, or else by name.
 pub(in crate::admin) fn find<'b>(state: &'b State, text: &str) -> Result<&'b Server, AdminRefusal> {
     let by_id = Uuid::try_parse(text)
         .ok()
@@ -103,7 +103,7 @@ pub(in crate::admin) fn find<'b>(state: &'b State, text: &str) -> Result<&'b Ser
         .ok_or_else(|| unknown(text.to_owned()))
 }
 
-/// Where a server is, if it is of a kind at which the gateway can use OAuth.
+/// The server's address, if the gateway can use upstream OAuth with this server.
 pub(in crate::admin) fn oauth_target(route: Route) -> Result<Target, AdminRefusal> {
     let Route::Http { target, fixed } = route else {
         return Err(AdminRefusal::OAuthServer);
@@ -121,7 +121,7 @@ pub(in crate::admin) fn unknown(name: String) -> AdminRefusal {
     AdminRefusal::ServerUnknown { name }
 }
 
-/// The oldest form of a definition that can hold all of `new`.
+/// Converts `new` to the oldest `Upstream` variant that can represent all of it.
 fn upstream(new: api::ServerNew, stdio: ProgramMode) -> Result<Upstream, AdminRefusal> {
     let pairs =
         |list: Vec<api::HeaderReference>| list.into_iter().map(|of| (of.name, of.from)).collect();
@@ -155,7 +155,7 @@ fn upstream(new: api::ServerNew, stdio: ProgramMode) -> Result<Upstream, AdminRe
             passed: new.pass_headers,
             options,
         },
-        // Members of older versions know this one.
+        // Members of older versions understand this variant.
         (Some(url), None) if is_plain => Upstream::Http {
             url,
             headers: pairs(new.headers),

@@ -9,7 +9,7 @@ use super::checks;
 use crate::admin::problem::AdminRefusal;
 use crate::oauth::rules::Rules;
 
-/// Checks a document. Whether its servers and policies exist is the caller's to check.
+/// Validates an SSO rules document. The caller must check that its servers and policies exist.
 pub(in crate::admin) fn put(
     state: &State,
     actor: &str,
@@ -18,7 +18,7 @@ pub(in crate::admin) fn put(
     let rules = Rules::parse(text)?;
     rules.check_new()?;
     checks::version(state, rules.cluster_version())?;
-    // Stored in one layout, so that a change of white space ends nobody's tokens.
+    // Store normalized JSON, so that a whitespace change does not invalidate users' tokens.
     let document: Value = serde_json::from_str(text).map_err(AdminRefusal::Json)?;
     let put = OAuthCommand::RulesPut {
         actor: actor.to_owned(),

@@ -6,7 +6,7 @@ use tollbook_state::command::User;
 use super::checks;
 use crate::admin::problem::AdminRefusal;
 
-/// The error for a name that no user has had, or several.
+/// The error for a name that no user, or more than one user, has had.
 pub(in crate::admin) fn not_selected(name: &str, holders: &[&User]) -> AdminRefusal {
     let name = checks::shortened(name);
     if holders.is_empty() {
@@ -20,8 +20,8 @@ pub(in crate::admin) fn not_selected(name: &str, holders: &[&User]) -> AdminRefu
     AdminRefusal::UserAmbiguous { name, holders }
 }
 
-/// The name under which the user with this ID or name is stored now. None for a removed user whose
-/// last name is another user's.
+/// The name under which the user with this ID or name is stored now. `None` for a removed user
+/// whose most recent name now belongs to another user.
 pub(in crate::admin) fn stored_name(
     state: &State,
     asked: &str,

@@ -1,4 +1,4 @@
-//! The routes that say who may call what.
+//! The routes for access control: servers, policies, grants, credentials, users and roles.
 
 use http::StatusCode;
 

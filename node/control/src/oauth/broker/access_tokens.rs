@@ -14,17 +14,17 @@ use super::{TOKENS_WITHIN, TokenBroker};
 use crate::oauth::error::OAuthError;
 use crate::oauth::store::{StoredTokens, TokenSlot};
 
-/// How long a call waits for a renewal while the token that there is would still do.
+/// How long a call waits for a renewal while the current token is still usable.
 const EARLY_WAIT_MAX: Duration = Duration::from_secs(1);
-/// A server that refuses every token causes one renewal in this time, and not one for each call.
+/// A server that rejects every token causes one renewal in this interval, not one per call.
 const REFUSED_AGAIN_WITHIN: Duration = Duration::from_secs(10);
 
-/// Whose call it is, and to which server.
+/// The server of a call, and the owner of its grant.
 #[derive(Debug, PartialEq, Eq)]
 struct Borrower {
     server: ServerId,
     owner: Option<String>,
-    /// Id of the server's connector, and whether each person has tokens of their own there.
+    /// The ID of the server's connector, and whether each user has their own tokens there.
     connector: Option<([u8; 16], bool)>,
 }
 
@@ -53,7 +53,8 @@ impl Borrower {
         })
     }
 
-    /// Nobody else's tokens stand in for a person's.
+    /// Selects the tokens to use. A per-user server never falls back to shared or another user's
+    /// tokens.
     fn slot(&self) -> Result<TokenSlot, NoToken> {
         let each_owner = self.connector.is_some_and(|(_, each_owner)| each_owner);
         Ok(TokenSlot::Server(
@@ -64,7 +65,7 @@ impl Borrower {
 }
 
 impl TokenBroker {
-    /// `url`: where the call goes, if that is settled already.
+    /// `url` is the call's destination, if it is already determined.
     fn borrower(&self, grant: GrantId, url: Option<&str>) -> Result<Borrower, NoToken> {
         self.store.replica.read(|state| {
             let grant = state
@@ -101,7 +102,7 @@ impl TokenBroker {
         })
     }
 
-    /// Tokens that have not ended, renewed if they were due.
+    /// Returns unexpired tokens, after renewing them if that was due.
     async fn current(&self, slot: &TokenSlot, server: &ServerId) -> Result<StoredTokens, NoToken> {
         let (signed_out, clock) = (|| self.signed_out(slot, server), self.fetcher.clock);
         let mut stored = self.store.tokens(slot)?.ok_or_else(signed_out)?;
@@ -173,7 +174,7 @@ impl Broker for TokenBroker {
             .store
             .tokens(&slot)?
             .ok_or_else(|| self.signed_out(&slot, &borrower.server))?;
-        // Tokens of a connector that came in between may be for another address.
+        // If the connector was replaced meanwhile, the tokens may be for another URL.
         if self.borrower(grant, Some(url))? != borrower {
             return Err(late());
         }

@@ -14,22 +14,22 @@ use crate::oauth::provider::Provider;
 use crate::oauth::store::TokenSlot;
 use crate::times::after;
 
-/// How long a sign-in lasts whose provider cannot be asked, since it gave no refresh token.
+/// The lifetime of a sign-in that cannot be rechecked, because the provider gave no refresh token.
 const UNASKED_FOR: Duration = Duration::from_hours(12);
 
-/// What a person gets at a server.
+/// The access that the SSO rules give a user.
 #[derive(Debug)]
 pub(crate) struct Admission {
     pub(crate) owner: String,
     /// Empty in a sign-in for all servers.
     pub(crate) policy: String,
-    /// What the rules allow of what was asked for: each server with its policy.
+    /// The requested servers that the rules allow, each with its policy.
     pub(crate) servers: Vec<(ServerId, String)>,
-    /// Revision of the rules that say so.
+    /// The revision of the rules that were applied.
     pub(crate) rules: u64,
-    /// When an access token ends that is issued now.
+    /// When an access token that is issued now expires.
     pub(crate) access_ends: Micros,
-    /// When the sign-in ends, unless it is refreshed before.
+    /// When the sign-in expires, unless it is refreshed first.
     pub(crate) ends: Micros,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct ConfirmedAccount {
 }
 
 impl TokenBroker {
-    /// The provider, if it is the one that this person's tokens are of.
+    /// The current identity provider, if it is the one that issued this user's tokens.
     pub(super) fn provider_of(&self, owner: &str) -> Result<Arc<Provider>, OAuthError> {
         let provider = self.provider()?;
         let subject = self
@@ -58,7 +58,8 @@ impl TokenBroker {
             .ok_or(OAuthError::OtherAccount)
     }
 
-    /// The account as it is stored for this user, if only a last slash of the issuer differs.
+    /// The account as stored for this user, if it differs at most by a trailing slash in the
+    /// issuer.
     pub(crate) fn stored_subject(&self, owner: &str, subject: &Subject) -> Option<Subject> {
         let replica = &self.store.replica;
         let stored = replica.read(|state| state.person(owner)?.subject.clone())?;
@@ -66,8 +67,8 @@ impl TokenBroker {
             .then_some(stored)
     }
 
-    /// Asks the provider, unless that was done a moment ago. The inner error is final; the outer
-    /// one says that nobody knows.
+    /// Confirms the account with the provider, unless that was done recently. The inner error is
+    /// final. The outer error means that the account's status is unknown.
     pub(crate) async fn account(
         &self,
         owner: &str,
@@ -81,7 +82,7 @@ impl TokenBroker {
             self.store.now(),
             self.people.account_check,
         );
-        // The stored groups say nothing once the rules name another claim.
+        // The stored groups are invalid once the rules name another claim.
         let claim = provider.groups_claim();
         let lacks_groups = |tokens: &Tokens| !claim.is_empty() && !tokens.has_groups_of(claim);
         let stored = match self.store.tokens(&slot)? {
@@ -147,7 +148,8 @@ impl TokenBroker {
         })
     }
 
-    /// The server if the rules allow it, or for [`ServerId::ALL`] each that they allow.
+    /// The allowed servers with their policies: only `server`, or all of them for
+    /// [`ServerId::ALL`].
     pub(crate) fn allowed(
         &self,
         provider: &Provider,
@@ -167,7 +169,7 @@ impl TokenBroker {
         allowed.take(limits::GRANT_SERVERS).collect()
     }
 
-    /// Tells whether a name in a rule means this user.
+    /// Returns a predicate for whether a name in a rule refers to this user.
     pub(crate) fn is_user(&self, user: &str) -> impl Fn(&str) -> bool {
         move |named| {
             let replica = &self.store.replica;
@@ -175,7 +177,8 @@ impl TokenBroker {
         }
     }
 
-    /// The same for a sign-in that there is. None: it was not admitted, and has ended.
+    /// Like [`Self::admit`], for an existing sign-in. `None` if it was not admitted and has been
+    /// ended.
     pub(crate) async fn admit_again(
         &self,
         sign_in: &SignIn,

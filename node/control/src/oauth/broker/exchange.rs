@@ -17,26 +17,28 @@ use crate::oauth::client::Tokens;
 use crate::oauth::error::OAuthError;
 use crate::oauth::store::StoredTokens;
 
-/// Tokens that are kept. Beyond it those that are due go, and then all.
+/// The cache size. When it is reached, tokens due for renewal are evicted, and all tokens if that
+/// does not free enough.
 const KEPT_MAX: usize = 65_536;
-/// Seconds that a token is taken to last where the provider does not say.
+/// A token's assumed lifetime in seconds, if the provider states none.
 const ASSUMED_LIFE_S: u64 = 300;
-/// After a failure, before the provider is asked again.
+/// The pause after a failure, before the provider is asked again.
 const PROVIDER_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// By the credential with the person's own tokens, and the audience. So nothing here outlasts a
-/// sign-out, or reaches somebody who has the same name later.
+/// Exchanged tokens, keyed by the credential with the user's own tokens and by audience. So no
+/// entry is usable after a sign-out, or by a later user with the same name.
 pub(super) type Exchanged = Mutex<HashMap<(CredentialId, String), Arc<ForAudience>>>;
 
 #[derive(Debug, Default)]
 pub(super) struct ForAudience {
     tokens: Mutex<Option<Tokens>>,
-    /// Held by the one call that asks. Holds the last failure, and until when it stands.
+    /// Locked by the one call that performs the exchange. Holds the last failure and when it
+    /// expires.
     asking: tokio::sync::Mutex<Option<(Moment, Arc<OAuthError>)>>,
 }
 
 impl TokenBroker {
-    /// Returns once a token for this audience is at hand.
+    /// Returns once a token for this audience is cached.
     pub(super) async fn exchange(
         &self,
         owner: &str,
@@ -98,7 +100,8 @@ impl TokenBroker {
         Arc::clone(all.entry((own, audience.to_owned())).or_default())
     }
 
-    /// The token that was exchanged for the grant's owner. Its version is the second it was made.
+    /// The token that was exchanged for the grant's owner. Its version is its issue time in
+    /// seconds.
     pub(super) fn exchanged(&self, grant: &GrantId, audience: &str) -> Option<StoredCredential> {
         let own = self.store.replica.read(|state| {
             let owner = state.grant(grant)?.owner.as_deref()?;

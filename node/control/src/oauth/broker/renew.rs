@@ -23,19 +23,19 @@ use crate::oauth::provider::{GroupsNow, Provider};
 use crate::oauth::store::{StoredTokens, TokenSlot, is_applied};
 use crate::times::after;
 
-/// For the issuer's answer, counted from before the lease is proposed.
+/// The timeout for the issuer's response, counted from before the lease is proposed.
 const ANSWER_WITHIN: Duration = Duration::from_secs(7);
-/// For what the provider says of the person, counted from the same moment.
+/// The timeout for fetching the user's groups, counted from the same moment.
 const GROUPS_WITHIN: Duration = Duration::from_secs(9);
-/// For a majority to store the answer. It may hold the only refresh token that is still valid.
+/// How long to keep trying to commit the response, which may hold the only valid refresh token.
 const STORED_WITHIN: Duration = Duration::from_secs(120);
-/// Between two looks at a lease of another node, and two tries of a commit.
+/// The polling interval for another node's lease, and the pause between commit attempts.
 const LEASE_CHECK_EVERY: Duration = Duration::from_millis(20);
 
-/// Renewals that this node makes or waits for. Each one's token is cancelled when it is over.
+/// Renewals that this node performs or waits for. Each `CancellationToken` fires on completion.
 pub(super) type Renewals = Mutex<HashMap<CredentialVersion, CancellationToken>>;
 
-/// One renewal.
+/// A task that renews one set of tokens.
 struct Renewal {
     broker: Arc<TokenBroker>,
     slot: TokenSlot,
@@ -44,8 +44,8 @@ struct Renewal {
 }
 
 impl TokenBroker {
-    /// Has these tokens renewed, waits for it no longer than `within`, and gives what is stored
-    /// then: newer ones, the same ones, or none.
+    /// Starts or joins a renewal of these tokens, and waits at most `within`. Returns the tokens
+    /// stored at that point: newer ones, the same ones, or `None`.
     pub(super) async fn renew(
         &self,
         slot: &TokenSlot,
@@ -112,7 +112,8 @@ impl Renewal {
                 Some(lease) if lease.failed => return Ok(()),
                 Some(_held) => {}
                 None => {
-                    // Before the lease, which is refused if the issuer has been replaced by then.
+                    // Build the client before taking the lease, which is rejected if the issuer has
+                    // been replaced by then.
                     let (client, provider) = self.client().await?;
                     let began = clock.moment();
                     match store.commit(OAuthCommand::Lease(at)).await {
@@ -144,7 +145,7 @@ impl Renewal {
         }
     }
 
-    /// With the lease in hand.
+    /// Refreshes the tokens. The caller holds the lease.
     async fn make(
         &self,
         mut client: IssuerClient,
@@ -167,8 +168,8 @@ impl Renewal {
             }
             Err(error) => error,
         };
-        // Leases are numbered from 1 for each value of the tokens.
-        // A service account has no refresh token to lose, so it goes on asking.
+        // Leases are numbered from 1 for each version of the tokens, so `lease` counts the
+        // attempts. A service account has no refresh token to lose, so it keeps retrying.
         if self.old.tokens.of_client || !error.ends_tokens(provider.is_some(), lease) {
             let unanswered = matches!(error, OAuthError::Broken { .. });
             store
@@ -183,7 +184,7 @@ impl Renewal {
         self.sign_out(&error).await
     }
 
-    /// Deletes the tokens. With those of the provider, the user's sign-ins end.
+    /// Deletes the tokens. If they are from the identity provider, this ends the user's sign-ins.
     async fn sign_out(&self, error: &OAuthError) -> Result<(), OAuthError> {
         let signed_out = OAuthCommand::SignedOut(self.old.at);
         if self.broker.store.commit(signed_out).await? != CommandResult::NotFound {
@@ -203,9 +204,9 @@ impl Renewal {
         Ok(())
     }
 
-    /// The user's groups, if these are tokens of the provider that confirm the account. Without
-    /// any, the last known groups stay for the `grace` of the rules. An error: only a new sign-in
-    /// can tell the groups.
+    /// The user's groups, if these are tokens of the identity provider that confirm the account.
+    /// With `None`, the last known groups stay valid for the rules' `grace` period. An error means
+    /// that only a new sign-in can determine the groups.
     async fn groups(
         &self,
         provider: Option<Arc<Provider>>,
@@ -257,7 +258,8 @@ impl Renewal {
             Ok(GroupsNow::Missing) if is_renewed || groups.is_empty() => {
                 return Ok(Some(Vec::new()));
             }
-            // Either the user has left the last group, or only a first ID token has the claim.
+            // Either the user has left their last group, or only the initial ID token has the
+            // claim.
             Ok(GroupsNow::Missing | GroupsNow::NoSource)
                 if after(confirmed, provider.rules.grace) < store.now() =>
             {
@@ -273,7 +275,8 @@ impl Renewal {
         Ok(None)
     }
 
-    /// An answer that loses against a newer value is dropped. To revoke it might end that one, too.
+    /// Commits the renewed tokens. If newer ones were stored meanwhile, these are dropped but not
+    /// revoked, because revoking them might invalidate the newer ones too.
     async fn keep(&self, tokens: &Tokens, groups: Option<Vec<String>>) -> Result<(), OAuthError> {
         let (store, clock) = (&self.broker.store, self.broker.fetcher.clock);
         let end = clock.moment().after(STORED_WITHIN);

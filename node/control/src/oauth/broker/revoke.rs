@@ -16,12 +16,12 @@ use crate::oauth::error::OAuthError;
 use crate::oauth::provider::Provider;
 use crate::oauth::store::TokenSlot;
 
-/// For all requests together: an administrator waits.
+/// The timeout for all requests together, because an administrator is waiting.
 const REVOKED_WITHIN: Duration = Duration::from_secs(20);
-/// Requests at once.
+/// Concurrent revocation requests.
 const AT_ONCE: usize = 16;
 
-/// One set of tokens that is to end, or why it cannot.
+/// One set of tokens to revoke, or the reason why it cannot be revoked.
 #[derive(Debug)]
 pub(crate) struct Revocation(Result<(Revoker, Tokens), OAuthError>);
 
@@ -46,7 +46,7 @@ impl TokenBroker {
             .collect()
     }
 
-    /// All tokens of a person.
+    /// All tokens of a user.
     pub(crate) fn tokens_of_owner(&self, owner: &str) -> Vec<Revocation> {
         let slots: Vec<TokenSlot> = self.store.replica.read(|state| {
             let all = state
@@ -73,7 +73,7 @@ impl TokenBroker {
         })))
     }
 
-    /// Says for each reason how many were not revoked.
+    /// Revokes the tokens. Returns the number of sets that were not revoked, by reason.
     pub(crate) async fn revoke(&self, all: Vec<Revocation>) -> BTreeMap<String, usize> {
         let (mut left, mut failed) = (all.len(), BTreeMap::new());
         let asked = futures_util::stream::iter(all).map(|one| self.revoke_one(one));

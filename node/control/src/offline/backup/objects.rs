@@ -17,7 +17,7 @@ use tollbook_state::{State, digest_of_objects};
 
 use super::{BackupError, io_error, segment_path, signed, size, unrecorded};
 
-/// What an `admin` record says of the object that it is about.
+/// The fields of an `admin` record that describe the changed object.
 #[derive(Deserialize)]
 struct RecordedObjectChange {
     action: String,
@@ -26,7 +26,7 @@ struct RecordedObjectChange {
     after: Option<String>,
 }
 
-/// What a `prune` record says of all objects.
+/// The digest of all objects in a `prune` record.
 #[derive(Deserialize)]
 struct Objects {
     objects: String,
@@ -35,17 +35,17 @@ struct Objects {
 /// Grants, policies and servers by kind and id, each with its hex digest.
 type Digests = BTreeMap<(String, String), String>;
 
-/// What a book tells of objects: since its newest `prune` record, where it has one.
+/// The objects according to an audit log, since its newest `prune` record if it has one.
 #[derive(Default)]
 struct BookObjects {
-    /// Digest of all of them before.
+    /// The digest of all objects at that `prune` record.
     pruned: Option<String>,
-    /// Of those that were changed, the digest before the first change and after the last.
+    /// For each changed object, the digest before the first change and after the last.
     changed: BTreeMap<(String, String), (Option<String>, Option<String>)>,
 }
 
-/// Each grant, policy and server is the one that the newest record about it names, and none is
-/// missing. Refuses a log whose signed records show that its cluster records its backups.
+/// Checks that each grant, policy and server matches the newest record about it, and that none is
+/// missing. Rejects a log whose signed records show that its cluster records its backups.
 pub(super) fn check(
     root: &Path,
     state: &State,
@@ -59,7 +59,7 @@ pub(super) fn check(
         return Err(BackupError::StateDiffers { what });
     }
     let signed = signed(report);
-    // Only where records are gone does one stand for them, and only if it is signed.
+    // A `prune` record replaces earlier records only if they are gone, and only if it is signed.
     let is_pruned = report.first_record > 0 && earlier.is_none();
     let records = Records::open(root, earlier.map_or(0, size));
     let mut told = BookObjects::default();
@@ -72,8 +72,8 @@ pub(super) fn check(
             told.read(&record, is_pruned && index < signed);
         }
     }
-    // The record of the version may be gone. A `prune` record is not, and from that version on its
-    // digest is one that no objects come to here.
+    // The record of the version upgrade may have been pruned. The `prune` record remains, and from
+    // that version on it has a digest that this check can never match.
     if is_pruned && told.pruned.is_none() {
         return Err(unrecorded(report));
     }
@@ -124,8 +124,8 @@ impl BookObjects {
         }
     }
 
-    /// What of the objects that were found is not as the book tells; `before` are those that there
-    /// were before its first record that was read.
+    /// Names an object in `found` that differs from the audit log. `before` holds the objects that
+    /// existed before the first record that was read.
     fn differs(&self, found: &Digests, before: &Digests) -> Option<String> {
         let mut former = found.clone();
         for (object, (before, after)) in &self.changed {
@@ -135,7 +135,7 @@ impl BookObjects {
             former.remove(object);
             former.extend(before.clone().map(|before| (object.clone(), before)));
         }
-        // Those that nobody changed since: none, or all that there were.
+        // With the changes undone, the objects must equal `before`, or match the `prune` digest.
         match &self.pruned {
             None => {
                 let differs =
@@ -153,7 +153,7 @@ impl BookObjects {
     }
 }
 
-/// The last 32 bytes of the book.
+/// The last 32 bytes of the audit log.
 fn last_frame_hash(root: &Path, head: &Head) -> Result<[u8; 32], BackupError> {
     let (open, bytes) = head.segment();
     let path = segment_path(root, open);

@@ -12,23 +12,23 @@ use super::ACTOR;
 use crate::payload::Decryptor;
 use crate::vault::{by, key_put, new_id, read_secret};
 
-/// What opens a backup's credentials.
+/// A key that decrypts a backup's credentials.
 #[derive(Clone, Debug)]
 pub enum RestoreKey {
-    /// The key for emergencies.
+    /// The recovery key.
     Recovery(Token),
-    /// Of a lost node's `keys/seal.key`.
+    /// The keys from a lost node's `keys/seal.key`.
     Seal(Vec<Token>),
 }
 
-/// One of them, open.
+/// A decrypted credential.
 pub(super) struct OpenedCredential {
     name: String,
     owner: Option<String>,
     value: Zeroizing<Vec<u8>>,
 }
 
-/// All of them.
+/// Decrypts all credentials.
 pub(super) fn open(state: &State, opens: &RestoreKey) -> Result<Vec<OpenedCredential>, VaultError> {
     open_some(state, opens, state.credentials())
 }
@@ -90,7 +90,7 @@ fn open_some<'s>(
     opened.collect()
 }
 
-/// Commands that give a new cluster its first data key, and these credentials under it.
+/// Commands that give a new cluster its first data key, and these credentials encrypted with it.
 pub(super) fn seal(all: &[OpenedCredential], seal_key: &Token) -> Result<Vec<Command>, VaultError> {
     let (vault, key) = (new_id()?, DataKey::generate(1)?);
     let recovery = Token::generate(TokenClass::Recovery).map_err(|_| VaultError::Random)?;
@@ -116,7 +116,7 @@ pub(super) fn seal(all: &[OpenedCredential], seal_key: &Token) -> Result<Vec<Com
     Ok(commands)
 }
 
-/// The names of those that somebody has set, as `name` or `person/name`.
+/// The names of the credentials that users have set, as `name` or `user/name`.
 pub(super) fn names(state: &State) -> Vec<String> {
     let names = state
         .credentials()

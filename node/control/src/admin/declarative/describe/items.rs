@@ -11,7 +11,7 @@ use crate::admin::api::PlanItem;
 /// A field's path, and its position if it is in a list of rules, whose order matters.
 type FieldPlace = (String, Option<usize>);
 
-/// A change that counts as widening, unless its caller knows better.
+/// Builds an item. Anything but a removal counts as widening, unless the caller overrides that.
 pub(super) fn item(action: PlanAction, kind: &str, name: &str, details: Vec<String>) -> PlanItem {
     PlanItem {
         action,
@@ -23,7 +23,7 @@ pub(super) fn item(action: PlanAction, kind: &str, name: &str, details: Vec<Stri
     }
 }
 
-/// A removal that weakens a control, with what is removed and what follows from it.
+/// A removal that weakens a control. `details` says what is removed, and `result` the consequence.
 pub(super) fn weakening(
     kind: &str,
     name: &str,
@@ -37,7 +37,7 @@ pub(super) fn weakening(
     }
 }
 
-/// A change that has no description. Its approver must not take it for harmless.
+/// A change that has no description. It warns the approver not to assume that it is harmless.
 pub(super) fn unknown() -> PlanItem {
     let advice = "this release cannot describe the change; reject it unless you know what it is";
     item(Change, "cluster", "", vec![advice.to_owned()])

@@ -1,4 +1,4 @@
-//! Describes the policies that a plan changes or gives to someone.
+//! Describes the policies that a plan changes or assigns.
 //!
 //! A list of differences cannot show the unchanged rules that begin to apply, so each such policy
 //! is also shown whole. It is shown once, because thousands of grants can share it.
@@ -22,9 +22,9 @@ pub(super) struct PolicyTexts<'a> {
     state: &'a State,
     /// The revisions that the plan applies, by name.
     planned: BTreeMap<&'a str, &'a PolicyPut>,
-    /// The policies that the stored SSO rules name, or that the plan gives to someone.
+    /// The policies that the stored SSO rules name, or that the plan assigns.
     used: BTreeSet<String>,
-    /// The titles of the documents that earlier items have.
+    /// The titles of the documents that earlier items already include.
     shown: RefCell<BTreeSet<String>>,
 }
 
@@ -55,7 +55,7 @@ impl<'a> PolicyTexts<'a> {
             lines(&differences)
         };
         let mut item = item(action, "policy", &put.name, details);
-        // A new policy gives nothing until a grant or an SSO rule names it.
+        // A new policy allows nothing until a grant or an SSO rule names it.
         let is_used = action == Change || self.used.contains(&put.name);
         item.widens = is_used && (widens || differences.is_empty());
         self.attach(&mut item, &put.name);
@@ -146,7 +146,7 @@ pub(super) fn sso_policies(rules: &str) -> BTreeSet<String> {
     grants.map(|rule| rule.policy).collect()
 }
 
-/// As `tollbook policy fmt` writes it, or as written if the formatter refuses it for its size.
+/// Formats a policy like `tollbook policy fmt`. A text too large for the formatter is unchanged.
 fn formatted(text: &str) -> String {
     let text = text.trim_start_matches('\u{feff}');
     tollbook_policy::layout(text).unwrap_or_else(|_| text.to_owned())

@@ -11,7 +11,8 @@ use crate::admin::api::PlanAction::Change;
 use crate::admin::api::PlanItem;
 use crate::admin::declarative::{export, secrets};
 
-/// Any other definition counts as widening, because credentials go where it says.
+/// Any change to a server's definition counts as widening, because the definition decides where
+/// credentials are sent.
 pub(super) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> PlanItem {
     let (old, old_mode) = (state.server(&put.server), state.inventory(put.server));
     let (old_mode, mode) = (old_mode.on_change, mode.unwrap_or(old_mode.on_change));
@@ -27,7 +28,7 @@ pub(super) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
         let trust = |mode| OnChange::ALL.iter().position(|one| *one == mode);
         item.widens = old.upstream != put.upstream || trust(mode) > trust(old_mode);
         if trust(mode) > trust(old_mode) {
-            // The new mode can release these without a review.
+            // The new mode can accept these quarantined definitions without a review.
             for tool in state.tools_of(put.server) {
                 for definition in state.waiting_of(tool) {
                     attach(&mut item, "unreviewed", &tool.name, definition);
@@ -47,7 +48,7 @@ pub(super) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
     item
 }
 
-/// A server's accepted hashes, together with the waiting ones that `is_meant` selects.
+/// A server's accepted hashes, together with the quarantined ones that `is_meant` selects.
 pub(super) fn accepted(
     state: &State,
     server: ServerId,

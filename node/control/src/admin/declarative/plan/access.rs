@@ -20,14 +20,14 @@ use crate::admin::operations::{KeysNeeded, checks, roles, sso};
 use crate::admin::problem::AdminRefusal;
 use crate::times::{after, time};
 
-/// How long before a role expires each plan says so.
+/// Plans warn about a role that expires within this time.
 const ROLE_NOTICE: Duration = Duration::from_hours(14 * 24);
 
-/// When a grant or a role ends.
+/// When a grant or a role expires.
 #[derive(Clone, Copy)]
 struct WantedExpiry {
     at: Micros,
-    /// It is a date. A duration counts only when its object is created.
+    /// Whether the file gives a date. A duration applies only when the object is created.
     is_fixed: bool,
 }
 
@@ -116,7 +116,8 @@ impl Planner<'_> {
             }
             None => old.owner.is_none(),
         };
-        // Whoever has the token must not act as another user, or on a server in place of theirs.
+        // Replace the grant and its token if the owner or the only server changes. The token's
+        // holder must not act as another user or reach a different server.
         let has = |one: &PartTerms<'_>| {
             self.state
                 .parts_of(old)
@@ -149,8 +150,9 @@ impl Planner<'_> {
         self.bind(name, old.id, wanted);
     }
 
-    /// The present name of the user who had this one, unless another user has it now. The identity
-    /// provider can rename a user without any change to the files, so this also warns.
+    /// The current name of the user who was formerly called `name`, unless another user has that
+    /// name now. Also warns, because the identity provider can rename a user without any change to
+    /// the files.
     fn renamed_to(&mut self, name: &str) -> Option<String> {
         let is_free = self.state.user_named(name).is_none();
         let user = self.state.select_user(name).ok().filter(|_| is_free)?;
@@ -236,7 +238,8 @@ impl Planner<'_> {
         self.planned.issued.push(issued);
     }
 
-    /// Expired grants and SSO grants are in no file. They go only with their server or policy.
+    /// Handles grants that the files do not list. Expired grants and SSO grants are never listed,
+    /// so they are pruned only with their server or policy.
     fn unlisted_grants(&mut self) {
         let (state, wanted) = (self.state, self.wanted);
         for grant in state.grants_after("") {
@@ -255,7 +258,8 @@ impl Planner<'_> {
             } else if !self.request.prune || (keeps_server && keeps_policy) {
                 continue;
             } else if grant.is_of_sign_ins() && keeps_server {
-                // Revoking would bar its user. The SSO rules give it a policy at the next refresh.
+                // Revoking would lock its user out. The SSO rules assign a policy at the next
+                // refresh.
                 self.push(grants::update(&self.context.actor, grant, |put| {
                     put.policy = None;
                 }));
@@ -276,7 +280,7 @@ impl Planner<'_> {
     pub(super) fn roles(&mut self) {
         let mut names = BTreeMap::new();
         let mut wanted: Vec<_> = self.wanted.roles.iter().collect();
-        // New approvers come first, so that the last two are never missing in between.
+        // Assign approvers first, so that their number never drops below two in between.
         wanted.sort_by_key(|(_, role)| !is_approver(role));
         for (name, role) in wanted {
             if let Some(other) = names.insert(UserKey::of(name), name) {
@@ -401,7 +405,8 @@ impl Planner<'_> {
         }
     }
 
-    /// The identity provider stays, because stored accounts refer to it. Only its rules go.
+    /// Removes only the SSO rules. The identity provider stays, because stored accounts refer to
+    /// it.
     fn unlisted_sso(&mut self, stored: Option<&str>) {
         let Some(Ok(Value::Object(mut document))) = stored.map(serde_json::from_str) else {
             return;

@@ -8,7 +8,7 @@ use crate::admin::operations::grant_servers::{PartPlan, PartTerms};
 use crate::admin::operations::grants;
 
 impl Planner<'_> {
-    /// None if there is an error.
+    /// Resolves the servers that the files give a grant. `None` if there is an error.
     pub(super) fn wanted_servers<'w>(
         &mut self,
         name: &str,
@@ -46,7 +46,8 @@ impl Planner<'_> {
         each.collect::<Vec<_>>().into_iter().collect()
     }
 
-    /// These come before a change of the grant itself, which gives its parts new revisions.
+    /// Changes the policies of a grant's further servers. This must precede a change of the grant
+    /// itself, which gives its parts new revisions.
     pub(super) fn change_policies(&mut self, grant: &Grant, wanted: &[PartTerms<'_>]) {
         for (_, part) in self
             .state

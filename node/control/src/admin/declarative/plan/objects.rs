@@ -30,7 +30,8 @@ impl Planner<'_> {
         }
     }
 
-    /// No message repeats a value, because it may be a secret.
+    /// Checks that a server has no literal secrets. Errors never quote a value, which may be a
+    /// secret.
     fn has_only_references(&mut self, name: &str, wanted: &ServerConfig) -> bool {
         let (errors, fields) = (self.errors.len(), secrets::hide(&mut wanted.clone()));
         for field in &fields {
@@ -78,7 +79,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Credentials are stored apart from the files, before or after they are applied.
+    /// Only warns about a missing credential, which may be stored before or after the files are
+    /// applied.
     fn warn_of_credentials(&mut self, server: &str, upstream: &Upstream) {
         let route = Route::new(upstream).ok();
         for reference in route.iter().flat_map(Route::references) {
@@ -150,7 +152,7 @@ impl Planner<'_> {
             }
         }
         for (put, mut policy) in changed {
-            // Whether a label is assigned anywhere is known only now.
+            // Compile again, because the full set of assigned labels is known only now.
             if put.text.contains("seen.") {
                 match policies::compile(&put.actor, &put.name, &put.text, &|l| labels.contains(l)) {
                     Ok((_, again)) => policy = again,
@@ -268,7 +270,7 @@ fn server_new(
         transport: wanted.transport,
         networks: wanted.networks.clone(),
         pass_headers: wanted.pass_headers.clone(),
-        // Empty removes a stored one.
+        // An empty value removes the stored CA.
         ca: Some(wanted.ca.clone().unwrap_or_default()),
         sign_requests: Some(wanted.sign_requests),
         client_certificate: Some(wanted.client_certificate.clone().unwrap_or_default()),

@@ -16,7 +16,7 @@ impl Planner<'_> {
             return;
         };
         let mut remaining = BTreeMap::from_iter(self.state.shadows().map(|one| (&*one.name, one)));
-        // A shadow ends by itself when its text becomes the active policy.
+        // A shadow is removed automatically when its text becomes the active policy.
         for put in self.planned.commands.iter().filter_map(policies::put_by) {
             if remaining.get(&*put.name).map(|one| &one.digest) == Some(&put.digest) {
                 remaining.remove(&*put.name);
