@@ -8,24 +8,24 @@ use crate::check::Check;
 use crate::encode::CUT;
 use crate::read::{ChangeView, RecordText, RecordView};
 
-/// What is in force, as far as the log was read: a row for each that ever was.
+/// The active revision of each grant, server and policy that the records so far have named.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InForce {
     grants: RevisionsInForce,
     servers: RevisionsInForce,
     policies: RevisionsInForce,
-    /// Records before the first are not there, or are another log's that this one continues: what
-    /// no record tells may have been told there.
+    /// Earlier records are unavailable, or belong to a log that this one continues. An object that
+    /// no record describes may have been created there.
     continues: bool,
 }
 
-/// By id or name; `None` is what was revoked or removed.
+/// By ID or name; `None` means revoked or removed.
 type RevisionsInForce = BTreeMap<String, Option<RevisionInForce>>;
 
 #[derive(Clone, Debug)]
 struct RevisionInForce {
     revision: u64,
-    /// That of the first call that was decided under the revision, if it names one.
+    /// The digest named by the first call that was decided under this revision, if any.
     digest: Option<String>,
 }
 
@@ -75,7 +75,7 @@ impl InForce {
     }
 }
 
-/// Whether what a call names is what is in force.
+/// Whether the revision and digest that a call names are the active ones.
 fn holds(
     rows: &mut RevisionsInForce,
     name: RecordText<'_>,
@@ -83,7 +83,7 @@ fn holds(
     digest: Option<RecordText<'_>>,
     continues: bool,
 ) -> bool {
-    // Two long names can be cut to the same.
+    // Two long names can be truncated to the same text.
     if name.raw().ends_with(CUT) {
         return true;
     }

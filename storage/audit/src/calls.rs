@@ -1,8 +1,9 @@
 //! Checks across records: each grant's sequence numbers have no gap, and each outcome follows its
 //! own intent.
 //!
-//! The verifier's only memory that grows with the log: one number a grant, and what is known of
-//! each call that is open, or ended `unknown` or `detached`.
+//! Apart from the active revisions, this is the only verifier state that grows with the log: one
+//! number for each grant, and an entry for each call that is open, or ended as `unknown` or
+//! `detached`.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -10,7 +11,7 @@ use alloc::string::String;
 use crate::check::Check;
 use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
 
-/// The calls of a log, as far as it was read.
+/// The state of the calls in the records read so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Calls {
     /// Highest `gs` of each grant.
@@ -19,15 +20,15 @@ pub(crate) struct Calls {
     open: BTreeMap<String, OpenIntent>,
     /// Grants of calls whose outcome is `unknown` or `detached`; one late outcome may still come.
     awaited: BTreeMap<String, String>,
-    /// Records before the first are not there: counters may begin anywhere, and outcomes may be of
-    /// calls that began there.
+    /// Earlier records are unavailable: sequence numbers may start anywhere, and an outcome's
+    /// intent may be missing.
     within: bool,
 }
 
 /// An allowed intent without an outcome.
 #[derive(Clone, Debug)]
 pub(crate) struct OpenIntent {
-    /// Its record.
+    /// The index of its record.
     pub(crate) index: u64,
     grant: String,
 }

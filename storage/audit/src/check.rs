@@ -19,18 +19,18 @@ pub enum Check {
     CallMissing,
     /// An intent for a call that is open.
     CallTwice,
-    /// A census names another number of records than a grant has.
+    /// A census disagrees with a grant's record count.
     Census,
     /// `prev_frame_hash` is not the hash of the frame before.
     Chain,
     /// A checkpoint's size is not the one in its file's name.
     CheckpointName {
-        /// What the note says.
+        /// The size that the checkpoint states.
         size: u64,
     },
     /// The last record of a checkpoint is not a seal.
     CheckpointSeal,
-    /// `config_epoch` went back, or went on by more than one.
+    /// `config_epoch` decreased, or increased by more than one.
     ConfigEpoch,
     /// A line of a partial export is not an index with a record.
     ExportLine,
@@ -42,59 +42,59 @@ pub enum Check {
     FirstIndex,
     /// A record of a partial export does not belong to its selection.
     Foreign,
-    /// The frame itself.
+    /// The frame is malformed or damaged.
     Frame(FrameError),
     /// `frame_no` is not the number of frames before.
     FrameNumber,
     /// The first record is not a genesis record, or another one is.
     Genesis,
-    /// `gs` is not the grant's next.
+    /// `gs` is not the grant's next sequence number.
     GrantSequence {
-        /// What it should be.
         expected: u64,
-        /// What it is.
         found: u64,
     },
-    /// A `key` record does not follow on the key in force.
+    /// A `key` record's `former` key is not the active log key.
     KeyFormer,
     /// A partial export has no proof for the auditor's own checkpoint.
     KnownUnproven,
-    /// `log_id` is not that of origin and genesis record: frames of another log.
+    /// `log_id` does not match the origin and genesis record: the frame belongs to another log.
     LogId,
-    /// `log_index` went back.
+    /// `log_index` decreased.
     LogIndex,
-    /// No checkpoint is there, so nothing vouches for the records.
+    /// There is no checkpoint, so no record is authenticated.
     NoCheckpoint,
     /// No checkpoint has the cosignatures that the trust file asks for.
     NoQuorum,
-    /// A call was decided under a grant, server or policy that was not in force.
+    /// A call was decided under a grant, server or policy that was not active.
     NotInForce,
-    /// The note itself, or its signature.
+    /// A signed checkpoint is malformed, or its signature is invalid.
     Note(NoteError),
     /// The genesis record's origin is not one that the trust file names.
     Origin,
-    /// The log is another one than the trust file names.
+    /// The trust file belongs to another log.
     OtherLog,
-    /// Newer checkpoints lack cosignatures that the trust file asks for, and the log's members or
-    /// keys are not those of its time any more.
+    /// Newer checkpoints lack cosignatures that the trust file requires, and the log's members or
+    /// keys have changed since.
     OutdatedTrust,
     /// An outcome's grant is not that of its intent.
     OutcomeGrant,
-    /// A late outcome where none can be.
+    /// A late outcome for a call that is not awaiting one.
     OutcomeLate,
     /// An outcome without an open, allowed intent before it.
     OutcomeWithoutIntent,
     /// A file cannot be read.
     Read,
-    /// What was read is sound, and is not all of the log.
+    /// No fault was found, but only part of the log was verified.
     Part,
-    /// The record itself.
+    /// The record is malformed.
     Record(RecordError),
-    /// `config_epoch` goes on without the record that says why, or that record stands elsewhere.
+    /// `config_epoch` increases without a record that begins an epoch, or such a record is
+    /// misplaced.
     RecordEpoch,
     /// A record's `node` is not its frame's.
     RecordNode,
-    /// A `lead` record of another term than its frame's, or not above the one before.
+    /// A `lead` record's term differs from its frame's, or is not above the previous `lead`
+    /// record's.
     RecordTerm,
     /// A record's `t` is not its frame's `wall_us`.
     RecordTime,
@@ -103,34 +103,34 @@ pub enum Check {
         /// The checkpoint's size.
         size: u64,
     },
-    /// A seal shares its frame.
+    /// A seal is not alone in its frame.
     SealAlone,
-    /// A seal says something else than the header of its frame.
+    /// A seal contradicts the header of its frame.
     SealHeader,
     /// A seal's `previous` is not the hash of the checkpoint at the seal before.
     SealPrevious,
-    /// Another frame holds the record that a client was told of.
+    /// The record in a client's receipt is in a frame with another hash.
     Seen,
-    /// The log ends before the record that a client was told of.
+    /// The log ends before the record in a client's receipt.
     SeenLater,
     /// A segment's name is not the index of its first record.
     SegmentName,
     /// The selection of a partial export is malformed.
     Selection,
-    /// Fewer records than a checkpoint says.
+    /// The log has fewer records than a checkpoint covers.
     Short {
         /// The checkpoint's size.
         size: u64,
     },
-    /// `term` went back.
+    /// `term` decreased.
     Term,
     /// A segment ends within a frame.
     Torn,
-    /// The trust file.
+    /// The trust file is invalid.
     Trust(TrustError),
-    /// A record that only a newer program can read.
+    /// A record that only a newer version can read.
     Unsupported,
-    /// `wall_us` went back.
+    /// `wall_us` decreased.
     Wall,
 }
 

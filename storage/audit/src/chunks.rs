@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use crate::encode::is_escaped;
 use crate::limits::CHUNK_BYTES_MAX;
 
-/// Splits a text into at least one chunk, so that the encoder cuts none of them.
+/// Splits a text into one or more chunks, each short enough that the encoder does not truncate it.
 #[must_use]
 pub fn text_chunks(text: &str) -> Vec<&str> {
     let (mut chunks, mut start, mut encoded) = (Vec::new(), 0, 0);

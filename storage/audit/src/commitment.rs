@@ -1,20 +1,20 @@
 //! Commitments (keyed hashes) to a call's values. The audit log reveals none of the values, but a
-//! value that is disclosed later can be verified. Each commitment has its own key, so opening one
-//! opens no other.
+//! value that is disclosed later can be verified. Each commitment has its own key, called its
+//! *opening*, so disclosing one key reveals nothing about other commitments.
 
 /// BLAKE3 `derive_key` context of an opening.
 const OPENING_CONTEXT: &str = "tollbook 2026 commitment opening v1";
 
-/// Path of all arguments together; one of them is `args.<key>`.
+/// Path of all arguments together. A single argument's path is `args.<key>`.
 pub const ARGUMENTS: &str = "args";
 /// Path of the `params` of a method other than `tools/call`.
 pub const PARAMS: &str = "params";
-/// Path of the reply.
+/// Path of the server's response.
 pub const REPLY: &str = "reply";
-/// Path of what the client got, where a policy changed or withheld the reply.
+/// Path of the response that the client received, if a policy changed or blocked the original.
 pub const DELIVERED: &str = "delivered";
 
-/// What opens the commitments to one call's paths.
+/// Derives the keys of one call's commitments.
 #[derive(Clone)]
 pub struct Openings {
     salt: [u8; 32],
@@ -27,7 +27,8 @@ impl core::fmt::Debug for Openings {
 }
 
 impl Openings {
-    /// `day_key` is that of the call's grant and day, `call` the call's id as records spell it.
+    /// `day_key` is the key for the call's grant and day. `call` is the call ID as written in
+    /// records.
     #[must_use]
     pub fn new(day_key: &[u8; 32], call: &str) -> Self {
         Self {
@@ -35,16 +36,16 @@ impl Openings {
         }
     }
 
-    /// What opens the commitment to one path: with it a value can be checked, and guessed.
+    /// The key of the commitment to one path. Its holder can verify a value, and also test guesses.
     #[must_use]
     pub fn of(&self, path: &str) -> [u8; 32] {
-        // In one piece: a hasher that takes pieces is two kilobytes to set up.
+        // Concatenate first: an incremental hasher has two kilobytes of state to initialise.
         let material = [&self.salt, path.as_bytes()].concat();
         blake3::derive_key(OPENING_CONTEXT, &material)
     }
 }
 
-/// The commitment to `value`: the exact bytes that were judged and sent, or that came back.
+/// The commitment to `value`: the exact bytes that were evaluated and sent, or that were received.
 #[must_use]
 pub fn commit(opening: &[u8; 32], value: &[u8]) -> [u8; 32] {
     *blake3::keyed_hash(opening, value).as_bytes()

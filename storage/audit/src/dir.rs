@@ -61,50 +61,50 @@ pub use witness::{
     read_request,
 };
 
-/// Bytes that are read at once: more than the longest frame, so that each turn makes progress.
+/// Bytes to read at once: more than the longest frame, so that each read makes progress.
 const READ_BYTES: usize = 1024 * 1024;
 const _: () = assert!(READ_BYTES > FRAME_BYTES_MAX);
-/// By how much a text can grow when it is saved again: UTF-16, and CR LF with blanks before it.
+/// The factor by which an editor can grow a text: UTF-16, CR LF and trailing spaces.
 const SAVED_GROWTH_MAX: usize = 4;
-/// Threads of one verification.
+/// The most threads that one verification uses.
 const JOBS_MAX: usize = 8;
 
-/// What to verify against, and how deep.
+/// The inputs and the depth of a verification.
 #[derive(Clone, Debug, Default)]
 pub struct VerifyOptions {
-    /// The trust file; `trust.policy` of the node's directory where none is named.
+    /// The trust file. Defaults to `trust.policy` in the data directory.
     pub trust: Option<PathBuf>,
-    /// A signed checkpoint that the auditor kept.
+    /// A signed checkpoint that the auditor saved earlier.
     pub known: Option<PathBuf>,
     /// A folder with the segments that were pruned from the log. They are verified with it.
     pub archive: Option<PathBuf>,
-    /// How much is checked.
     pub depth: Depth,
-    /// Threads that read; as many as there are cores where it is not said.
+    /// The number of reader threads. Defaults to the number of cores.
     pub jobs: Option<NonZero<usize>>,
-    /// Only the segment that holds this record and those after it. What is before is taken from the
+    /// Start at the segment that holds this record. The tree of the earlier records comes from the
     /// log's tiles.
     pub from: Option<u64>,
-    /// Nothing after the segment with the first checkpoint that counts and covers this record.
+    /// Stop after the segment with the first checkpoint that meets the quorum and covers this
+    /// record.
     pub to: Option<u64>,
-    /// What a client was told of its call.
+    /// A record position that the gateway reported to a client.
     pub seen: Option<ClientReceipt>,
-    /// Told now and then how far it has come.
+    /// Called periodically with the number of bytes checked.
     pub progress: Option<fn(CheckedBytes)>,
 }
 
 impl VerifyOptions {
     fn threads(&self) -> usize {
         let of_machine = || thread::available_parallelism().ok();
-        // One thread in turn looks at what frames say together, so more do not help.
+        // Checks across frames run on one thread at a time, so more threads do not help.
         let most = self.jobs.or_else(of_machine).map_or(1, NonZero::get);
         most.min(JOBS_MAX)
     }
 }
 
-/// Verifies the log in `dir`: a node's directory or the log directory in it. A directory that a
-/// node is writing to may be verified; what is above its newest checkpoint is then an exception.
-/// A partial export is verified as such, and its report has [`Report::partial`].
+/// Verifies the log in `dir`, which is a data directory or its log directory. A node may be writing
+/// to it; records after the newest checkpoint then cause a warning. `dir` may also be a partial
+/// export, whose report has [`Report::partial`].
 #[must_use]
 pub fn verify(dir: &Path, options: &VerifyOptions) -> Report {
     if is_partial(dir) {
@@ -116,7 +116,7 @@ pub fn verify(dir: &Path, options: &VerifyOptions) -> Report {
     };
     let mut report = by(Skipped::Tiles);
     let check = report.finding.as_ref().map(|finding| finding.check);
-    // Tiles are no evidence: what they make of the records before may be what is wrong.
+    // Tiles are not authenticated, so the fault may be theirs. If so, retry from the records.
     let is_doubtful = matches!(check, Some(Check::Root { .. } | Check::Read));
     let begins = || segments(dir).is_ok_and(|segments| segments.first() == Some(&0));
     if options.from.is_some() && is_doubtful && begins() {
@@ -127,14 +127,14 @@ pub fn verify(dir: &Path, options: &VerifyOptions) -> Report {
     report
 }
 
-/// By what the tree of the records is known that are not verified.
+/// The source of the Merkle tree of the records that are skipped.
 #[derive(Clone, Copy, Debug)]
 enum Skipped {
     Tiles,
     Records,
 }
 
-/// Folder of the segments of a node's directory or a log directory.
+/// The directory that contains the segment folder, given a data directory or a log directory.
 #[must_use]
 pub fn log_dir(dir: &Path) -> PathBuf {
     let inner = dir.join("log");
@@ -145,7 +145,7 @@ pub fn log_dir(dir: &Path) -> PathBuf {
     }
 }
 
-/// All that is needed before the first segment is read.
+/// Everything that is loaded before the first segment is read.
 struct VerifyInputs {
     log: PathBuf,
     trust: Trust,
@@ -154,13 +154,13 @@ struct VerifyInputs {
     /// Sizes of the directory's checkpoints, ascending.
     sizes: Vec<u64>,
     signed_to: u64,
-    /// First indices of those to read.
+    /// The first index of each segment to read.
     segments: Vec<u64>,
     /// The archive, and the first segment that is not read from it.
     archive: Option<(PathBuf, u64)>,
-    /// Of the records before them.
+    /// The tree of the records before those segments.
     skipped: Option<Tree>,
-    /// Of the log's signed notes, where records are skipped.
+    /// The origin in the log's signed checkpoints, if records are skipped.
     origin: Option<String>,
     tiles: Option<TileFault>,
     extent: VerifyExtent,
@@ -169,12 +169,12 @@ struct VerifyInputs {
 impl VerifyInputs {
     fn find(dir: &Path, options: &VerifyOptions, by: Skipped) -> Result<Self, Stop> {
         let log = log_dir(dir);
-        // Reading the folder is the check: it must be there and be ours to read.
+        // Fail early if the folder is missing or unreadable.
         let segments = log.join(SEGMENTS);
         fs::read_dir(&segments).map_err(|error| unreadable(&segments, &error))?;
         let (trust, trust_source) = read_trust(dir, &log, options)?;
-        // The newest checkpoint and the list of them before the segments: a node that goes on
-        // writing meanwhile only makes the log longer than they say.
+        // Read the checkpoints before listing the segments. A concurrent writer can then only make
+        // the log longer than the checkpoints say.
         let mut held = open_held(&log, &trust, options)?;
         let mut sizes = names(&log.join(CHECKPOINTS), parse_note_name)?;
         let of_file = held
@@ -193,7 +193,7 @@ impl VerifyInputs {
             .filter(|first| **first > 0 && options.from.is_none());
         let (pruned, tiles) = pruned.map(|first| prune::stands_for(&log, *first)).unzip();
         let tiles = tiles.flatten();
-        // Without tiles all records are read, for one that lets the beginning go.
+        // If the tiles are unusable, read all records to find the one that authorises the pruning.
         let end = options.to.filter(|_| tiles.is_none()).and_then(|to| {
             let to = to.max(seen.unwrap_or(0));
             let counts = |size: &u64| *size > to && counts(&log, *size, &trust);
@@ -207,7 +207,7 @@ impl VerifyInputs {
         let skipped = match options.from {
             None => pruned,
             Some(from) => {
-                // So that all that is held is reached.
+                // Start early enough to reach every loaded checkpoint and the client's record.
                 let held = held.iter().map(|held| held.size().saturating_sub(1));
                 let from = held.chain(seen).fold(from, u64::min);
                 skip(&log, &mut segments, from, by)?
@@ -222,8 +222,8 @@ impl VerifyInputs {
         let origin = skipped
             .as_ref()
             .and_then(|_| prune::signed_origin(&log, &trust, &held, &sizes));
-        // Of records that are not read: those that were brought along, and where the records are
-        // gone, all.
+        // Checkpoints that end before the first record to read: check the loaded ones and, if the
+        // log is pruned, all others too.
         let passed = sizes.extract_if(.., |size| *size <= first);
         let passed = passed.filter(|_| extent == VerifyExtent::Pruned).collect();
         let kept = held.extract_if(.., |held| held.size() <= first).collect();
@@ -315,7 +315,7 @@ fn add_archived(archive: &Path, segments: &mut Vec<u64>) -> Result<(PathBuf, u64
     Ok((folder, first.unwrap_or(0)))
 }
 
-/// The auditor's own checkpoint and the log's newest, as far as there are any.
+/// Loads the auditor's checkpoint and the log's newest, where they exist.
 fn open_held(
     log: &Path,
     trust: &Trust,
@@ -339,14 +339,14 @@ fn open_held(
     Ok(held)
 }
 
-/// A note whose file's name says no size.
+/// A checkpoint file whose name does not state a size.
 fn unnamed(file: String, bytes: Vec<u8>) -> NoteFile {
     let size = None;
     NoteFile { file, size, bytes }
 }
 
-/// Whether the checkpoint of this size has the cosignatures that it needs. What is wrong with one
-/// is for the verifier to find.
+/// Whether the checkpoint of this size meets the quorum. Also true if it is invalid, which the
+/// verifier then reports.
 fn counts(log: &Path, size: u64, trust: &Trust) -> bool {
     let file = note_name(size);
     let bytes = read_note(&log.join(CHECKPOINTS).join(&file));
@@ -357,8 +357,8 @@ fn counts(log: &Path, size: u64, trust: &Trust) -> bool {
     opened.map_or(true, |opened| opened.is_quorate())
 }
 
-/// Leaves out the segments that begin after the checkpoint at `until`, and after what the auditor
-/// brought along. Index of the first record that is left out.
+/// Drops the segments that begin after both the checkpoint at `until` and the auditor's checkpoint.
+/// Returns the index of the first record that is dropped.
 fn cut(segments: &mut Vec<u64>, until: u64, held: &[VerifiedCheckpoint]) -> Option<u64> {
     let known = held
         .iter()
@@ -370,12 +370,13 @@ fn cut(segments: &mut Vec<u64>, until: u64, held: &[VerifiedCheckpoint]) -> Opti
     end
 }
 
-/// The tree of the first `size` records, by the tiles.
+/// The tree of the first `size` records, computed from the tiles.
 pub(crate) fn tree_before(dir: &Path, size: u64) -> io::Result<Tree> {
     Tiles::of(dir).tree(0..size)
 }
 
-/// The tree of the records below the segments that are left out, if any are.
+/// Drops the segments before the one that holds `from`. Returns the tree of the earlier records, if
+/// any.
 fn skip(log: &Path, segments: &mut Vec<u64>, from: u64, by: Skipped) -> Result<Option<Tree>, Stop> {
     let before = segments.partition_point(|first_index| *first_index <= from);
     drop(segments.drain(..before.saturating_sub(1)));
@@ -408,7 +409,7 @@ fn tree_of_records(log: &Path, size: u64) -> io::Result<Tree> {
     }
 }
 
-/// Opens a file of a log. A link may lead out of it, and a pipe has no end.
+/// Opens a regular file. A symlink could lead out of the log, and a pipe might never end.
 pub(crate) fn open_file(path: &Path) -> io::Result<File> {
     if fs::symlink_metadata(path)?.is_file() {
         File::open(path)
@@ -444,14 +445,14 @@ pub(crate) fn trust_path(
     (path, TrustOrigin::BesideLog)
 }
 
-/// Where the trust file of a node's directory or a log directory is, if none is named.
+/// The default trust file of a data directory or a log directory.
 #[must_use]
 pub fn trust_beside(dir: &Path) -> PathBuf {
     trust_path(dir, &log_dir(dir), &VerifyOptions::default()).0
 }
 
-/// The numbers in the names of a folder's files, ascending; other names are not ours. A folder that
-/// is not there has none.
+/// The numbers in a folder's file names, ascending. Other names are ignored, and a missing folder
+/// counts as empty.
 fn names(folder: &Path, parse: fn(&str) -> Option<u64>) -> Result<Vec<u64>, Stop> {
     list(folder, parse).map_err(|error| unreadable(folder, &error))
 }
@@ -469,20 +470,20 @@ pub(crate) fn list(folder: &Path, parse: fn(&str) -> Option<u64>) -> io::Result<
     Ok(numbers)
 }
 
-/// A note of the log's own. A copy of the log may have been through a program that changes line
-/// ends, so it is read like any other text.
+/// Reads one of the log's own checkpoints. Copying may have changed its line endings, so it is
+/// normalised like any other text.
 fn read_note(path: &Path) -> Result<Vec<u8>, Stop> {
     let read = open_file(path).and_then(|file| read_saved(file, NOTE_BYTES_MAX));
     let bytes = read.map_err(|error| unreadable(path, &error))?;
     Ok(text_files::lines(&bytes).into_bytes())
 }
 
-/// A text of lines as it was written, however it was saved since. Its parser applies `limit`.
+/// Reads a text and normalises its encoding and line endings. Its parser enforces `limit`.
 fn read_lines(path: &Path, limit: usize) -> io::Result<String> {
     Ok(text_files::lines(&read_saved(File::open(path)?, limit)?))
 }
 
-/// The bytes of a text that had at most `limit` before an editor saved it again.
+/// Reads a text that had at most `limit` bytes before an editor saved it again.
 fn read_saved(file: File, limit: usize) -> io::Result<Vec<u8>> {
     let limit = limit.saturating_mul(SAVED_GROWTH_MAX);
     let bytes = read_from(file, limit)?;
@@ -492,7 +493,7 @@ fn read_saved(file: File, limit: usize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// One byte more than the limit at most, so that what is too long is seen to be.
+/// Reads at most `limit` + 1 bytes, so that the caller can detect a file that is too long.
 fn read_limited(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     read_from(File::open(path)?, limit)
 }
@@ -531,7 +532,7 @@ fn read_trust(
     Ok((trust, source))
 }
 
-/// Adds the likely cause to a finding about the syntax of a file that the auditor brought.
+/// Adds the likely cause to a syntax error in a file that the auditor supplied.
 fn mention_mail(stop: Stop) -> Stop {
     let may_be_wrapped = matches!(
         stop.0.1.check,

@@ -17,14 +17,14 @@ use crate::trust::Trust;
 
 const HEADER: &str = "tollbook disclosure v1";
 
-/// What opens one commitment, and the proof of the record that holds it.
+/// The key of one commitment, and the inclusion proof of the record that holds the commitment.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Disclosure {
     /// `args`, `args.<key>` or `reply`.
     pub path: String,
     /// See [`crate::commitment::Openings::of`].
     pub opening: [u8; 32],
-    /// Of the call's intent, or of its outcome for `reply`.
+    /// The proof of the call's intent, or of its outcome for `reply`.
     pub proof: Proof,
 }
 
@@ -35,16 +35,16 @@ impl fmt::Debug for Disclosure {
     }
 }
 
-/// Why a value is not shown to be the one.
+/// Why a disclosure does not confirm a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DisclosureError {
-    /// The record commits to nothing there.
+    /// The record has no commitment for this path.
     None,
-    /// Another value was there.
+    /// The value does not match the commitment.
     Other,
-    /// The record is not proved.
+    /// The record's inclusion proof is invalid.
     Proof(ProofError),
-    /// Not a disclosure's file.
+    /// The file is not a disclosure.
     Syntax,
 }
 
@@ -94,8 +94,8 @@ impl Disclosure {
         })
     }
 
-    /// Whether the call had exactly `value` there, by a record that `trust` vouches for. Says which
-    /// checkpoint does.
+    /// Verifies against `trust` that the call had exactly `value` at this path. Returns the
+    /// checkpoint that covers the record.
     pub fn check(&self, value: &[u8], trust: &Trust) -> Result<Checkpoint, DisclosureError> {
         let checkpoint = self.proof.check(trust).map_err(DisclosureError::Proof)?;
         let committed = self.committed().ok_or(DisclosureError::None)?;

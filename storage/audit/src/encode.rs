@@ -1,8 +1,9 @@
-//! The one encoding of each record: compact JSON, fields in the order of the code below.
+//! The canonical encoding of records: compact JSON, with fields in the order of the code below.
 //!
-//! Nothing here can fail. A string over its limit is cut at a character and ends in `…`; a list
-//! over its limit is cut and the number of what is missing follows as `<name>_more`. Both count
-//! encoded bytes, so the longest record is known beforehand and stays under `RECORD_BYTES_MAX`.
+//! Encoding cannot fail. A string over its limit is truncated at a character boundary and ends in
+//! `…`. A list over its limit is truncated, and the number of omitted items follows as
+//! `<name>_more`. Limits count encoded bytes, so the longest record is known in advance and stays
+//! under `RECORD_BYTES_MAX`.
 
 use alloc::vec::Vec;
 
@@ -20,11 +21,11 @@ use crate::record::{
     RefusedRecord, Reservation, SealRecord, StateRecord, TextRecord, Verdict,
 };
 
-/// Ends a string that was cut.
+/// Marks the end of a truncated string.
 pub(crate) const CUT: &str = "…";
 
-/// Whether a character is written as `\u` and four hex digits: the C0 and C1 controls, and what
-/// breaks or reorders a line, so that a record can be shown on a terminal as it is.
+/// Whether a character is written as `\u` and four hex digits: the C0 and C1 controls, and
+/// characters that break or reorder a line. This makes a record safe to print to a terminal.
 pub(crate) const fn is_escaped(c: char) -> bool {
     matches!(
         c,
@@ -38,9 +39,8 @@ pub(crate) const fn is_escaped(c: char) -> bool {
     )
 }
 
-/// How many bytes from the beginning are surely plain ASCII, written as they are. Looks at eight at
-/// a time, since this is where most of the time of writing and reading a record goes; what is left
-/// when it returns may be plain too.
+/// The length of a prefix of plain ASCII, which needs no escaping. Further bytes may be plain too.
+/// Checks eight bytes at a time, because this dominates the cost of writing and reading a record.
 #[inline]
 pub(crate) fn plain_prefix(bytes: &[u8]) -> usize {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
@@ -48,14 +48,14 @@ pub(crate) fn plain_prefix(bytes: &[u8]) -> usize {
     let mut length = 0;
     for eight in bytes.as_chunks::<8>().0 {
         let word = u64::from_le_bytes(*eight);
-        // Each sets the high bit of its own bytes, where that is not set already: by what a byte
-        // becomes below zero, or above 0x7f.
+        // Each term sets the high bit of the ASCII bytes that it detects, by making them wrap below
+        // zero or exceed 0x7f.
         let is = |byte: u8| (word ^ (ONES * u64::from(byte))).wrapping_sub(ONES);
         let control = word.wrapping_sub(ONES * 0x20);
         let delete = (word & !HIGH) + ONES;
         let marks = (is(b'"') | is(b'\\') | control | delete | word) & HIGH;
         if marks != 0 {
-            // A borrow can mark bytes above the first that is special, never below it.
+            // A borrow can mark bytes after the first special byte, but never before it.
             return length + usize::try_from(marks.trailing_zeros() / 8).unwrap_or(0);
         }
         length += 8;
@@ -137,13 +137,13 @@ fn is_plain(text: &str) -> bool {
     rest.all(|byte| matches!(byte, 0x20..0x7f) && byte != b'"' && byte != b'\\')
 }
 
-/// Whether a record that gives `text` so many bytes has all of it.
+/// Whether `text` fits a field of `limit` encoded bytes without truncation.
 #[must_use]
 pub fn fits(text: &str, limit: usize) -> bool {
     text.len() <= limit && quote(text).len() <= limit + 2
 }
 
-/// `text` as a JSON string, escaped as in a record but never cut.
+/// `text` as a JSON string, escaped as in a record but never truncated.
 pub(crate) fn quote(text: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len() + 2);
     RecordWriter { out: &mut out }.value_text(text, usize::MAX);
@@ -167,7 +167,7 @@ fn approval(w: &mut RecordWriter<'_>, record: &Approval<'_>) {
     w.optional("tool_definition", record.tool_definition, ID_BYTES_MAX);
 }
 
-/// A name of at most `BYTES` with a number.
+/// Writes a `[name, number]` pair, with the name limited to `BYTES`.
 fn counted<const BYTES: usize>(w: &mut RecordWriter<'_>, (name, number): &(&str, u64)) {
     w.out.push(b'[');
     w.value_text(name, BYTES);
@@ -577,14 +577,14 @@ impl RecordWriter<'_> {
         }
     }
 
-    /// How many items a list does not name; nothing when it names all.
+    /// Writes the number of items omitted from a list, unless it is zero.
     fn more(&mut self, name: &str, count: u64) {
         if count > 0 {
             self.integer(name, count);
         }
     }
 
-    /// The first `limit` items; nothing when there are none.
+    /// Writes the first `limit` items. An empty list is omitted.
     fn array<T>(&mut self, name: &str, items: &[T], limit: usize, item: fn(&mut Self, &T)) {
         if items.is_empty() {
             return;

@@ -51,26 +51,26 @@ pub use export::{ExportError, PAYLOADS_FILE, StagedExport, export, stage_export}
 pub use signed::SignedRecords;
 pub use time_input::{When, WhenError, span};
 
-/// What a reading ends with that sees something else than the one before.
+/// The error when a pass sees different data than the previous pass.
 const CHANGED: &str = "the log changed while it was read";
 
-/// What a report is about: one grant, one user or all, and from when until when.
+/// The scope of a report: one grant, one user or all, and a period.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EvidenceQuery {
     grant: Option<String>,
     user: Option<String>,
-    /// The first instant that counts.
+    /// Inclusive.
     pub from: Option<Micros>,
-    /// The first instant that does not any more.
+    /// Exclusive.
     pub until: Option<Micros>,
 }
 
-/// Why this cannot be wanted.
+/// Why a query is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WantedError {
-    /// It ends before it begins.
+    /// The period ends before it begins.
     Order,
-    /// No time at all.
+    /// A time cannot be parsed.
     Time(WhenError),
 }
 
@@ -86,8 +86,8 @@ impl fmt::Display for WantedError {
 impl core::error::Error for WantedError {}
 
 impl EvidenceQuery {
-    /// `grant`: id or label; all without one. `from` and `to`: see [`When`]. A date counts as a
-    /// whole in both; the instant `to` itself does not.
+    /// `grant` is an ID or a name; `None` selects all grants. For `from` and `to`, see [`When`]. A
+    /// date includes its whole day in both, but an instant in `to` is exclusive.
     pub fn new(
         grant: Option<&str>,
         from: Option<&str>,
@@ -108,7 +108,7 @@ impl EvidenceQuery {
         })
     }
 
-    /// Only the grants that this user owns: an ID, or a present or former name.
+    /// Restricts the query to the grants of one user, given by ID or by a present or former name.
     #[must_use]
     pub fn of_user(self, user: Option<&str>) -> Self {
         let user = user.map(ToOwned::to_owned);
@@ -132,12 +132,12 @@ impl EvidenceQuery {
     }
 }
 
-/// How a report is written.
+/// The output format of a report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
     /// A table for spreadsheets, RFC 4180.
     Csv,
-    /// One page that needs nothing else, for the screen and for paper.
+    /// One self-contained page, for screen and print.
     Html,
     /// One JSON object.
     Json,
@@ -150,7 +150,7 @@ impl Format {
     /// Every format, in the order of the enum.
     pub const ALL: [Self; 4] = [Self::Csv, Self::Html, Self::Json, Self::Text];
 
-    /// As an option names it.
+    /// The format's name on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -174,25 +174,25 @@ pub struct Evidence {
     dir: PathBuf,
     wanted: EvidenceQuery,
     report: Report,
-    /// Records that a signed checkpoint vouches for: the first so many.
+    /// The number of leading records that a signed checkpoint covers.
     signed: u64,
     scope: EvidenceScope,
     tally: EvidenceTotals,
     note: Option<String>,
 }
 
-/// Verifies the log in `dir`, a node's directory, a log directory or an export, and sums up what
-/// is wanted.
+/// Verifies the log in `dir`, which is a data directory, a log directory or an export, and computes
+/// the totals for the query.
 #[must_use]
 pub fn report(dir: &Path, wanted: &EvidenceQuery, options: &VerifyOptions) -> Evidence {
     let mut report = dir::verify(dir, options);
-    // Whoever gets the report has no use for the path, and the hash says which file it was.
+    // The report's recipient has no use for the full path, and the hash identifies the file.
     if let Some(trust) = &mut report.trust {
         let name = Path::new(&trust.file).file_name();
         trust.file = name.map_or_else(String::new, |name| name.to_string_lossy().into_owned());
     }
-    // A node may go on writing: what was not verified is not reported. Of a log that is not sound
-    // all is shown that can be read.
+    // A node may still be writing, so report only the verified records. If verification failed,
+    // report all readable records.
     let is_sound = report.finding.is_none();
     let end = if is_sound { report.records } else { u64::MAX };
     let selection = report.partial.as_ref().map(|partial| &partial.selection);
@@ -215,7 +215,7 @@ pub fn report(dir: &Path, wanted: &EvidenceQuery, options: &VerifyOptions) -> Ev
     let (read, read_root) = if report.partial.is_some() {
         each_of_partial(dir, 0..end, add)
     } else {
-        // The tree of what was pruned is what the verification began with.
+        // Start from the tree of the pruned records, as the verification did.
         let mut tree = dir::tree_before(dir, report.first_record).unwrap_or_default();
         let read = each(dir, 0..end, |index, record| {
             if tree.size() < signed {
@@ -250,9 +250,9 @@ pub fn report(dir: &Path, wanted: &EvidenceQuery, options: &VerifyOptions) -> Ev
     }
 }
 
-/// How many records were found to be those that were signed, and their root. What fails above them
-/// does not touch them, but if the auditor's own checkpoint is contradicted, the signer has signed
-/// two histories.
+/// The number of records that were verified as signed, and their root. A later fault does not
+/// affect them. But none counts if the log contradicts the auditor's checkpoint, because the signer
+/// has then signed two histories.
 const fn signed(report: &Report) -> (u64, Hash) {
     match (report.depth, report.verdict, report.covered) {
         (Depth::Chain, _, _) | (_, BookVerdict::Diverged, _) => (0, [0; 32]),
@@ -262,13 +262,13 @@ const fn signed(report: &Report) -> (u64, Hash) {
 }
 
 impl Evidence {
-    /// What the verification found; its exit code is that of the report.
+    /// The verification result, whose exit code is also the report's.
     #[must_use]
     pub const fn verification(&self) -> &Report {
         &self.report
     }
 
-    /// Says that other users have had the name that was asked for. It is not part of the report.
+    /// A notice that other users have had the requested name. It is not part of the report.
     #[must_use]
     pub fn note(&self) -> Option<&str> {
         self.note.as_deref()
@@ -280,8 +280,8 @@ impl Evidence {
         self.scope.ambiguity.as_ref()
     }
 
-    /// Writes the report, the same bytes for the same log and options. Fails where `out` does, and
-    /// if the log was changed since it was verified.
+    /// Writes the report. The same log and options give the same bytes. Fails if `out` fails, or if
+    /// the log has changed since it was verified.
     pub fn write(&self, format: Format, out: &mut dyn Write) -> io::Result<()> {
         let mut out = BufWriter::new(out);
         match format {
@@ -293,7 +293,7 @@ impl Evidence {
         out.flush()
     }
 
-    /// The verdict in a sentence for who does not know the word.
+    /// The verification result in plain words.
     fn verdict(&self) -> &'static str {
         let check = self.report.finding.as_ref().map(|finding| finding.check);
         let is_partial = self.report.partial.is_some();
@@ -336,7 +336,7 @@ impl Evidence {
         }
     }
 
-    /// Whom and when the report is about.
+    /// The report's subject and period, as text.
     fn subject(&self) -> (String, String) {
         let names = [&self.wanted.grant, &self.wanted.user];
         let whom = match names.map(|name| name.as_deref().map(show::clean)) {
@@ -356,7 +356,7 @@ impl Evidence {
         (whom, when)
     }
 
-    /// What must not be taken for an empty report.
+    /// A warning if no grant matches, so that the report is not mistaken for "no activity".
     fn warning(&self) -> Option<&'static str> {
         self.scope.is_nobody().then_some(match self.wanted.user {
             None => "No record in this audit log names that grant. Check its spelling.",
@@ -365,7 +365,7 @@ impl Evidence {
     }
 }
 
-/// Reads records of a range in order and says where the next one would be.
+/// Passes the records of a range to `see`, in order. Returns the next index.
 fn each(
     dir: &Path,
     range: Range<u64>,
@@ -407,7 +407,7 @@ fn each_of_partial(
     (read(), root)
 }
 
-/// What is no record is passed over: the verification has named the first.
+/// `None` for a malformed record. Callers skip it, since verification has reported the first one.
 fn parse(record: &[u8]) -> Option<(&str, RecordView<'_>)> {
     Some((
         core::str::from_utf8(record).ok()?,

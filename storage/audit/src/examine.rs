@@ -7,7 +7,7 @@ use crate::frame::{FrameError, FrameHeader, FrameView, HASH_BYTES, is_cut, next_
 use crate::read::{RecordError, RecordView};
 use crate::tree::{Hash, leaf_hash};
 
-/// How much is checked.
+/// How thoroughly a log is verified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Depth {
     /// Chain and counts only; nothing ties the records to a signature.
@@ -17,22 +17,22 @@ pub enum Depth {
     Full,
 }
 
-/// A piece of a segment, its frames examined.
+/// A piece of a segment whose frames have been checked individually.
 #[derive(Debug)]
 pub struct ExaminedPiece<'a> {
     /// The whole frames at its beginning.
     pub(crate) frames: Vec<FrameFacts>,
-    /// The records of all of them, in order; none where only the chain is checked.
+    /// The records of those frames, in order; empty if only the chain is checked.
     pub(crate) records: Vec<RecordFacts<'a>>,
-    /// What follows the frames.
+    /// The bytes after the frames.
     pub(crate) rest: &'a [u8],
-    /// Why the rest does not begin with a frame. None: a frame may begin there.
+    /// Why `rest` does not begin with a frame. `None` if it may be an incomplete frame.
     pub(crate) error: Option<FrameError>,
-    /// All of it.
+    /// The whole piece.
     pub(crate) bytes: &'a [u8],
 }
 
-/// What a frame says, its hash found right.
+/// A frame whose hash has been verified.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FrameFacts {
     pub(crate) header: FrameHeader,
@@ -40,7 +40,7 @@ pub(crate) struct FrameFacts {
     pub(crate) length: usize,
 }
 
-/// What a record says.
+/// A record with its leaf hash and its parsed fields.
 #[derive(Debug)]
 pub(crate) struct RecordFacts<'a> {
     pub(crate) bytes: &'a [u8],
@@ -63,7 +63,7 @@ impl<'a> ExaminedPiece<'a> {
             match next_frame(examined.rest) {
                 Ok(Some(frame)) => examined.push(&frame, depth),
                 Ok(None) => return examined,
-                // What is missing may still come; whoever knows that it does not says so.
+                // More bytes may follow. If not, the caller reports the truncation.
                 Err(_) if is_cut(examined.rest) => return examined,
                 Err(error) => {
                     examined.error = Some(error);

@@ -20,11 +20,11 @@ pub const FRAME_CONTEXT: &str = "tollbook 2026 audit frame v1";
 const MAGIC: [u8; 4] = *b"TBF1";
 const VERSION: u16 = 1;
 const FLAGS: u16 = 0;
-/// What each frame begins with: magic, version and flags.
+/// The first bytes of every frame: magic, version and flags.
 #[cfg(feature = "std")]
 pub(crate) const PREAMBLE: [u8; 8] = *b"TBF1\x01\0\0\0";
 
-/// A finished frame and where in the log it stands.
+/// An encoded frame and its position in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     /// Header, body and hash, as a segment holds them.
@@ -39,7 +39,7 @@ pub struct Frame {
     pub hash: [u8; 32],
     /// The segment that it belongs to: the index of that segment's first record.
     pub segment_first_index: u64,
-    /// Where in that segment its bytes begin. 0: it opens the segment.
+    /// Its byte offset in that segment; 0 if it starts the segment.
     pub segment_offset: u64,
     /// Index of the Raft entry that it came from.
     pub log_index: u64,
@@ -60,41 +60,39 @@ pub struct FrameHeader {
     pub term: u64,
     /// Raft index of the entry.
     pub log_index: u64,
-    /// Membership in force.
+    /// The epoch of the cluster's membership and log key.
     pub config_epoch: u32,
     /// The node that proposed the entry.
     pub node: u32,
     /// The entry's time; never goes back.
     pub wall_us: Micros,
-    /// Which log.
+    /// Identifies the log.
     pub log_id: [u8; 16],
     /// Hash of the frame before; zero in the first.
     pub prev_frame_hash: [u8; 32],
 }
 
-/// What is wrong with bytes that should be a frame. Alphabetical; each is a named check.
+/// Why bytes are not a valid frame. Alphabetical; each is a named check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
     /// The body is longer than a frame may be.
     BodyTooLong {
-        /// What the header says.
         body_len: u32,
     },
     /// The hash at its end is not the hash of header and body.
     HashDiffers,
-    /// Does not begin as a frame.
+    /// The magic number is wrong.
     Magic,
     /// A record's length passes the end of the body, is zero or is over the limit; or records end
     /// before the body does.
     RecordLength {
-        /// Which record of the frame, from 0.
+        /// The record's position in the frame, from 0.
         record: u32,
     },
     /// A reserved byte or flag is not zero.
     Reserved,
     /// A version that this reader does not know.
     Version {
-        /// What the header says.
         version: u16,
     },
 }
@@ -127,7 +125,6 @@ impl core::error::Error for FrameError {}
 /// A whole frame in borrowed bytes, its hash and its record lengths checked.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameView<'a> {
-    /// The header.
     pub header: FrameHeader,
     /// Hash over header and body.
     pub hash: [u8; 32],
@@ -161,9 +158,9 @@ impl<'a> Iterator for FrameRecords<'a> {
     }
 }
 
-/// The frame at the beginning of `bytes`, all its own checks done.
+/// Parses and checks the frame at the beginning of `bytes`.
 ///
-/// `Ok(None)`: what is there can be the beginning of a frame, but it is not whole.
+/// Returns `Ok(None)` if the bytes are a valid but incomplete frame.
 pub fn next_frame(bytes: &[u8]) -> Result<Option<FrameView<'_>>, FrameError> {
     let Some(header) = FrameHeader::parse(bytes)? else {
         return Ok(None);
@@ -194,8 +191,8 @@ pub fn next_frame(bytes: &[u8]) -> Result<Option<FrameView<'_>>, FrameError> {
     }))
 }
 
-/// Length of the frames at the beginning of `bytes`, by their headers alone. All of `bytes` where
-/// one of them is none: whoever checks the frames will find it.
+/// The length of the complete frames at the beginning of `bytes`, according to their headers. If a
+/// header is invalid, returns the length of `bytes`, so that the full check reports it.
 #[cfg(feature = "std")]
 pub(crate) fn whole_frames(bytes: &[u8]) -> usize {
     let mut whole = 0;
@@ -211,14 +208,14 @@ pub(crate) fn whole_frames(bytes: &[u8]) -> usize {
     }
 }
 
-/// Whether a frame begins here that is longer than what is there, by its own header.
+/// Whether `bytes` is a truncated frame: shorter than a header, or than its header says.
 pub(crate) fn is_cut(bytes: &[u8]) -> bool {
     let longer = |header: FrameHeader| header.hashed_len() + HASH_BYTES > bytes.len();
     FrameHeader::parse(bytes).is_ok_and(|header| header.is_none_or(longer))
 }
 
-/// Where the zeros begin that a crash of the machine left in place of a frame or its end; `None` if
-/// that is not what these bytes are.
+/// If `bytes` is a torn write (an incomplete frame or nothing, followed by zeros), returns the
+/// offset at which the zeros begin.
 pub(crate) fn unfinished(bytes: &[u8]) -> Option<usize> {
     let kept = bytes.iter().rposition(|byte| *byte != 0);
     let kept = kept.map_or(0, |last| last + 1);
@@ -247,10 +244,10 @@ fn frame_hash(header_and_body: &[u8]) -> [u8; 32] {
 }
 
 impl FrameHeader {
-    /// Reads a header; `Ok(None)` when the bytes end within it and agree so far.
+    /// Parses a header. Returns `Ok(None)` if it is incomplete but valid so far.
     pub fn parse(bytes: &[u8]) -> Result<Option<Self>, FrameError> {
         let Some(header) = bytes.first_chunk() else {
-            // What is missing is taken to be right.
+            // Fill in valid values for the missing bytes, and check the rest.
             let right = MAGIC.into_iter().chain(VERSION.to_le_bytes());
             let right = right.chain(core::iter::repeat(0)).skip(bytes.len());
             let mut whole = [0; HEADER_BYTES];
@@ -316,7 +313,7 @@ impl FrameHeader {
         out.extend_from_slice(&[0; 16]);
     }
 
-    /// The whole frame of these records. `body_len` and `count` are set from them.
+    /// Encodes a frame of these records, and sets `body_len` and `count` from them.
     pub(crate) fn frame(&mut self, records: &[Vec<u8>]) -> (Vec<u8>, [u8; 32]) {
         let body_len: usize = records.iter().map(|record| record.len() + 2).sum();
         assert!(!records.is_empty(), "a frame holds a record");
@@ -339,7 +336,7 @@ impl FrameHeader {
     }
 }
 
-/// `N` bytes of the header from `at`; offsets are the constants above, all within it.
+/// `N` bytes of the header from offset `at`. All callers pass constant offsets within the header.
 fn field<const N: usize>(header: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
     header
         .get(at..)

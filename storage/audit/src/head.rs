@@ -1,5 +1,5 @@
-//! The head of the log: all that is needed to append to it. Part of the replicated state, so every
-//! replica makes the same frames.
+//! The head of the log: the state needed to append to it. It is part of the replicated state, so
+//! every replica produces the same frames.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,17 +16,17 @@ use crate::note::Checkpoint;
 use crate::record::{Common, Micros, Record, RecordVersion, SealRecord};
 use crate::tree::{self, Tree};
 
-/// Of the head's own bytes.
+/// The version of the head's serialised form.
 const VERSION: u8 = 1;
 
-/// What a frame says of the Raft entry that it came from.
+/// The Raft entry that a frame came from, as recorded in its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameOrigin {
     /// Term of the entry.
     pub term: u64,
     /// Index of the entry.
     pub log_index: u64,
-    /// Membership in force; a change begins a new segment.
+    /// The epoch of the cluster's membership and log key. A change begins a new segment.
     pub config_epoch: u32,
     /// The node that proposed it; the leader for entries without a proposer.
     pub node: u32,
@@ -34,7 +34,7 @@ pub struct FrameOrigin {
     pub wall_us: Micros,
 }
 
-/// The end of a log and what continues it. Changed by [`Head::append`] and [`Head::seal`] only.
+/// The state at the end of a log. Only [`Head::append`] and [`Head::seal`] change it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
     /// First line of every checkpoint.
@@ -45,9 +45,9 @@ pub struct Head {
     frame_no: u64,
     /// Hash of the last frame.
     chain: [u8; 32],
-    /// Over all records.
+    /// The Merkle tree of all records.
     tree: Tree,
-    /// Of the last frame.
+    /// The Raft entry of the last frame.
     last: FrameOrigin,
     /// The open segment.
     segment: Segment,
@@ -65,8 +65,8 @@ struct Segment {
     since: Micros,
 }
 
-/// A seal and the checkpoint that it ends: what may be signed once it is committed, applied and
-/// synced.
+/// A seal and the checkpoint that it ends. The checkpoint may be signed once the seal is committed,
+/// applied and synced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealedCheckpoint {
     /// The seal's own frame.
@@ -79,7 +79,7 @@ impl Head {
     /// Begins a log: `records` are those of the first entry, the genesis record first.
     ///
     /// # Panics
-    /// When there is no record: the state makes a genesis record or does not call this.
+    /// If `records` is empty. The state machine always passes a genesis record.
     #[must_use]
     pub fn begin(origin: &str, entry: &FrameOrigin, records: &[Vec<u8>]) -> (Self, Vec<Frame>) {
         let genesis = records.first().expect("the genesis record");
@@ -102,12 +102,12 @@ impl Head {
         (head, frames)
     }
 
-    /// Appends one entry's records and returns its frames: none for no records. The state calls it
-    /// once more in the same entry when records follow a seal.
+    /// Appends one entry's records and returns their frames, if any. The state machine calls this
+    /// again for the same entry when records follow a seal.
     ///
     /// # Panics
-    /// When `entry` is older than the last one, or a record is longer than the encoder makes them.
-    /// The state's clock and Raft's order keep both true whatever an entry holds.
+    /// If `entry` is older than the last one, or a record is longer than the encoder allows. The
+    /// replicated clock and Raft's ordering prevent this, whatever an entry contains.
     pub fn append(&mut self, entry: &FrameOrigin, records: &[Vec<u8>]) -> Vec<Frame> {
         let mut frames = Vec::new();
         let mut rest = records;
@@ -119,8 +119,9 @@ impl Head {
         frames
     }
 
-    /// Appends a seal, alone in its frame; `None` when no record has followed the last one, so that
-    /// an idle log does not grow. `beacon`: hash of the newest note cosigned from outside.
+    /// Appends a seal, alone in its frame. Returns `None` if no record has followed the last seal,
+    /// so that an idle log does not grow. `beacon` is the hash of the newest externally cosigned
+    /// checkpoint.
     ///
     /// # Panics
     /// As [`Head::append`].
@@ -206,7 +207,6 @@ impl Head {
         (self.segment.first_index, self.segment.bytes)
     }
 
-    /// Which log this is.
     #[must_use]
     pub const fn log_id(&self) -> [u8; 16] {
         self.log_id
@@ -277,7 +277,7 @@ impl Head {
         }
     }
 
-    /// Decided from the log alone, so that every replica and every replay cuts it alike.
+    /// Depends only on the log, so that every replica and every replay splits segments identically.
     const fn segment_is_over(&self, entry: &FrameOrigin, length: u64) -> bool {
         let age = entry.wall_us.0.saturating_sub(self.segment.since.0);
         self.segment.bytes > 0
@@ -286,7 +286,7 @@ impl Head {
                 || entry.config_epoch != self.last.config_epoch)
     }
 
-    /// The head's bytes, as the state keeps them.
+    /// Serialises the head for the replicated state.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(256 + self.origin.len() + 32 * self.tree.peaks().len());
@@ -313,7 +313,7 @@ impl Head {
         out
     }
 
-    /// Reads what [`Head::to_bytes`] wrote; anything else is refused.
+    /// Parses the output of [`Head::to_bytes`], and rejects anything else.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, HeadError> {
         let mut cursor = HeadBytes(bytes);
         let [version] = cursor.take()?;

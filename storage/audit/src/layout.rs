@@ -7,15 +7,15 @@ use alloc::string::String;
 pub const SEGMENTS: &str = "seg";
 /// Folder of the encrypted payloads.
 pub const PAYLOADS: &str = "payloads";
-/// Folder of the signed checkpoints, one file a size.
+/// Folder of the signed checkpoints, one file for each size.
 pub const CHECKPOINTS: &str = "checkpoints";
-/// Folder of the tree's hashes, which are made from the segments.
+/// Folder of the Merkle tree's hashes, which are derived from the segments.
 pub const TILES: &str = "tile";
-/// Folder of what stays of the lowest tiles where records are gone.
+/// Folder of the level-0 hashes that are retained around the seals of pruned records.
 pub const SEAMS: &str = "tile/seams";
 /// The newest signed checkpoint.
 pub const CHECKPOINT: &str = "checkpoint";
-/// The auditor's trust file, where none is named.
+/// The default trust file.
 pub const TRUST: &str = "trust.policy";
 
 const SEGMENT_SUFFIX: &str = ".tbs";

@@ -68,13 +68,13 @@ pub fn hex(bytes: &[u8]) -> String {
     base16ct::lower::encode_string(bytes)
 }
 
-/// The bytes that hex digits of either case stand for.
+/// Decodes hex digits of either case.
 #[must_use]
 pub fn unhex_all(text: &str) -> Option<Vec<u8>> {
     base16ct::mixed::decode_vec(text).ok()
 }
 
-/// The digest or key that 64 hex digits stand for.
+/// Decodes exactly 64 hex digits into a digest or key.
 #[must_use]
 pub fn unhex(text: &str) -> Option<[u8; 32]> {
     let mut digest = [0; 32];

@@ -1,26 +1,25 @@
 //! The size limits of the audit log format. `FORMAT.md` repeats them; changing one requires a new
 //! format version.
 
-/// Longest record. What one record's fields may take adds up to less, so the encoder cannot pass
-/// it.
+/// Longest record. The limits of a record's fields add up to less, so the encoder cannot exceed it.
 pub const RECORD_BYTES_MAX: usize = 32 * 1024;
 
-/// Longest body of a frame. The next record that would pass it begins a new frame.
+/// Longest body of a frame. A record that would exceed it begins a new frame.
 pub const FRAME_BODY_BYTES_MAX: usize = 65_536;
 
-/// A segment that a frame would take over this is closed before that frame.
+/// Largest segment. A frame that would exceed it begins a new segment.
 pub const SEGMENT_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// A segment is closed before a frame that is this much younger than the segment's first.
+/// A frame that is this much newer than its segment's first frame begins a new segment.
 pub const SEGMENT_SPAN_US_MAX: u64 = 3_600_000_000;
 
 /// Longest ciphertext of a payload: 16 MiB of plaintext, and room for its header and tag.
 pub const PAYLOAD_BYTES_MAX: usize = (16 << 20) + 64;
 
-/// A payload file that a payload would take over this size is closed before that payload.
+/// Largest payload file. A payload that would exceed it begins a new file.
 pub const PAYLOAD_FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// A payload file is closed before a payload that is this much younger than its first.
+/// A payload that is this much newer than its file's first payload begins a new file.
 pub const PAYLOAD_FILE_SPAN_US_MAX: u64 = 3_600_000_000;
 
 /// Largest integer that is written as a JSON number; a larger one is a string of digits.
@@ -30,7 +29,7 @@ pub const INTEGER_MAX: u64 = (1 << 53) - 1;
 pub const ID_BYTES_MAX: usize = 128;
 /// Windows and scopes: encoded bytes.
 pub const WINDOW_BYTES_MAX: usize = 16;
-/// Names and labels that people choose, tools, methods: encoded bytes.
+/// User-chosen names and labels, tools, methods: encoded bytes.
 pub const NAME_BYTES_MAX: usize = 256;
 /// Rule, pointer: encoded bytes.
 pub const POINTER_BYTES_MAX: usize = 2_048;
@@ -51,11 +50,11 @@ pub const CLEAR_BYTES_MAX: usize = 256;
 pub const CENSUS_MAX: usize = 192;
 /// Unused grants that one `census` record names.
 pub const UNUSED_MAX: usize = 64;
-/// The ID of one of them.
+/// The ID of an unused grant: encoded bytes.
 pub const UNUSED_BYTES_MAX: usize = 16;
 /// Credentials that one outcome names; the rest is a count.
 pub const CREDENTIALS_MAX: usize = 16;
-/// Rules, labels or findings that one record names. None has more.
+/// Rules, labels or findings that one record names. No count of further ones is recorded.
 pub const FINDS_MAX: usize = 16;
 /// Fields of an object that one record describes. No object has more.
 pub const FIELDS_MAX: usize = 24;
@@ -74,7 +73,7 @@ pub const SIGNATURES_MAX: usize = 64;
 pub const ORIGIN_BYTES_MAX: usize = 255;
 /// Longest trust file.
 pub const TRUST_BYTES_MAX: usize = 256 * 1024;
-/// Logs, witnesses and groups in a trust file, each.
+/// The most logs, witnesses or groups in a trust file, each counted separately.
 pub const TRUST_ENTRIES_MAX: usize = 64;
 
 /// Open calls that a report names; it counts all.

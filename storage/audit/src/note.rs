@@ -27,17 +27,17 @@ pub enum NoteError {
     Checkpoint,
     /// More signatures than a note holds.
     Full,
-    /// Not a key: `<name>+<8 hex digits>+<base64>`, the digits those of name and key.
+    /// The key is not `<name>+<8 hex digits>+<base64>`, or the digits are not its key ID.
     Key,
-    /// Not a key name or origin: empty, too long, a space, a control character or `+` in it.
+    /// A key name or origin is empty, too long, or contains a space, a control character or `+`.
     KeyName,
-    /// Of a log that the trust file does not name, and signed as that log's.
+    /// The note belongs to a log that the trust file does not name.
     OtherLog,
-    /// A signature by this very key does not verify.
+    /// A signature that claims to be by this key does not verify.
     Signature,
     /// Not a signed note: text, an empty line, signature lines.
     Syntax,
-    /// No signature by a key that is asked for.
+    /// No signature by any of the expected keys.
     Unsigned,
 }
 
@@ -67,7 +67,7 @@ pub fn is_key_name(name: &str) -> bool {
         .any(|c| c == '+' || c.is_whitespace() || c.is_control())
 }
 
-/// What a key signs.
+/// The signature type of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyKind {
     /// 0x01: the note's text.
@@ -133,7 +133,6 @@ impl VerifierKey {
         &self.name
     }
 
-    /// What the key signs.
     #[must_use]
     pub const fn kind(&self) -> KeyKind {
         self.kind
@@ -158,8 +157,8 @@ impl VerifierKey {
         [a, b, c, d]
     }
 
-    /// Checks one cosignature line, with its line feed, over a checkpoint: the seconds since the
-    /// epoch at which this key says that it cosigned. A line of another key is `Unsigned`.
+    /// Verifies one cosignature line, including its line feed, over a checkpoint. Returns its
+    /// timestamp in seconds since the Unix epoch. A line by another key gives `Unsigned`.
     pub fn check_cosignature(&self, checkpoint: &Checkpoint, line: &str) -> Result<u64, NoteError> {
         let parsed = signature_line(line.strip_suffix('\n').ok_or(NoteError::Syntax)?)?;
         if self.kind != KeyKind::Cosigner || parsed.name != self.name || parsed.id != self.id() {
@@ -200,7 +199,7 @@ impl fmt::Display for VerifierKey {
 pub struct LogKey(SecretKey);
 
 impl LogKey {
-    /// The key of these 32 random bytes, which the caller wipes.
+    /// Creates a key from 32 random bytes, which the caller must wipe.
     pub fn from_seed(name: &str, seed: &[u8; 32]) -> Result<Self, NoteError> {
         SecretKey::from_seed(name, KeyKind::Log, seed).map(Self)
     }
@@ -210,7 +209,8 @@ impl LogKey {
         SecretKey::parse(text, KeyKind::Log).map(Self)
     }
 
-    /// What [`LogKey::parse`] reads, with a line feed. For a file of mode 0600 and nothing else.
+    /// The text that [`LogKey::parse`] reads, with a line feed. Write it only to a file of mode
+    /// 0600.
     #[must_use]
     pub fn to_secret_text(&self) -> Zeroizing<String> {
         self.0.to_secret_text()
@@ -222,8 +222,8 @@ impl LogKey {
         self.0.verifier()
     }
 
-    /// The signed note of a checkpoint. Signing the same one again gives the same bytes. Whether it
-    /// may be signed at all is the caller's to know.
+    /// Signs a checkpoint and returns the note. Signing is deterministic. The caller must ensure
+    /// that the checkpoint may be signed.
     #[must_use]
     pub fn sign(&self, checkpoint: &Checkpoint) -> String {
         let body = checkpoint.body();
@@ -233,14 +233,14 @@ impl LogKey {
     }
 }
 
-/// A cosigner's private key with its name: what one node of a cluster vouches with. Wiped when
-/// dropped; never printed.
+/// The private key, with its name, with which a node or a witness cosigns. Wiped when dropped;
+/// never printed.
 #[derive(Debug)]
 pub struct NodeKey(SecretKey);
 
 impl NodeKey {
-    /// The key of these 32 random bytes, which the caller wipes. They are of no other key: a
-    /// cosignature does not name who made it.
+    /// Creates a key from 32 random bytes, which the caller must wipe. Never reuse them for another
+    /// key, because the cosigned message does not include the signer's name.
     pub fn from_seed(name: &str, seed: &[u8; 32]) -> Result<Self, NoteError> {
         SecretKey::from_seed(name, KeyKind::Cosigner, seed).map(Self)
     }
@@ -250,7 +250,8 @@ impl NodeKey {
         SecretKey::parse(text, KeyKind::Cosigner).map(Self)
     }
 
-    /// What [`NodeKey::parse`] reads, with a line feed. For a file of mode 0600 and nothing else.
+    /// The text that [`NodeKey::parse`] reads, with a line feed. Write it only to a file of mode
+    /// 0600.
     #[must_use]
     pub fn to_secret_text(&self) -> Zeroizing<String> {
         self.0.to_secret_text()
@@ -262,12 +263,12 @@ impl NodeKey {
         self.0.verifier()
     }
 
-    /// The line, with its line feed, that says: at `time`, in seconds since the epoch, this was
-    /// the largest checkpoint of its log that I had seen, and none contradicts it. Whether that
-    /// is so, and may be said, is the caller's to know.
+    /// Returns a cosignature line, with its line feed. It asserts that at `time`, in seconds since
+    /// the Unix epoch, this was the largest checkpoint of the log that the signer had seen, and
+    /// that none contradicted it. The caller must ensure that this is true.
     #[must_use]
     pub fn cosign(&self, checkpoint: &Checkpoint, time: u64) -> String {
-        // The specification's bound; no clock that is not broken comes near it.
+        // The specification's upper bound. Only a broken clock comes near it.
         let time = time.min(COSIGNED_SECONDS_MAX);
         let message = cosigned_message(time, &checkpoint.body());
         let signature = self.0.key.sign(message.as_bytes());
@@ -323,7 +324,7 @@ impl SecretKey {
     fn to_secret_text(&self) -> Zeroizing<String> {
         let encoded = encode_key(self.kind, self.key.as_bytes());
         let id = crate::hex(&self.verifier().id());
-        // In one piece: a text that grows leaves copies behind.
+        // Allocate once: a reallocation would leave copies of the secret in memory.
         let length = PRIVATE_KEY.len() + self.name.len() + id.len() + encoded.len() + 3;
         let mut text = Zeroizing::new(String::with_capacity(length));
         for part in [PRIVATE_KEY, &self.name, "+", &id, "+", &encoded, "\n"] {
@@ -340,7 +341,7 @@ impl SecretKey {
         }
     }
 
-    /// The signature line: key id, what stands ahead of the signature, the signature.
+    /// Formats a signature line from the key ID, the bytes in `ahead`, and the signature.
     fn line(&self, ahead: &[u8], signature: &Signature) -> String {
         let mut bytes = self.verifier().id().to_vec();
         bytes.extend_from_slice(ahead);
@@ -350,8 +351,8 @@ impl SecretKey {
     }
 }
 
-/// What a cosigner's key signs, as C2SP `tlog-cosignature` has it: a header, the time in decimal,
-/// the note's text.
+/// The message that a cosigner signs under C2SP `tlog-cosignature`: a header, the time in decimal,
+/// and the note's text.
 fn cosigned_message(time: u64, text: &str) -> String {
     format!("cosignature/v1\ntime {time}\n{text}")
 }
@@ -378,10 +379,10 @@ fn decode_key(encoded: &str) -> Result<(KeyKind, [u8; 32]), NoteError> {
     Ok((kind, rest.try_into().map_err(|_| NoteError::Key)?))
 }
 
-/// What a checkpoint says: the first `size` records of the log `origin` have this root.
+/// A statement that the first `size` records of the log `origin` have this root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// Which log.
+    /// The log ID.
     pub origin: String,
     /// Number of records.
     pub size: u64,
@@ -401,8 +402,8 @@ impl Checkpoint {
         )
     }
 
-    /// Reads what [`Checkpoint::body`] writes and nothing else: no extension lines, no other way
-    /// to write a number.
+    /// Parses exactly the format of [`Checkpoint::body`]: no extension lines, and no other notation
+    /// for numbers.
     pub fn parse(body: &str) -> Result<Self, NoteError> {
         let mut lines = body.split('\n');
         let parts = [lines.next(), lines.next(), lines.next()];
@@ -417,7 +418,7 @@ impl Checkpoint {
             size,
             root: hash,
         };
-        // Written again and compared: the one check that leaves no second spelling.
+        // Encode again and compare, which rejects every non-canonical form.
         if !is_key_name(origin) || parsed.body() != body {
             return Err(NoteError::Checkpoint);
         }
@@ -425,7 +426,7 @@ impl Checkpoint {
     }
 }
 
-/// A note taken apart. Nothing in it is believed before a key has verified it.
+/// A parsed note. Its content is untrusted until a key has verified it.
 #[derive(Clone, Debug)]
 pub struct Note<'a> {
     text: &'a str,
@@ -434,7 +435,7 @@ pub struct Note<'a> {
 
 #[derive(Clone, Debug)]
 struct SignatureLine<'a> {
-    /// All of it, but its line feed.
+    /// The whole line, without its line feed.
     line: &'a str,
     name: &'a str,
     id: [u8; 4],
@@ -442,7 +443,7 @@ struct SignatureLine<'a> {
 }
 
 impl<'a> Note<'a> {
-    /// Takes a note's bytes apart.
+    /// Parses a note, without verifying any signature.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, NoteError> {
         if bytes.len() > NOTE_BYTES_MAX {
             return Err(NoteError::Syntax);
@@ -466,7 +467,7 @@ impl<'a> Note<'a> {
         Ok(Self { text, signatures })
     }
 
-    /// The checkpoint, if it is signed by `key` and is one of the log that `key` is named after.
+    /// The checkpoint, if `key` has signed it and its origin is the key's name.
     pub fn open(&self, key: &VerifierKey) -> Result<Checkpoint, NoteError> {
         let mut signed = false;
         for line in self.by(key) {
@@ -494,20 +495,21 @@ impl<'a> Note<'a> {
         Ok(cosigned && key.kind == KeyKind::Cosigner)
     }
 
-    /// The text, which nobody has vouched for yet.
+    /// The note's text, whose signatures have not been verified.
     #[must_use]
     pub const fn unverified_text(&self) -> &'a str {
         self.text
     }
 
-    /// Which log it says it is of, if a line says the same of its key. Nothing is verified here.
+    /// The origin that the note claims, if a signature line has that key name. Nothing is verified.
     pub(crate) fn claims(&self) -> Option<&'a str> {
         let (origin, _) = self.text.split_once('\n')?;
         let mut lines = self.signatures.iter();
         lines.any(|line| line.name == origin).then_some(origin)
     }
 
-    /// The note with the lines of these keys alone, one of each. So no stranger's lines fill it up.
+    /// The note with only one signature line for each of these keys, so that unknown signatures
+    /// cannot fill it up.
     pub(crate) fn signed_by<'k>(&self, keys: impl IntoIterator<Item = &'k VerifierKey>) -> String {
         let lines = keys.into_iter().filter_map(|key| self.by(key).next());
         self.with(lines)
@@ -539,9 +541,8 @@ impl<'a> Note<'a> {
     }
 }
 
-/// A note with more signature lines, each with its line feed, after those that it has. A line of a
-/// key that the note has a line of already is left out, whatever it signs: one key counts once.
-/// Nothing is verified here.
+/// Appends signature lines, each with its line feed, to a note. A line is skipped if the note
+/// already has one by the same key, since each key counts once. Nothing is verified.
 pub fn join_signatures<'a>(
     note: &str,
     lines: impl IntoIterator<Item = &'a str>,

@@ -7,14 +7,14 @@ pub const ORDER: &str = "order";
 /// Length of a row.
 pub const ROW_BYTES: usize = 24;
 
-/// One row: a segment that goes on where another ends. They stand in the order of the log.
+/// One row of the index, which links a segment to its predecessor. Rows are in log order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentLink {
     /// Index of its first record.
     pub segment: u64,
-    /// The segment before it.
+    /// The first index of the previous segment.
     pub below: u64,
-    /// How long that one is.
+    /// The length of the previous segment.
     pub below_bytes: u64,
 }
 

@@ -1,5 +1,5 @@
 //! Partial exports: the records of some grants, with one inclusion proof for all of them. This
-//! module has what a verification reports about them. `FORMAT.md` has the format.
+//! module has the types that a verification reports. `FORMAT.md` has the format.
 
 #[cfg(feature = "std")]
 pub(crate) mod gaps;
@@ -105,10 +105,9 @@ pub struct GrantRun {
     pub is_end_proven: bool,
 }
 
-/// What the verification of a partial export found.
+/// The findings from verifying a partial export.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartialFacts {
-    /// What the export claims to hold.
     pub selection: PartialSelection,
     /// Records in the export.
     pub records: u64,

@@ -18,25 +18,25 @@ use crate::tree::{Hash, leaf_hash};
 use crate::trust::Trust;
 
 const HEADER: &str = "c2sp.org/tlog-proof@v1";
-/// No proof in a tree of less than 2^63 records has more.
+/// The most hashes in a proof, for a tree of fewer than 2^63 records.
 const HASHES_MAX: usize = 63;
-/// Longest file: its note, its record in base64, its hashes.
+/// Longest proof file: its note, its record in base64, and its hashes.
 pub const PROOF_BYTES_MAX: usize = NOTE_BYTES_MAX + 2 * RECORD_BYTES_MAX;
 
-/// That a record stands in a log.
+/// An inclusion proof, which shows that a record is in a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proof {
-    /// The record, byte for byte. A reader may show it on a terminal.
+    /// The record's exact bytes. They are safe to print to a terminal.
     pub record: String,
-    /// Which record, from 0.
+    /// The record's index, from 0.
     pub index: u64,
-    /// From the leaf's sibling to the child of the root.
+    /// The Merkle path, from the leaf's sibling to the child of the root.
     pub hashes: Vec<Hash>,
-    /// The signed checkpoint, as it stands in the log's directory.
+    /// The signed checkpoint, as stored in the log's directory.
     pub note: String,
 }
 
-/// That a log goes on from an older checkpoint of its own.
+/// A consistency proof, which shows that a log extends one of its older checkpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Growth {
     /// Size of the older checkpoint.
@@ -50,17 +50,17 @@ pub struct Growth {
 /// What is wrong with a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProofError {
-    /// The newer tree is not shown to begin with the older one.
+    /// The proof does not show that the newer tree extends the older one.
     Forked,
-    /// A checkpoint does not count.
+    /// A checkpoint is malformed, or the trust file does not accept it.
     Note(NoteError),
-    /// It goes on from another checkpoint than the one that was kept.
+    /// The proof does not start from the saved checkpoint.
     Other,
-    /// The record does not stand there.
+    /// The Merkle path does not lead to the checkpoint's root.
     Path,
-    /// Fewer have cosigned its checkpoint than the trust file asks for.
+    /// The checkpoint has fewer cosignatures than the trust file requires.
     Quorum,
-    /// Not a proof's file.
+    /// The file is not a proof.
     Syntax,
 }
 
@@ -104,8 +104,8 @@ impl core::error::Error for ProofError {
 }
 
 impl ProofError {
-    /// Whether it says that something is wrong. A trust file of another log, or an old one, says
-    /// nothing, and neither does a file that cannot be read as a proof or a checkpoint.
+    /// Whether the check definitely failed. It is inconclusive if the trust file is outdated or for
+    /// another log, or if a file cannot be parsed as a proof or a checkpoint.
     #[must_use]
     pub const fn is_verdict(self) -> bool {
         !matches!(
@@ -116,7 +116,7 @@ impl ProofError {
 }
 
 impl Proof {
-    /// Reads a proof's file. One without the record is none here.
+    /// Parses a proof file. The `extra` line, which holds the record, is required.
     pub fn parse(text: &str) -> Result<Self, ProofError> {
         let (mut lines, note) = split(text)?;
         if lines.next() != Some(HEADER) {
@@ -130,8 +130,7 @@ impl Proof {
         })
     }
 
-    /// Root of a tree of `size` in which the record stands there beside these hashes; none where
-    /// they are of no such tree.
+    /// The root that this proof gives for a tree of `size`, or `None` if it does not fit that size.
     #[must_use]
     pub fn root(&self, size: u64) -> Option<Hash> {
         root_of(
@@ -142,7 +141,7 @@ impl Proof {
         )
     }
 
-    /// The checkpoint that vouches for the record; an error where none does that `trust` counts.
+    /// Verifies the proof against `trust`, and returns the checkpoint that covers the record.
     pub fn check(&self, trust: &Trust) -> Result<Checkpoint, ProofError> {
         let checkpoint = vouched(&self.note, trust)?;
         if self.root(checkpoint.size) == Some(checkpoint.root) {
@@ -154,7 +153,7 @@ impl Proof {
 }
 
 impl Growth {
-    /// Reads the file of such a proof.
+    /// Parses a consistency proof file.
     pub fn parse(text: &str) -> Result<Self, ProofError> {
         let (mut lines, note) = split(text)?;
         Ok(Self {
@@ -164,7 +163,7 @@ impl Growth {
         })
     }
 
-    /// The newer checkpoint, which goes on from the one in the note `known`.
+    /// Verifies that the newer checkpoint extends the one in the note `known`, and returns it.
     pub fn check(&self, known: &str, trust: &Trust) -> Result<Checkpoint, ProofError> {
         let known = Note::parse(known.as_bytes()).and_then(|note| trust.open(&note));
         let known = known.map_err(ProofError::Note)?;
@@ -219,7 +218,7 @@ fn value<'t>(line: Option<&'t str>, name: &str) -> Result<&'t str, ProofError> {
     value.ok_or(ProofError::Syntax)
 }
 
-/// No sign and no zeros before it: one number, one spelling.
+/// Parses a number in canonical form: no sign and no leading zeros.
 fn number(text: &str) -> Result<u64, ProofError> {
     let number: u64 = text.parse().map_err(|_| ProofError::Syntax)?;
     if number.to_string() == text {
@@ -238,7 +237,7 @@ fn hashes<'t>(lines: impl Iterator<Item = &'t str>) -> Result<Vec<Hash>, ProofEr
     Ok(hashes)
 }
 
-/// Whoever made the proof may have made the record too: what no record holds as it is, is none.
+/// Decodes the record, which is untrusted. Rejects characters that a real record would escape.
 fn record(text: &str) -> Result<String, ProofError> {
     let record = String::from_utf8(base64(text)?).map_err(|_| ProofError::Syntax)?;
     if record.chars().any(is_escaped) {
@@ -251,7 +250,7 @@ fn base64(text: &str) -> Result<Vec<u8>, ProofError> {
     Base64::decode_vec(text).map_err(|_| ProofError::Syntax)
 }
 
-/// The checkpoint in a note that enough have signed.
+/// The checkpoint in a note, if its signatures meet the quorum.
 fn vouched(note: &str, trust: &Trust) -> Result<Checkpoint, ProofError> {
     let note = Note::parse(note.as_bytes()).map_err(ProofError::Note)?;
     let checkpoint = trust.open(&note).map_err(ProofError::Note)?;

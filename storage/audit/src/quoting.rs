@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use crate::encode::quote;
 
-/// A text from outside, safe to print: what records escape is escaped.
+/// Escapes untrusted text as records do, so that it is safe to print.
 pub(crate) fn shown(text: &str) -> String {
     let quoted = quoted(text);
     let inside = quoted

@@ -1,7 +1,7 @@
-//! The strict reader of records: accepts what the encoder can write and nothing else. A field out
-//! of order, twice, missing, unknown or of another type is refused, as is a second spelling of a
-//! number or a character, or a byte after the end. Only from version 2 on, a field or a kind may be
-//! unknown: see `newer`.
+//! The strict record parser: it accepts only what the encoder can write. It rejects a field that is
+//! out of order, repeated, missing, unknown or of another type, a non-canonical number or
+//! character, and trailing bytes. From version 2 on, unknown fields and kinds are allowed: see
+//! `newer`.
 
 mod cursor;
 #[cfg(feature = "std")]
@@ -25,18 +25,18 @@ use self::newer::Newer;
 
 pub use kind::RecordKind;
 
-/// A string of a record, still escaped. One text has one spelling, so equal texts are equal bytes.
+/// A string of a record, still escaped. The encoding is canonical, so equal texts are equal bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RecordText<'a>(pub(crate) &'a str);
 
 impl<'a> RecordText<'a> {
-    /// As it stands in the record, without quotes.
+    /// The text as written in the record, without quotes.
     #[must_use]
     pub const fn raw(self) -> &'a str {
         self.0
     }
 
-    /// What it says.
+    /// The text with its escapes decoded.
     #[must_use]
     pub fn decode(self) -> Cow<'a, str> {
         if !self.0.contains('\\') {
@@ -62,12 +62,10 @@ impl PartialEq<str> for RecordText<'_> {
     }
 }
 
-/// What an intent decided.
+/// The decision in an intent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IntentDecision {
-    /// `allow`
     Allow,
-    /// `deny`
     Deny,
 }
 
@@ -76,17 +74,11 @@ pub enum IntentDecision {
 pub struct RecordView<'a> {
     /// `k`
     pub kind: RecordKind,
-    /// `call`
     pub call: Option<RecordText<'a>>,
-    /// `t`
     pub t: Micros,
-    /// `node`
     pub node: u32,
-    /// `gs`
     pub gs: Option<u64>,
-    /// `grant`
     pub grant: Option<RecordText<'a>>,
-    /// `verdict`
     pub verdict: Option<IntentDecision>,
     /// `status` of an outcome.
     pub status: Option<RecordText<'a>>,
@@ -100,17 +92,17 @@ pub struct RecordView<'a> {
     pub payload: Option<PayloadRef>,
     /// `payload_missing` of an intent or an outcome.
     pub payload_missing: Option<RecordText<'a>>,
-    /// `commitments` of an intent or `grants` of a census, as they stand there.
+    /// The raw `commitments` of an intent, or the raw `grants` of a census.
     pairs: &'a str,
-    /// What an intent or a list was decided under.
+    /// The configuration under which an intent or a list was decided.
     pub under: Option<UnderView<'a>>,
     /// The fields of an `admin` record.
     pub change: Option<ChangeView<'a>>,
     /// `before` of a `prune` record.
     pub pruned: Option<u64>,
-    /// `epoch` of a record that begins one.
+    /// `epoch` of a record that begins an epoch.
     pub epoch: Option<u32>,
-    /// `term` of a `node` record that says who leads.
+    /// `term` of a `node` record with the event `lead`.
     pub term: Option<u64>,
     /// The fields of a genesis record.
     pub genesis: Option<GenesisView<'a>>,
@@ -118,90 +110,70 @@ pub struct RecordView<'a> {
     pub key: Option<KeyView<'a>>,
     /// The fields of a seal.
     pub seal: Option<SealView<'a>>,
-    /// Members that this reader does not know and passed over.
+    /// The number of unknown fields that were skipped.
     pub newer: u32,
 }
 
-/// What an intent or a list was decided under, beside the grant.
+/// The server, policy and revisions under which an intent or a list was decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnderView<'a> {
     /// `grant_revision` and `server_revision`; a list has none.
     pub revisions: Option<(u64, u64)>,
-    /// `server`
     pub server: RecordText<'a>,
-    /// `policy`
     pub policy: Option<PolicyView<'a>>,
 }
 
-/// Which revision of which policy decided.
+/// The policy revision that decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PolicyView<'a> {
-    /// `name`
     pub name: RecordText<'a>,
-    /// `revision`
     pub revision: u64,
-    /// `digest`
     pub digest: RecordText<'a>,
 }
 
 /// What the verifier needs of an `admin` record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeView<'a> {
-    /// `action`
     pub action: RecordText<'a>,
-    /// `target`
     pub target: RecordText<'a>,
-    /// `revision`
     pub revision: u64,
 }
 
 /// What the verifier needs of a genesis record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GenesisView<'a> {
-    /// `origin`
     pub origin: RecordText<'a>,
-    /// `log_key`
     pub log_key: RecordText<'a>,
-    /// `prior`
     pub prior: Option<RecordText<'a>>,
 }
 
 /// What the verifier needs of a `key` record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyView<'a> {
-    /// `former`
     pub former: RecordText<'a>,
-    /// `log_key`
     pub log_key: RecordText<'a>,
 }
 
 /// What the verifier needs of a seal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealView<'a> {
-    /// `chain`
     pub chain: RecordText<'a>,
-    /// `index`
     pub index: u64,
-    /// `frame`
     pub frame: u64,
-    /// `term`
     pub term: u64,
-    /// `log_index`
     pub log_index: u64,
-    /// `config_epoch`
     pub config_epoch: u32,
-    /// `previous`
     pub previous: Option<RecordText<'a>>,
 }
 
 /// Why bytes are not a record. Alphabetical.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
-    /// This field is missing, of another type, or something else stands in its place.
+    /// A field is missing, has the wrong type, or is out of order.
     Field {
-        /// The field that should be read.
+        /// The expected field.
         name: &'static str,
-        /// Byte of the record.
+        /// The byte offset in the record.
         at: usize,
     },
     /// A kind that this reader does not know.
@@ -210,7 +182,7 @@ pub enum RecordError {
     Syntax,
     /// Something follows the last field.
     Trailing {
-        /// Byte of the record.
+        /// The byte offset in the record.
         at: usize,
     },
     /// A version that this reader does not know.
@@ -218,7 +190,7 @@ pub enum RecordError {
 }
 
 impl RecordError {
-    /// Whether a newer program may have written it.
+    /// Whether a newer version may have written the record.
     #[must_use]
     pub const fn is_unsupported(self) -> bool {
         match self {
@@ -290,7 +262,7 @@ impl<'a> RecordView<'a> {
         }
     }
 
-    /// The commitment of an intent to what stood under this path.
+    /// An intent's commitment to the value at this path.
     #[must_use]
     pub fn commitment_to(&self, path: &str) -> Option<RecordText<'a>> {
         let mut commitments = self.list("commitments", pair);
@@ -299,12 +271,12 @@ impl<'a> RecordView<'a> {
             .map(|found| found.1)
     }
 
-    /// The grants of a census, and what it says is the `gs` of each one's newest record.
+    /// The grants of a census, each with the `gs` that the census states for its newest record.
     pub fn counted(&self) -> impl Iterator<Item = (RecordText<'a>, u64)> {
         self.list("grants", counted)
     }
 
-    /// The items of the list that `pairs` holds, if it is this one.
+    /// The items of the list in `pairs`; empty unless that list is called `name`.
     fn list<T>(
         &self,
         name: &str,
@@ -370,7 +342,7 @@ fn kind(c: &mut RecordCursor<'_>) -> Result<RecordKind, RecordError> {
     Ok(kind)
 }
 
-/// Of a kind that nobody here knows: what it counts under its grant, if it does.
+/// Reads a record of an unknown kind: only its optional `gs` and `grant`.
 fn newer<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     if c.key("gs") {
         view.gs = Some(c.expect("gs", RecordCursor::value_integer)?);
@@ -575,7 +547,7 @@ fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
     Ok(())
 }
 
-/// A list of two texts each.
+/// Reads a list of string pairs.
 fn pairs(c: &mut RecordCursor<'_>, name: &'static str, limit: usize) -> Result<(), RecordError> {
     c.array(name, limit, |c| pair(c).map(|_| ()))
 }

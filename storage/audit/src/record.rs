@@ -1,8 +1,8 @@
-//! The kinds of record, their fields, and the one encoding of each: compact JSON, one line, fixed
-//! field order. `FORMAT.md` is the normative page.
+//! The kinds of record and their fields. Each has a canonical encoding: compact JSON on one line,
+//! with a fixed field order. `FORMAT.md` is the normative page.
 //!
-//! Records are made by the replicated state at apply and nowhere else, so that every replica
-//! writes the same bytes.
+//! Only the replicated state machine creates records, while it applies an entry, so that every
+//! replica writes the same bytes.
 
 mod changes;
 
@@ -12,20 +12,19 @@ pub use self::changes::{BaselineRecord, TextRecord, summarize_fields};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Micros(pub u64);
 
-/// Which form a record has: what a reader must know to read it.
+/// The version of the record format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecordVersion {
-    /// Exactly the fields that its kind had at first.
+    /// Exactly the original fields of each kind.
     #[default]
     One,
     /// A kind may have more fields than a reader knows.
     Two,
 }
 
-/// What every record carries.
+/// The fields that every record has.
 #[derive(Clone, Copy, Debug)]
 pub struct Common<'a> {
-    /// Its form.
     pub version: RecordVersion,
     /// The call that this record is about, as UUID text; absent on records about no call.
     pub call: Option<&'a str>,
@@ -35,59 +34,39 @@ pub struct Common<'a> {
     pub node: u32,
 }
 
-/// One record, before encoding. The maker may pass any string and any list: what is over its
-/// limit (`limits`) is cut by the encoder, visibly, so that no content can make a record fail.
+/// One record, before encoding. Any string or list is accepted: the encoder visibly truncates
+/// values over their limit (see `limits`), so no content can make encoding fail.
 #[derive(Clone, Debug)]
 #[expect(
     clippy::large_enum_variant,
     reason = "lives for one call of `encode`, on the stack"
 )]
 pub enum Record<'a> {
-    /// `access`
     Access(Access<'a>),
-    /// `admin`
     Admin(AdminRecord<'a>),
-    /// `approval`
     Approval(Approval<'a>),
-    /// `baseline`
     Baseline(BaselineRecord<'a>),
-    /// `census`
     Census(CensusRecord<'a>),
-    /// `clock`
     Clock(ClockRecord),
-    /// `config`
     Config(ConfigRecord<'a>),
-    /// `deny_auth`
     DenyAuth(DenyAuth<'a>),
-    /// `erase`
     Erase(EraseRecord<'a>),
-    /// `genesis`
     Genesis(GenesisRecord<'a>),
-    /// `intent`
     Intent(IntentRecord<'a>),
-    /// `key`
     Key(KeyRecord<'a>),
-    /// `list`
     List(ListRecord<'a>),
-    /// `manifest`
     Manifest(Manifest<'a>),
-    /// `node`
     Node(NodeRecord<'a>),
-    /// `outcome`
     Outcome(OutcomeRecord<'a>),
-    /// `prune`
     Prune(PruneRecord<'a>),
-    /// `refused`
     Refused(RefusedRecord<'a>),
-    /// `seal`; made by [`crate::Head::seal`] and nobody else.
+    /// Created only by [`crate::Head::seal`].
     Seal(SealRecord<'a>),
-    /// `state`
     State(StateRecord<'a>),
-    /// `text`
     Text(TextRecord<'a>),
 }
 
-/// Leaf 0: which log this is.
+/// The first record, which identifies the log.
 #[derive(Clone, Debug)]
 pub struct GenesisRecord<'a> {
     /// C2SP origin line, `<name>/tollbook/<cluster uuid>`.
@@ -96,13 +75,13 @@ pub struct GenesisRecord<'a> {
     pub log_key: &'a str,
     /// (node id, C2SP verifier key of that node's cosigning key).
     pub members: &'a [(u32, &'a str)],
-    /// Version of the program that made it.
+    /// The version of Tollbook that created the log.
     pub software: &'a str,
     /// Three-line body of the last note of the log that this one continues, after a restore.
     pub prior: Option<&'a str>,
 }
 
-/// The decision on one call, made before the upstream hears of it (allow) or in its stead (deny).
+/// The decision on one call. If the call is allowed, this is recorded before it is forwarded.
 #[derive(Clone, Debug)]
 pub struct IntentRecord<'a> {
     /// The grant's own gapless counter over its `intent`, `outcome`, `list` and `refused` records:
@@ -110,11 +89,11 @@ pub struct IntentRecord<'a> {
     pub gs: u64,
     /// Public id of the grant.
     pub grant: &'a str,
-    /// The grant's label.
+    /// The grant's name.
     pub label: &'a str,
-    /// Whom the grant belongs to.
+    /// The grant's owner.
     pub owner: Option<&'a str>,
-    /// What the client calls itself; a label, never believed.
+    /// The name that the client reported; not verified.
     pub client: &'a str,
     /// Hash of the upstream session id, if there is one.
     pub session: Option<&'a str>,
@@ -144,24 +123,24 @@ pub struct IntentRecord<'a> {
     pub argument_keys_more: u32,
     /// (path, commitment): `args` for all of the arguments, `args.<key>` for one of them.
     pub commitments: &'a [(&'a str, &'a str)],
-    /// (path, JSON) of the arguments whose values the policy wants here.
+    /// (path, JSON) of the arguments that the policy records in plain text.
     pub clear: &'a [(&'a str, &'a str)],
     /// W3C trace context, where the client sent one.
     pub traceparent: Option<&'a str>,
     /// Hash of the JSON-RPC id token.
     pub rpc_id: Option<&'a str>,
-    /// The address that the client's connection came from, as the gate saw it. From version 2 on.
+    /// The address of the client's connection, as the gateway saw it. From version 2 on.
     pub from: Option<&'a str>,
-    /// The call that the server had asked back about, and that this one goes on with: what that one
-    /// reserved holds for both. From version 2 on.
+    /// The earlier call that this one continues, after the server asked for more input. The earlier
+    /// call's reservations cover both. From version 2 on.
     pub resumes: Option<&'a str>,
     /// The sign-in whose token the call came with.
     pub sign_in: Option<&'a str>,
-    /// The request for approval that denies it, or that it passes by.
+    /// The approval request that denied the call, or that let it pass.
     pub request: Option<&'a str>,
     /// The captured arguments; absent if capture was off.
     pub payload: Option<RecordedPayload<'a>>,
-    /// What the shadow policy decided, if there is one. From version 2 on.
+    /// The shadow policy's decision, if there is one. From version 2 on.
     pub shadow: Option<ShadowVerdict<'a>>,
     /// What the sender proved beyond its token. From version 2 on.
     pub sender: Option<RecordedSender<'a>>,
@@ -189,7 +168,7 @@ pub struct ShadowVerdict<'a> {
     pub rule: Option<&'a str>,
 }
 
-/// What a record says about a payload that was to be captured. From version 2 on.
+/// A record's entry for a payload that was to be captured. From version 2 on.
 #[derive(Clone, Copy, Debug)]
 pub enum RecordedPayload<'a> {
     /// `payload`: where its ciphertext is.
@@ -205,7 +184,6 @@ pub struct PayloadRef {
     pub file: u64,
     /// The offset in that file.
     pub at: u64,
-    /// The length.
     pub bytes: u32,
     /// The first 16 bytes of its BLAKE3 hash.
     pub hash: [u8; 16],
@@ -231,12 +209,10 @@ impl PayloadRef {
     }
 }
 
-/// Which revision of which policy decided.
+/// The policy revision that decided.
 #[derive(Clone, Copy, Debug)]
 pub struct PolicyRef<'a> {
-    /// The policy's name.
     pub name: &'a str,
-    /// Its revision.
     pub revision: u64,
     /// Hex of the policy digest.
     pub digest: &'a str,
@@ -249,7 +225,7 @@ pub enum Verdict<'a> {
     Allow,
     /// Never forwarded; no outcome follows.
     Deny {
-        /// The pointer that people read: `/tools/x/deny_if/args.amount-gt`, `/default`, `/hide/x`.
+        /// The human-readable rule path: `/tools/x/deny_if/args.amount-gt`, `/default`, `/hide/x`.
         rule: &'a str,
         /// RFC 6901 pointer into the policy document; absent where no place in it decided.
         pointer: Option<&'a str>,
@@ -269,9 +245,8 @@ pub struct Reservation<'a> {
     pub window: &'a str,
     /// `grant`, `policy`, `server` or `owner`.
     pub scope: &'a str,
-    /// Begin of the window that was charged.
+    /// Start of the window that was charged.
     pub window_start: Micros,
-    /// How much.
     pub amount: u64,
 }
 
@@ -287,53 +262,53 @@ pub struct OutcomeRecord<'a> {
     pub status: &'a str,
     /// Why, where the status alone does not say: `node_start`, `shutdown`, `settle`.
     pub cause: Option<&'a str>,
-    /// Bytes of the reply's body.
+    /// Bytes of the response's body.
     pub bytes: u64,
     /// From forwarding to the end, by the node's own clock.
     pub duration_us: u64,
-    /// What was given back.
+    /// The quota that was refunded.
     pub refunds: &'a [Reservation<'a>],
     /// A real outcome that came after `unknown` or `detached`.
     pub late: bool,
-    /// Commitment to the reply, where one came.
+    /// Commitment to the response, if there was one.
     pub result_commitment: Option<&'a str>,
-    /// Credentials that the gate sent along: name and version of each.
+    /// The name and version of each credential that the gateway sent.
     pub credentials: &'a [(&'a str, u64)],
-    /// What the policy made of the reply.
+    /// The result of response filtering.
     pub inspection: ReplyInspection<'a>,
-    /// The captured reply; absent if capture was off.
+    /// The captured response; absent if capture was off.
     pub payload: Option<RecordedPayload<'a>>,
 }
 
-/// What a policy's `results` and `labels` made of a reply. From version 2 on.
+/// The effect of a policy's `results` and `labels` on a response. From version 2 on.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReplyInspection<'a> {
     /// `redacted` or `withheld`.
     pub inspected: Option<&'a str>,
-    /// Each rule that found something, and how often.
+    /// Each rule that matched, with its number of matches.
     pub finds: &'a [(&'a str, u64)],
-    /// Commitment to what the client got in place of the reply.
+    /// Commitment to the response that the client received instead of the original.
     pub delivered_commitment: Option<&'a str>,
-    /// Each label, and the bytes of text that its sum gained.
+    /// Each label, and the bytes added to its counter.
     pub seen: &'a [(&'a str, u64)],
 }
 
-/// A person decided on one call. The record's `call` is its first attempt.
+/// An approver's decision on one call. The record's `call` is its first attempt.
 #[derive(Clone, Copy, Debug)]
 pub struct Approval<'a> {
     /// Public id of the grant.
     pub grant: &'a str,
     /// Id of the request.
     pub request: &'a str,
-    /// Who decided.
+    /// The approver.
     pub person: &'a str,
     /// `approve` or `refuse`.
     pub decision: &'a str,
-    /// Why it was refused.
+    /// The reason for a rejection.
     pub reason: Option<&'a str>,
     /// Keyed digest of the call's parameters.
     pub call_digest: &'a str,
-    /// Digest of the policy that asked.
+    /// Digest of the policy that required approval.
     pub policy_digest: &'a str,
     /// Hash of the tool's accepted definition.
     pub tool_definition: Option<&'a str>,
@@ -342,15 +317,14 @@ pub struct Approval<'a> {
 /// The one tool that a `manifest` is about. From version 2 on.
 #[derive(Clone, Copy, Debug)]
 pub struct ManifestTool<'a> {
-    /// Its name.
     pub name: &'a str,
     /// `accepted`, `new`, `changed` or `reworded`.
     pub state: &'a str,
-    /// What is odd about its definition.
+    /// Warnings about its definition.
     pub findings: &'a [&'a str],
 }
 
-/// A `tools/list` reply that was filtered.
+/// A `tools/list` response that was filtered.
 #[derive(Clone, Debug)]
 pub struct ListRecord<'a> {
     /// As in [`IntentRecord`].
@@ -359,7 +333,7 @@ pub struct ListRecord<'a> {
     pub grant: &'a str,
     /// UUID of the server.
     pub server: &'a str,
-    /// Tools that the upstream named.
+    /// The number of tools that the upstream server listed.
     pub offered: u32,
     /// How many of them the grant was shown.
     pub shown: u32,
@@ -371,40 +345,37 @@ pub struct ListRecord<'a> {
     pub policy: Option<PolicyRef<'a>>,
 }
 
-/// Refusals of one grant and reason within one second, counted.
+/// A count of the rejected requests of one grant and reason within one second.
 #[derive(Clone, Debug)]
 pub struct RefusedRecord<'a> {
     /// As in [`IntentRecord`].
     pub gs: u64,
     /// Public id of the grant.
     pub grant: &'a str,
-    /// Why they were refused.
     pub reason: &'a str,
-    /// How many.
     pub count: u64,
 }
 
-/// Failed authentications of one source and reason within one second, counted.
+/// A count of the failed authentications of one source and reason within one second.
 #[derive(Clone, Debug)]
 pub struct DenyAuth<'a> {
     /// `/24` or `/48` of the peer, or `other`.
     pub source: &'a str,
-    /// Why they failed.
     pub reason: &'a str,
     /// Public id of the grant, where the token named one that exists.
     pub grant: Option<&'a str>,
-    /// How many.
     pub count: u64,
 }
 
-/// A change of a grant, policy, server or join token, or an administrator's act.
+/// A change to a grant, policy, server or join token, or another administrative action.
 #[derive(Clone, Debug)]
 pub struct AdminRecord<'a> {
-    /// Who: the public id of the admin token, or `init`.
+    /// The administrator's name, the public ID of an admin token, or an internal actor such as
+    /// `init`.
     pub actor: &'a str,
     /// `grant_put`, `grant_revoke`, `grant_rotate`, `join`, `policy_put`, `server_put`, …
     pub action: &'a str,
-    /// Id of what was changed.
+    /// The ID of the changed object.
     pub target: &'a str,
     /// Its name or label.
     pub name: &'a str,
@@ -419,18 +390,18 @@ pub struct AdminRecord<'a> {
     pub fields: &'a [(&'a str, &'a str, &'a str)],
 }
 
-/// Somebody read or exported records: one record a reading.
+/// An administrator read or exported records. Each access has one record.
 #[derive(Clone, Copy, Debug)]
 pub struct Access<'a> {
-    /// Who: the public id of the admin token.
+    /// As in [`AdminRecord`].
     pub actor: &'a str,
     /// `read`, `disclose` or `backup`.
     pub action: &'a str,
-    /// What was asked for; absent: all.
+    /// The query; absent if everything was requested.
     pub query: Option<&'a str>,
 }
 
-/// How many records grants have: those that have had one since the last census.
+/// The record counts of the grants that have had a record since the last census.
 #[derive(Clone, Copy, Debug)]
 pub struct CensusRecord<'a> {
     /// (public id of the grant, `gs` of its newest record).
@@ -439,10 +410,10 @@ pub struct CensusRecord<'a> {
     pub unused: &'a [&'a str],
 }
 
-/// The key of a grant's day was destroyed: its commitments say nothing to anybody any more.
+/// The day key of a grant was destroyed, so its commitments can no longer be verified.
 #[derive(Clone, Copy, Debug)]
 pub struct EraseRecord<'a> {
-    /// Who: the public id of the admin token.
+    /// As in [`AdminRecord`].
     pub actor: &'a str,
     /// Public id of the grant.
     pub grant: &'a str,
@@ -450,14 +421,13 @@ pub struct EraseRecord<'a> {
     pub day: Micros,
 }
 
-/// A server names other tools than it did.
+/// A server's list of tools has changed.
 #[derive(Clone, Copy, Debug)]
 pub struct Manifest<'a> {
     /// UUID of the server.
     pub server: &'a str,
-    /// Its name.
     pub server_name: &'a str,
-    /// How many tools it names.
+    /// The number of tools that it lists.
     pub tools: u32,
     /// SHA-256 (hex) of the list before; absent for the first.
     pub before: Option<&'a str>,
@@ -467,14 +437,14 @@ pub struct Manifest<'a> {
     pub tool: Option<ManifestTool<'a>>,
 }
 
-/// Old records may be gone from here on: nodes delete them, and keep what vouches for them.
+/// Authorises nodes to delete old records. They retain the hashes that prove the rest.
 #[derive(Clone, Copy, Debug)]
 pub struct PruneRecord<'a> {
-    /// Who: the public id of the admin token.
+    /// As in [`AdminRecord`].
     pub actor: &'a str,
-    /// Index of the first record that stays.
+    /// Index of the first record that is retained.
     pub before: u64,
-    /// Hex digest of all grants, policies and servers, of which the records that go told.
+    /// Hex digest of all grants, policies and servers, which the pruned records described.
     pub objects: &'a str,
 }
 
@@ -490,7 +460,7 @@ pub struct ConfigRecord<'a> {
 /// One member as a `config` record names it.
 #[derive(Clone, Copy, Debug)]
 pub struct Member<'a> {
-    /// Its id.
+    /// The node ID.
     pub node: u32,
     /// `voter` or `learner`.
     pub role: &'a str,
@@ -498,12 +468,12 @@ pub struct Member<'a> {
     pub key: &'a str,
 }
 
-/// The log's key changed. Notes above this record are signed by the other key.
+/// The log key changed. Checkpoints after this record are signed by the new key.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyRecord<'a> {
     /// `config_epoch` of the frames from this one on.
     pub epoch: u32,
-    /// Who: the public id of the admin token.
+    /// As in [`AdminRecord`].
     pub actor: &'a str,
     /// C2SP verifier key of the log key until here.
     pub former: &'a str,
@@ -511,16 +481,16 @@ pub struct KeyRecord<'a> {
     pub log_key: &'a str,
 }
 
-/// What befell a node. Which fields stand beside the event, `FORMAT.md` says for each.
+/// A node lifecycle event. `FORMAT.md` lists the fields of each event.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NodeRecord<'a> {
     /// `start`, `stop`, `refused`, `lead` or `recovered`.
     pub event: &'a str,
-    /// Random per start of the program; written as 16 hex digits.
+    /// Random for each process start; written as 16 hex digits.
     pub boot: Option<u64>,
-    /// Version of the program.
+    /// The version of Tollbook.
     pub software: Option<&'a str>,
-    /// Which start of the node's directory it is: 1, 2, 3, …
+    /// The number of this start of the data directory, from 1.
     pub start: Option<u64>,
     /// The term that the node leads.
     pub term: Option<u64>,
@@ -528,13 +498,13 @@ pub struct NodeRecord<'a> {
     pub epoch: Option<u32>,
 }
 
-/// The log's clock was held above a stamp that lay more than a second behind it, or a jump was
-/// accepted by an operator.
+/// A timestamp was more than a second behind the log's clock, which was paused instead of going
+/// back; or an operator accepted a clock jump.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockRecord {
-    /// What the proposer's or leader's clock said.
+    /// The timestamp from the proposer's or leader's clock.
     pub stamp: Micros,
-    /// An operator accepted the jump; else the clock was held.
+    /// Whether an operator accepted the jump. If not, the clock was paused.
     pub accepted: bool,
 }
 
@@ -548,20 +518,17 @@ pub struct SealRecord<'a> {
     pub index: u64,
     /// `frame_no`
     pub frame: u64,
-    /// `term`
     pub term: u64,
-    /// `log_index`
     pub log_index: u64,
-    /// `config_epoch`
     pub config_epoch: u32,
     /// Hex SHA-256 of the three-line body of the previous note; absent for the first.
     pub previous: Option<&'a str>,
-    /// Hash of the newest note cosigned from outside.
+    /// Hash of the newest externally cosigned checkpoint.
     pub beacon: Option<&'a str>,
 }
 
-/// What the replicated state came to, right before a seal. A node whose state is another makes
-/// another root with it.
+/// A digest of the replicated state, written right before a seal. A node whose state has diverged
+/// therefore computes a different root.
 #[derive(Clone, Debug)]
 pub struct StateRecord<'a> {
     /// Hex; only nodes can compute it.

@@ -23,25 +23,25 @@ use crate::read::RecordKind;
 use crate::record::Micros;
 use crate::trust::Trust;
 
-/// The one word that a verification ends in. Alphabetical.
+/// The result of a verification. Alphabetical.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BookVerdict {
     /// Contradicts a checkpoint that the auditor holds.
     Diverged,
-    /// Sound, with something to look at: open intents, an unsealed tail, a clock that was held.
+    /// Valid, with warnings, such as open calls, records not yet signed, or a paused clock.
     Exceptions,
-    /// Nothing vouches for the records, or not enough.
+    /// The records lack enough trusted signatures, or only some were verified.
     Incomplete,
     /// Changed after it was written.
     Tampered,
-    /// Cannot be read, or not by this program.
+    /// Cannot be read, or not by this version.
     Unreadable,
-    /// Sound.
+    /// Valid, without warnings.
     Valid,
 }
 
 impl BookVerdict {
-    /// As reports spell it.
+    /// The name in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -55,7 +55,7 @@ impl BookVerdict {
     }
 }
 
-/// Whether exceptions are good enough.
+/// Whether warnings cause a failing exit code.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Strictness {
     /// Exit 0 for `valid` and `exceptions`.
@@ -65,18 +65,18 @@ pub enum Strictness {
     Strict,
 }
 
-/// What is wrong, and where.
+/// A failed check and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BookFinding {
     /// The file, as the log directory names it; empty for the log as a whole.
     pub file: String,
     /// Number of the frame.
     pub frame: Option<u64>,
-    /// Index of the record; the first of its frame where the frame as a whole is wrong.
+    /// Index of the record, or of the frame's first record if the whole frame is at fault.
     pub record: Option<u64>,
     /// The check that failed.
     pub check: Check,
-    /// The words of the operating system, for a file that cannot be read.
+    /// Further explanation, such as the operating system's error for an unreadable file.
     pub detail: Option<String>,
 }
 
@@ -99,7 +99,7 @@ impl fmt::Display for BookFinding {
     }
 }
 
-/// The end of a verification that cannot go on.
+/// The result and the finding that end a verification early.
 #[derive(Clone, Debug)]
 pub struct Stop(pub(crate) Box<(BookVerdict, BookFinding)>);
 
@@ -118,7 +118,7 @@ impl Stop {
         Self(Box::new((verdict, finding)))
     }
 
-    /// With the words of the operating system.
+    /// Adds an explanation, such as the operating system's error.
     #[must_use]
     pub fn because(mut self, detail: String) -> Self {
         self.0.1.detail = Some(detail);
@@ -131,7 +131,7 @@ impl Stop {
     }
 }
 
-/// How far signed checkpoints vouch for the records.
+/// How many records signed checkpoints cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Covered {
     /// There are checkpoints, none with the cosignatures that the trust file asks for.
@@ -171,35 +171,32 @@ pub struct TrustSource {
     pub file: String,
     /// Hex SHA-256 of its bytes.
     pub sha256: String,
-    /// Whether it was named, or found beside the log.
+    /// Whether it was given explicitly, or found next to the log.
     pub origin: TrustOrigin,
 }
 
 /// Where a trust file came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrustOrigin {
-    /// It lay beside the log, so who can change the log can change it.
+    /// Found next to the log, so anyone who can change the log can change it too.
     BesideLog,
-    /// The auditor named it.
+    /// The auditor supplied it.
     Given,
 }
 
-/// What a verification found.
+/// The report of a verification.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// The one word.
     pub verdict: BookVerdict,
-    /// What ended the verification; nothing for `valid` and `exceptions`.
+    /// The check that failed; `None` for `valid` and `exceptions`.
     pub finding: Option<BookFinding>,
-    /// How much was checked.
     pub depth: Depth,
-    /// The trust file.
     pub trust: Option<TrustSource>,
     /// Verifier keys of the logs and witnesses that were relied on.
     pub keys: Vec<String>,
-    /// Whether the log's own key is all that vouches for it.
+    /// Whether the trust file requires only the log key's signature.
     pub single_signer: bool,
-    /// Whether the auditor brought a checkpoint along.
+    /// Whether the auditor supplied a saved checkpoint.
     pub known: bool,
     /// The log's origin, from its genesis record.
     pub origin: Option<String>,
@@ -209,15 +206,15 @@ pub struct Report {
     pub segments: u64,
     /// Frames checked.
     pub frames: u64,
-    /// Index of the first record that was read: 0, unless the log's beginning is not there.
+    /// Index of the first record that was read: 0, unless earlier records are pruned or skipped.
     pub first_record: u64,
-    /// Up to where a signed record says that older ones may be gone.
+    /// The index before which a signed record authorises pruning.
     pub pruned: Option<u64>,
     /// Records of the log up to the last one that was checked.
     pub records: u64,
     /// Bytes in these frames.
     pub bytes: u64,
-    /// Bytes at the very end that are no whole frame, above every checkpoint.
+    /// Bytes of an incomplete frame at the end of the log, after every checkpoint.
     pub torn_bytes: u64,
     /// Time of the first frame.
     pub first_us: Micros,
@@ -225,34 +222,35 @@ pub struct Report {
     pub last_us: Micros,
     /// Checkpoints of the directory that were verified.
     pub notes: u64,
-    /// How far they vouch for the records.
+    /// How many records those checkpoints cover.
     pub covered: Covered,
-    /// Checkpoints above that one which lack cosignatures that the trust file asks for.
+    /// The number of newer checkpoints that lack cosignatures that the trust file requires.
     pub uncounted: u64,
     /// Size of the newest of them.
     uncounted_size: u64,
     /// Records of each kind.
     pub kinds: KindCounts,
-    /// Times that the log's clock was held or a jump was accepted.
+    /// The number of times that the log's clock was paused or a jump was accepted.
     pub clock_records: u64,
-    /// Admitted calls without an outcome: the first of them and where their intents are.
+    /// The first few allowed calls without an outcome, each with the index of its intent.
     pub open: Vec<(String, u64)>,
-    /// How many there are.
+    /// The total number of such calls.
     pub open_count: u64,
-    /// Members that this program does not know, and passed over.
+    /// The number of unknown fields that were skipped.
     pub newer_members: u64,
-    /// Records of kinds that it does not know, and passed over.
+    /// The number of records of unknown kinds that were skipped.
     pub newer_records: u64,
     /// Checked records that refer to a payload.
     pub payload_references: u64,
-    /// The state of those payloads, if they were checked. It never changes the verdict.
+    /// The state of those payloads, if they were checked. It never changes the result.
     pub payloads: Option<PayloadReport>,
-    /// What was found in a partial export. `records` is then the size of its checkpoint.
+    /// The findings for a partial export. `records` is then the size of its checkpoint.
     pub partial: Option<PartialFacts>,
 }
 
 impl Report {
-    /// The keys that count for this log: those of the logs of its name, and the witnesses'.
+    /// Records the trusted keys for this log: the log keys with its origin, and the witnesses'
+    /// keys.
     pub(crate) fn rely_on(&mut self, trust: &Trust, origin: Option<&str>) {
         let logs = trust.logs().iter();
         let logs = logs.filter(|log| origin.is_none_or(|origin| origin == log.name()));
@@ -324,7 +322,7 @@ impl Report {
         if matches!(self.covered, Covered::Nothing) {
             self.covered = Covered::NoQuorum;
         }
-        // The newest one lies there twice.
+        // The newest checkpoint is stored twice; count it once.
         if checkpoint.size > self.uncounted_size {
             self.uncounted += 1;
             self.uncounted_size = checkpoint.size;
@@ -348,7 +346,7 @@ impl Report {
         };
     }
 
-    /// Records above the newest checkpoint: there, but nothing vouches for them.
+    /// The number of records after the newest checkpoint, which are not yet signed.
     #[must_use]
     pub const fn unsealed(&self) -> u64 {
         match self.covered {
@@ -357,7 +355,7 @@ impl Report {
         }
     }
 
-    /// Process exit code: 0 sound, 3 tampered or diverged, 4 not enough or not readable.
+    /// Process exit code: 0 valid, 3 tampered or diverged, 4 incomplete or unreadable.
     #[must_use]
     pub const fn exit_code(&self, strictness: Strictness) -> u8 {
         match (self.verdict, strictness) {
@@ -458,7 +456,7 @@ impl Report {
         lines
     }
 
-    /// One JSON object, a line.
+    /// The report as one line of JSON.
     #[must_use]
     pub fn to_json(&self) -> String {
         let mut json = ReportJson::default();
@@ -525,7 +523,7 @@ impl Report {
         json.integer("open_count", self.open_count);
         let open = self.open.iter().map(|(call, index)| {
             let mut item = ReportJson::default();
-            // A call is as its record spells it, so already escaped.
+            // The call ID is as written in its record, so it is already escaped.
             item.raw("call", &format!("\"{call}\""));
             item.integer("record", *index);
             item.finish()

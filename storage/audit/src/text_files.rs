@@ -7,20 +7,21 @@ use alloc::vec::Vec;
 
 /// U+FEFF, which some editors put before UTF-8.
 const MARK: &[u8] = "\u{feff}".as_bytes();
-/// What editors and mail programs add at either end of a line or a value.
+/// Characters that editors and mail clients add at either end of a line or a value.
 const BLANKS: [char; 6] = [' ', '\t', '\r', '\n', '\u{a0}', '\u{feff}'];
-/// What becomes of the dash that begins a signature line: in Windows code pages 1252, 437 and 850,
-/// and in ASCII. No signature covers it, and no other line of our formats begins so.
+/// Mangled forms of the dash that begins a signature line, from Windows code pages 1252, 437 and
+/// 850, and from ASCII. No signature covers the dash, and no other line in our formats begins like
+/// this.
 const DASHES: [&str; 8] = ["â€” ", "ΓÇö ", "ÔÇö ", "– ", "- ", "-- ", "? ", "??? "];
 
-/// The bytes of a text file in plain UTF-8. What is no UTF-16 and has no mark stays as it is;
-/// whether it is a text at all the reader finds out.
+/// Converts UTF-16 to UTF-8, and removes a byte order mark. Other input is returned unchanged; the
+/// caller checks that it is text.
 #[must_use]
 pub fn plain(bytes: &[u8]) -> Cow<'_, [u8]> {
     let unit: fn([u8; 2]) -> u16 = match bytes {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] => u16::from_be_bytes,
-        // Without a mark: no text that we read begins with a NUL, or has one after one letter.
+        // No byte order mark: no UTF-8 text that we read has a NUL in its first two bytes.
         [1..=u8::MAX, 0, ..] => u16::from_le_bytes,
         [0, 1..=u8::MAX, ..] => u16::from_be_bytes,
         _ => return Cow::Borrowed(bytes.strip_prefix(MARK).unwrap_or(bytes)),
@@ -36,7 +37,7 @@ pub fn plain(bytes: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// The one value that a file or variable holds, without what stands around it.
+/// The single value in a file or variable, without the white space around it.
 #[must_use]
 pub fn value(bytes: &[u8]) -> Cow<'_, [u8]> {
     fn trim(bytes: &[u8]) -> &[u8] {
@@ -49,9 +50,9 @@ pub fn value(bytes: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// A trust file, a checkpoint, a proof or a key as it was written: UTF-8, no blanks at the ends of
-/// a line, no empty lines at the ends of the file, and a line feed after each line. Signatures are
-/// verified over the result, so this lets no other content pass.
+/// Restores a trust file, checkpoint, proof or key to its original form: UTF-8, trimmed lines, no
+/// empty lines at either end, and a line feed after each line. Signatures are verified over the
+/// result, so this cannot make other content pass.
 #[must_use]
 pub fn lines(bytes: &[u8]) -> String {
     let text = text(bytes);
@@ -69,8 +70,8 @@ pub fn lines(bytes: &[u8]) -> String {
     lines
 }
 
-/// The text of a file. What is neither UTF-8 nor UTF-16 is taken for Windows-1252, of which the
-/// dash and the Latin letters matter here.
+/// Decodes a file. Input that is neither UTF-8 nor UTF-16 is treated as Windows-1252, of which only
+/// the dash and the Latin letters matter here.
 #[must_use]
 pub fn text(bytes: &[u8]) -> String {
     let latin = |byte: &u8| match byte {
@@ -106,7 +107,7 @@ mod tests {
 
     #[test]
     fn what_is_no_such_text_stays_as_it_is() {
-        // Half a character, half a pair, a Latin letter, nothing.
+        // Half a code unit, half a surrogate pair, a Latin-1 letter, an empty file, and NULs.
         let odd: [&[u8]; 6] = [b"\xff\xfea", b"a\0\0\xd8", b"\xe9", b"", b"\0\0", b"\0"];
         for bytes in odd {
             assert_eq!(*plain(bytes), *bytes, "{bytes:?}");

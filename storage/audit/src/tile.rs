@@ -7,22 +7,22 @@ use alloc::string::String;
 use crate::layout::TILES;
 use crate::tree::{Hash, node_hash};
 
-/// Hashes in a whole tile: it is as high as 8 levels of the tree.
+/// Hashes in a full tile, which spans 8 levels of the tree.
 pub const TILE_HASHES: usize = 256;
 /// Levels of the tree in a tile.
 pub const TILE_HEIGHT: u32 = 8;
 
-/// Where a tile stands in its log's directory.
+/// Identifies a tile in the log's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TileName {
-    /// 0: its hashes are those of leaves; 1: of 256 leaves each; …
+    /// Level 0 holds leaf hashes, level 1 the roots of 256 leaves each, and so on.
     pub level: u32,
-    /// Which of its level, from 0.
+    /// The position within its level, from 0.
     pub index: u64,
 }
 
 impl TileName {
-    /// The whole tile's file. A part of it stands in `<this>.p/<its number of hashes>`.
+    /// The path of the full tile. A partial tile is stored in `<this>.p/<its number of hashes>`.
     #[must_use]
     pub fn path(self) -> String {
         format!("{TILES}/{}/{}", self.level, in_thousands(self.index))

@@ -6,12 +6,12 @@ use alloc::string::String;
 use crate::record::Micros;
 
 const DAY_US: u64 = 86_400_000_000;
-/// 1970-01-01 in days since 0000-03-01, where a year of the computation begins.
+/// 1970-01-01 in days since 0000-03-01. The computation uses years that begin in March.
 const EPOCH_DAYS: u64 = 719_468;
 /// Days in 400 years, after which the calendar repeats.
 const ERA_DAYS: u64 = 146_097;
 
-/// To the microsecond, as the record has it.
+/// Formats a time with microseconds.
 pub(crate) fn shown(t: Micros) -> String {
     let (days, us) = (t.0 / DAY_US, t.0 % DAY_US);
     let (year, month, day) = date(days);
@@ -20,7 +20,7 @@ pub(crate) fn shown(t: Micros) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{us:06}Z")
 }
 
-/// To the second where there is no more to say.
+/// As [`shown`], but omits a fraction of zero.
 pub(crate) fn short(t: Micros) -> String {
     shown(t).replace(".000000Z", "Z")
 }
@@ -49,7 +49,7 @@ const fn date(days: u64) -> (u64, u64, u64) {
     (era * 400 + year + next, month, day)
 }
 
-/// The day since the epoch; `None` for a date that no calendar has.
+/// Days since the Unix epoch; `None` for an invalid date.
 pub(crate) fn days(year: u64, month: u64, day: u64) -> Option<u64> {
     let since_march = (month + 9) % 12;
     let year_of = if month <= 2 { year - 1 } else { year };
@@ -57,7 +57,7 @@ pub(crate) fn days(year: u64, month: u64, day: u64) -> Option<u64> {
     let of_year = ((153 * since_march + 2) / 5 + day).checked_sub(1)?;
     let days = era * ERA_DAYS + of_era * 365 + of_era / 4 - of_era / 100 + of_year;
     let days = days.checked_sub(EPOCH_DAYS)?;
-    // The way back finds February 30 and month 13.
+    // A round trip rejects dates such as February 30 and month 13.
     (date(days) == (year, month, day)).then_some(days)
 }
 
@@ -75,7 +75,7 @@ mod tests {
         ] {
             assert_eq!(shown(Micros(us)), text);
         }
-        // What a tampered log may say must not end the report.
+        // An extreme time in a tampered log must not abort the report.
         assert_eq!(shown(Micros(u64::MAX)), "586524-01-19T08:01:49.551615Z");
     }
 

@@ -1,4 +1,5 @@
-//! The RFC 6962 Merkle tree over records, as the frontier that grows it: constant memory, one root.
+//! The RFC 6962 Merkle tree over records. Only its right edge is stored, which is enough to append
+//! leaves and compute the root.
 
 use alloc::vec::Vec;
 
@@ -81,7 +82,7 @@ impl Tree {
         self.size += 1 << height;
     }
 
-    /// Root over all leaves; that of the empty tree is the hash of nothing.
+    /// The root over all leaves. The empty tree's root is the hash of the empty string.
     #[must_use]
     pub fn root(&self) -> Hash {
         let mut peaks = self.peaks.iter().rev();

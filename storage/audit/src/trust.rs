@@ -34,8 +34,8 @@ struct WitnessGroup {
     grouped: bool,
 }
 
-/// Position in `witnesses` or `groups`. A group names earlier lines only, so following members
-/// comes to an end.
+/// A position in `witnesses` or `groups`. A group can name only earlier lines, so there are no
+/// cycles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum GroupMember {
     Group(usize),
@@ -45,20 +45,19 @@ enum GroupMember {
 /// What is wrong with a trust file, and in which line (from 1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrustError {
-    /// The line; the number after the last for what is missing.
+    /// The line; the end of the file if a required line is missing.
     pub line: usize,
-    /// What is wrong there.
     pub fault: TrustFault,
 }
 
 /// What is wrong with a line of a trust file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrustFault {
-    /// A key, a name or a membership that was there before.
+    /// A repeated key, name or group membership.
     Duplicate,
     /// The key cannot be read or is not of the type that the line asks for.
     Key,
-    /// No `log` line, and this program verifies no log without one.
+    /// No `log` line. This verifier requires one.
     NoLog,
     /// No `quorum` line.
     NoQuorum,
@@ -92,7 +91,7 @@ impl fmt::Display for TrustError {
 
 impl core::error::Error for TrustError {}
 
-/// The trust file of a log that one key vouches for.
+/// The trust file for a log that is signed only by its own key.
 #[must_use]
 pub fn single_signer_text(log: &VerifierKey) -> String {
     format!(
@@ -103,9 +102,9 @@ pub fn single_signer_text(log: &VerifierKey) -> String {
     )
 }
 
-/// The trust file of a log that `count` of these nodes vouch for, besides the log's own key. Each
-/// node has a name of the file's own and its cosigner's key. The text is read again before it is
-/// given out, so what [`Trust::parse`] would refuse is refused here, a `count` of 0 among it.
+/// The trust file for a log whose checkpoints need the log key and `count` of these nodes. Each
+/// node is given as its name in the file and its cosigning key. The text is parsed before it is
+/// returned, so this fails wherever [`Trust::parse`] would, such as for a `count` of 0.
 pub fn cluster_text(
     logs: &[VerifierKey],
     nodes: &[(String, VerifierKey)],
@@ -124,11 +123,11 @@ pub fn cluster_text(
     for log in logs {
         text += &format!("log {log}\n");
     }
-    // No node is likely to be called so, and one that is makes the text a refused one.
+    // A node is unlikely to have this name. If one does, parsing the text fails.
     let group = format!("{count}-of-{of}");
     let mut members = String::new();
     for (name, key) in nodes {
-        // A space or line feed in a name would write lines of its own.
+        // A space or line feed in a name could inject lines.
         if !is_key_name(name) {
             let line = text.split('\n').count();
             return Err(TrustError {
@@ -179,13 +178,13 @@ impl Trust {
         })
     }
 
-    /// The keys of the logs that count.
+    /// The trusted log keys.
     #[must_use]
     pub fn logs(&self) -> &[VerifierKey] {
         &self.logs
     }
 
-    /// The keys of the witnesses that count.
+    /// The trusted witness keys.
     pub fn witnesses(&self) -> impl Iterator<Item = &VerifierKey> {
         self.witnesses.iter().map(|witness| &witness.key)
     }
@@ -196,9 +195,9 @@ impl Trust {
         self.quorum.is_none()
     }
 
-    /// The checkpoint in a note that one of the logs has signed. A signature by another of them
-    /// that does not verify, or is of a log of another name, spoils the note. A note of a log that
-    /// is not named here at all is `OtherLog`: who asks has mixed up two files.
+    /// The checkpoint in a note that a trusted log key has signed. Fails if any trusted log key's
+    /// signature is invalid, or that key has another origin. A note of a log that the trust file
+    /// does not name gives `OtherLog`, since the user has probably mixed up two files.
     pub fn open(&self, note: &Note<'_>) -> Result<Checkpoint, NoteError> {
         let mut opened = Err(NoteError::Unsigned);
         for key in &self.logs {
@@ -215,14 +214,14 @@ impl Trust {
         }
     }
 
-    /// Whether a log of this origin is among those that count.
+    /// Whether a trusted log key has this origin.
     #[must_use]
     pub fn names(&self, origin: &str) -> bool {
         self.logs.iter().any(|log| log.name() == origin)
     }
 
-    /// Whether the cosignatures of a note meet the quorum. One by a known witness that does not
-    /// verify spoils the whole note.
+    /// Whether the cosignatures of a note meet the quorum. An invalid cosignature by a known
+    /// witness is an error.
     pub fn is_quorate(&self, note: &Note<'_>) -> Result<bool, NoteError> {
         let mut cosigned = Vec::with_capacity(self.witnesses.len());
         for witness in &self.witnesses {
@@ -256,7 +255,7 @@ struct TrustParser {
     logs: Vec<VerifierKey>,
     witnesses: Vec<TrustedWitness>,
     groups: Vec<WitnessGroup>,
-    /// The line, once there; in it `None` for `none`.
+    /// Set once the `quorum` line is parsed. The inner `None` means `quorum none`.
     quorum: Option<Option<GroupMember>>,
 }
 

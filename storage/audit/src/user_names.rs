@@ -1,7 +1,7 @@
-//! The letter case of user names, which the cluster and the verifier must ignore in the same way.
+//! Case folding of user names, which must be the same in the cluster and the verifier.
 
-/// Folds only true pairs of letters. The lower case of the Kelvin sign is `k`, but an account that
-/// uses that sign is not `kim`.
+/// Folds only letters with a one-to-one case mapping. The lower case of the Kelvin sign is `k`, but
+/// an account that uses that sign is not `kim`.
 #[must_use]
 pub fn fold_letter(letter: char) -> char {
     match letter {
@@ -15,7 +15,7 @@ pub fn fold_letter(letter: char) -> char {
     }
 }
 
-/// Compares users without letter case, as the cluster does.
+/// Compares user names case-insensitively, as the cluster does.
 #[cfg(feature = "std")]
 pub(crate) fn is_same_user(one: &str, other: &str) -> bool {
     one.chars()

@@ -1,4 +1,4 @@
-//! The users of an audit log: who had which name, and whose each grant was.
+//! The users of an audit log: the holders of each name over time, and the owner of each grant.
 //!
 //! Records from cluster version 18 on have users' IDs. Earlier ones have only names, so the
 //! directory follows renames and removals, and derives an ID until a record gives the real one.
@@ -25,36 +25,35 @@ type UserNumber = usize;
 #[derive(Clone, Debug, Default)]
 struct DirectoryUser {
     user: RecordedUser,
-    /// A record has the ID, so it is not derived.
+    /// Whether the ID comes from a record, rather than being derived.
     is_identified: bool,
     is_removed: bool,
     has_grants: bool,
     /// The time of the first record.
     since: u64,
-    /// A later record has shown that this is the same user as that one.
+    /// Set if a later record has shown that this entry and another are the same user.
     same_as: Option<UserNumber>,
 }
 
-/// What the records say about a grant.
+/// A grant as the records describe it.
 #[derive(Clone, Debug, Default)]
 pub struct RecordedGrant {
-    /// Its name.
     pub label: String,
     /// The ID of the grant that it is a part of.
     pub parent: Option<String>,
-    /// Whether a record has said who owns it, or that nobody does.
+    /// Whether a record has named its owner, or shown that it has none.
     pub is_owner_known: bool,
     /// Whether it has more records than a baseline's note of its owner.
     has_records: bool,
     user: Option<UserNumber>,
 }
 
-/// See the module. Give it the records of one log in order.
+/// The users and grants of one audit log. Add the log's records in order.
 #[derive(Clone, Debug, Default)]
 pub struct UserDirectory {
     users: Vec<DirectoryUser>,
     by_id: BTreeMap<String, UserNumber>,
-    /// By a name without letter case: its holders, each from a record's index on.
+    /// By case-folded name: each holder, with the record index from which they held it.
     holders: BTreeMap<String, Vec<(u64, UserNumber)>>,
     grants: BTreeMap<String, RecordedGrant>,
     /// The indices of the records that tied a name, an ID or a grant to a user.
@@ -81,7 +80,7 @@ impl UserDirectory {
         )
     }
 
-    /// Takes the next record. Of a grant's intents, only the first is needed.
+    /// Adds the next record. Only the first intent of each grant is needed.
     pub fn add(&mut self, index: u64, record: &[u8]) {
         let is_new_grant = RecordKind::Intent.is_of(record) && {
             let grant = raw_field(record, ",\"grant\":\"").and_then(|id| self.grants.get(id));
@@ -262,7 +261,7 @@ impl UserDirectory {
     }
 
     fn give(&mut self, user: UserNumber, name: &str) {
-        // The record of a role or a credential can have a new name before any record says whose.
+        // A role or credential record can use a new name before any record links it to a user.
         let is_identified = self.is(user, |it| it.is_identified);
         let is_provisional = |it: &DirectoryUser| {
             !it.is_identified && !it.has_grants && (is_identified || it.since == self.now.1)
@@ -316,13 +315,13 @@ impl UserDirectory {
         self.users.get(self.root(user)).map(|it| &it.user)
     }
 
-    /// The newest first.
+    /// The users who have held a name, newest first.
     fn holders_of(&self, name: &str) -> impl Iterator<Item = UserNumber> {
         let holders = self.holders.get(&folded(name)).into_iter().flatten();
         holders.rev().map(|(_, user)| self.root(*user))
     }
 
-    /// The present holder. The exact spelling comes first.
+    /// The present holder of a name. An exact match wins over a case-insensitive one.
     fn holder(&self, name: &str) -> Option<UserNumber> {
         let find = |is_same: fn(&str, &str) -> bool| {
             let has_it = |it: &DirectoryUser| it.user.names.iter().any(|it| is_same(it, name));

@@ -37,16 +37,16 @@ pub use crate::report::Stop;
 pub enum VerifyExtent {
     /// Some segments are left out.
     Part,
-    /// All but the records before the first, which are gone: a record must say that they may be.
+    /// All records except the pruned ones. A record must authorise the pruning.
     Pruned,
-    /// All of it.
+    /// The whole log.
     #[default]
     Whole,
 }
 
-/// Verifies one log. Segments go in by [`Verifier::begin_segment`], [`Verifier::feed`] and
-/// [`Verifier::end_segment`], in order; [`Verifier::finish`] gives the report. After a [`Stop`],
-/// [`Verifier::stopped`] does.
+/// Verifies one log. Pass each segment, in order, through [`Verifier::begin_segment`],
+/// [`Verifier::feed`] and [`Verifier::end_segment`]. Then get the report from [`Verifier::finish`],
+/// or from [`Verifier::stopped`] after a [`Stop`].
 #[derive(Clone, Debug)]
 pub struct Verifier<'t, N> {
     trust: &'t Trust,
@@ -54,13 +54,13 @@ pub struct Verifier<'t, N> {
     /// Checkpoints of the directory, by size, opened one at a time.
     notes: N,
     next_note: Option<VerifiedCheckpoint>,
-    /// Size of the last one that was opened.
+    /// Size of the last checkpoint that was opened.
     note_size: u64,
-    /// Checkpoints that are held from the beginning: few.
+    /// The few checkpoints that are loaded in advance.
     held: Vec<VerifiedCheckpoint>,
     /// Size at which the next checkpoint is due.
     watch: u64,
-    /// What is torn above this size may be what a crash left behind.
+    /// The largest checkpoint size. A torn frame beyond it may be the result of a crash.
     signed_to: u64,
     origin: Option<String>,
     file: String,
@@ -72,33 +72,34 @@ pub struct Verifier<'t, N> {
     previous: Option<[u8; 32]>,
     calls: Calls,
     in_force: InForce,
-    /// Verifier key of the log as records name it.
+    /// The log's verifier key, according to the records.
     log_key: Option<String>,
-    /// Term and node of the newest record that says who leads.
+    /// Term and node of the newest `lead` record.
     lead: Option<(u64, u32)>,
     last_is_seal: bool,
-    /// Why there is no frame any more, above every checkpoint: it may be what a crash left.
+    /// The frame error at which a torn tail began, after every checkpoint. A crash may explain it.
     torn: Option<FrameError>,
-    /// Until its frame has come.
+    /// The client's receipt, until its frame is reached.
     seen: Option<ClientReceipt>,
     extent: VerifyExtent,
     pruning: PruningFacts,
-    /// Of the newest frame.
+    /// The epoch of the newest frame.
     epoch: u32,
-    /// That of the newest checkpoint that counts.
+    /// The epoch of the newest checkpoint that meets the quorum.
     covered_epoch: u32,
-    /// A key that records have named is one of the trust file's.
+    /// Whether the records have named a log key that is in the trust file.
     trusted_key: bool,
-    /// The first checkpoint by a key that no record leads to from one of those.
+    /// The fault for the first checkpoint whose key no record links to a trusted key.
     unexplained: Option<Stop>,
-    /// Where the first record stands that only a newer program can read.
+    /// The fault for the first record that only a newer version can read.
     unsupported: Option<Stop>,
     report: Report,
 }
 
 impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
-    /// Begins. `held`: checkpoints from elsewhere than `notes`. `notes`: the directory's, in order
-    /// of size. `signed_to`: the largest size of any of the directory's.
+    /// Creates a verifier. `notes` yields the directory's checkpoints in order of size, and `held`
+    /// has those from elsewhere. `signed_to` is the largest size of any checkpoint in the
+    /// directory.
     pub fn new(
         trust: &'t Trust,
         depth: Depth,
@@ -144,8 +145,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         Ok(verifier)
     }
 
-    /// Begins with the record after those of `tree`, which are not there: what is known of them is
-    /// their tree, and no checkpoint will agree with another. Before the first segment.
+    /// Starts after the records of `tree`, which are not read. A false tree fails at the next
+    /// checkpoint. Call before the first segment.
     pub fn skip(&mut self, tree: Tree) {
         self.watch = self.watch_after(tree.size());
         self.report.first_record = tree.size();
@@ -155,17 +156,18 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         self.tree = tree;
     }
 
-    /// Compares with what a client kept. Before the first segment.
+    /// Sets a client's receipt to compare with the log. Call before the first segment.
     pub fn compare(&mut self, seen: ClientReceipt) {
         self.seen = Some(seen);
     }
 
-    /// Says how much of the log comes. Before the first segment.
+    /// Sets how much of the log will be fed. Call before the first segment.
     pub const fn expect(&mut self, extent: VerifyExtent) {
         self.extent = extent;
     }
 
-    /// The next segment. `file` is its name for the report, `first_index` what that name says.
+    /// Starts the next segment. `file` is its name for the report, and `first_index` comes from
+    /// that name.
     pub fn begin_segment(&mut self, file: &str, first_index: u64) -> Result<(), Stop> {
         self.file = file.to_owned();
         self.report.segments += 1;
@@ -175,13 +177,13 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         Ok(())
     }
 
-    /// Checks the whole frames at the beginning of `bytes` and says how many bytes they are. The
-    /// rest comes again, with more behind it, or goes to [`Verifier::end_segment`].
+    /// Checks the complete frames at the beginning of `bytes`, and returns their length. Pass the
+    /// rest again with more data, or to [`Verifier::end_segment`].
     pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, Stop> {
         self.take(&ExaminedPiece::new(bytes, self.depth))
     }
 
-    /// As [`Verifier::feed`], of bytes that were examined before.
+    /// As [`Verifier::feed`], for bytes that were already examined.
     pub fn take(&mut self, examined: &ExaminedPiece<'_>) -> Result<usize, Stop> {
         if self.torn.is_some() {
             return self.missing(examined.bytes, 0);
@@ -203,7 +205,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         self.missing(bytes, bytes.len() - rest.len() + at)
     }
 
-    /// From `at` on there is nothing but what a crash left in place of frames.
+    /// Checks that the bytes from `at` on are all zero, as a crash leaves them.
     fn missing(&mut self, bytes: &[u8], at: usize) -> Result<usize, Stop> {
         let rest = bytes.get(at..).unwrap_or(&[]);
         if rest.iter().any(|byte| *byte != 0) {
@@ -213,7 +215,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         Ok(bytes.len())
     }
 
-    /// The segment is over; `rest` is what [`Verifier::feed`] left. `is_last`: no other follows.
+    /// Ends a segment. `rest` is the input that [`Verifier::feed`] did not consume, and `is_last`
+    /// means that no segment follows.
     pub fn end_segment(&mut self, rest: &[u8], is_last: bool) -> Result<(), Stop> {
         if rest.is_empty() && self.torn.is_none() {
             return Ok(());
@@ -236,7 +239,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         self.report.bytes
     }
 
-    /// No segment follows.
+    /// Returns the report, after the last segment.
     pub fn finish(mut self) -> Report {
         match self.conclude() {
             Ok(()) => {
@@ -262,8 +265,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
 
     fn conclude(&mut self) -> Result<(), Stop> {
         let size = self.report.records;
-        // The directory first: a log that contradicts itself is tampered with, whatever the auditor
-        // holds.
+        // The directory's checkpoints take precedence: a log that contradicts itself is tampered,
+        // whatever the auditor's checkpoint says.
         let above = self.held.iter().chain(&self.next_note);
         let above = above.filter(|held| held.checkpoint.size > size);
         if let Some(held) = above.max_by_key(|held| held.holder) {
@@ -296,7 +299,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             Covered::To { .. } => {}
         }
         self.is_trust_of_today()?;
-        // The chain alone does not tell whether records may be gone.
+        // The hash chain alone does not show whether the pruning was authorised.
         let is_unproved = self.extent == VerifyExtent::Pruned && self.depth == Depth::Chain;
         if self.extent == VerifyExtent::Part || is_unproved {
             return Err(self.incomplete(Check::Part));
@@ -304,13 +307,13 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         Ok(())
     }
 
-    /// Newer checkpoints may wait for a witness. But if the log has changed hands since the newest
-    /// that counts, it is the trust file that is old.
+    /// Newer checkpoints may be waiting for a witness. But if the epoch has changed since the
+    /// newest one that meets the quorum, the trust file is outdated.
     fn is_trust_of_today(&self) -> Result<(), Stop> {
         if self.report.uncounted == 0 {
             return Ok(());
         }
-        // What was pruned on record may need one of them.
+        // The record that authorises the pruning may be covered only by those checkpoints.
         let relies = self.extent == VerifyExtent::Pruned
             && self.report.pruned < Some(self.report.first_record)
             && self.pruning.signed >= Some(self.report.first_record);
@@ -320,7 +323,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         Ok(())
     }
 
-    /// The log does not have what a client was told, if that was of this log.
+    /// The fault for a client's receipt that the log does not match, or that belongs to another
+    /// log.
     fn unseen(&self, seen: &ClientReceipt, check: Check, verdict: BookVerdict) -> Stop {
         if self.is_of_other(seen) {
             self.tampered(Check::Origin).with(BookVerdict::Unreadable)
@@ -365,7 +369,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         }
         self.chain = frame.hash;
         self.last = Some(*header);
-        // A part may begin with any number; the next frame's is compared with this.
+        // A partial log may begin at any frame number, so saturate.
         self.frame_no = self.frame_no.saturating_add(1);
         self.report.frames += 1;
         self.report.bytes += count(frame.length);
@@ -374,7 +378,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
 
     fn header(&mut self, header: &FrameHeader) -> Result<(), Check> {
         if self.last.is_none() && self.report.first_record > 0 {
-            // What is before is not there. The next seal says whether this is true.
+            // Earlier frames are unavailable, so accept these values. The next seal confirms them.
             (self.frame_no, self.chain) = (header.frame_no, header.prev_frame_hash);
         }
         if header.frame_no != self.frame_no {
@@ -425,7 +429,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
                 self.report.newer_records += u64::from(view.kind == RecordKind::Newer);
                 self.last_is_seal = view.kind == RecordKind::Seal;
             }
-            // Read on: if the tree is not the one that was signed, it is no newer program's work.
+            // Continue: if the root differs from the signed one, this is tampering instead.
             Err(error) if error.is_unsupported() && index > 0 => {
                 if self.unsupported.is_none() {
                     let stop = self.at_record(index, Check::Unsupported);
@@ -468,7 +472,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
             self.lead = lead;
         }
         if let Some(key) = &view.key {
-            // What a newer program's records did with it, or what is not there, nobody can say.
+            // The former key is unknown after an unsupported record, or if records are missing.
             let known = self.log_key.as_ref();
             let known = known.filter(|_| self.unsupported.is_none());
             if known.is_some_and(|known| key.former.decode() != **known) {
@@ -492,7 +496,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         Ok(())
     }
 
-    /// A key that the log had or has. If it is one of the trust file's, so is the log.
+    /// Notes a key that the log had or has. If the trust file names it, the log is trusted.
     fn trust_key(&mut self, key: RecordText<'_>) {
         let mut logs = self.trust.logs().iter();
         if logs.any(|log| key == *log.to_string()) {
@@ -501,12 +505,12 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         }
     }
 
-    /// Where the epoch goes on, the first record says why; such a record stands nowhere else.
+    /// Checks that a record begins an epoch exactly if it is the first in a frame with a new epoch.
     fn epoch(&self, header: &FrameHeader, view: &RecordView<'_>) -> Result<(), Check> {
         let is_first = self.report.records == header.first_index;
         let goes_on = match &self.last {
             Some(last) => last.config_epoch != header.config_epoch,
-            // The epoch before is not known: the record itself says whether one begins.
+            // The previous epoch is unknown, so rely on the record itself.
             None => self.report.first_record > 0 && view.epoch.is_some(),
         };
         let begun = (goes_on && is_first).then_some(header.config_epoch);
@@ -527,8 +531,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         let expected = self.origin.as_ref();
         if !self.trust.names(&origin) || expected.is_some_and(|expected| *expected != origin) {
             self.report.origin = Some(origin.into_owned());
-            // Under a checkpoint that the trust file's log has signed, another log was put there.
-            // Without one, two files were mixed up.
+            // If a trusted key signed a checkpoint here, the log was replaced with another.
+            // Otherwise, two files were mixed up.
             return Err(if self.is_vouched() {
                 Check::Origin
             } else {
@@ -567,8 +571,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         if is_known && seal.previous.map(RecordText::raw) != previous.as_deref() {
             return Err(Check::SealPrevious);
         }
-        // The tree holds the seal already: this is the checkpoint that it ends. Of a part without
-        // checkpoints nobody knows which log it is of.
+        // The tree already includes the seal, so this is the checkpoint that the seal ends. For a
+        // partial log without checkpoints, the origin is unknown.
         let (size, root) = (self.tree.size(), self.tree.root());
         let origin = self.origin.clone().filter(|_| self.pruning.has_tree());
         self.previous = origin.map(|origin| {
@@ -582,14 +586,14 @@ impl<'t, N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'t, N> {
         self.report.records >= self.signed_to
     }
 
-    /// What a check that failed comes to: somebody changed the log, unless two files were mixed up.
+    /// The stop for a failed check: the log is tampered, unless two files were mixed up.
     fn tampered(&self, check: Check) -> Stop {
         let verdict = if check == Check::OtherLog {
             BookVerdict::Unreadable
         } else {
             BookVerdict::Tampered
         };
-        // Where records are skipped, only the first frame that is read tells its number.
+        // If records are skipped, the frame number is unknown until the first frame is read.
         let is_numbered = self.frame_no > 0 || self.report.first_record == 0;
         let finding = BookFinding {
             file: self.file.clone(),

@@ -83,7 +83,7 @@ Example:
 Exit codes: 0 valid or exceptions, 2 usage, 3 tampered or diverged, 4 incomplete or unreadable.
 ";
 
-/// What the command line asks for.
+/// A parsed command line.
 enum Task {
     Export {
         dir: PathBuf,
@@ -108,7 +108,7 @@ enum Task {
     Version,
 }
 
-/// What is asked of one proof, disclosure or cosignature.
+/// A command about one proof, disclosure or cosignature.
 enum ProofTask {
     Attach {
         dir: PathBuf,
@@ -145,7 +145,7 @@ enum ProofTask {
     },
 }
 
-/// What somebody was shown: in a file, or as it was typed.
+/// The disclosed value: in a file, or given on the command line.
 enum Disclosed {
     File(PathBuf),
     Text(String),
@@ -269,7 +269,7 @@ fn answer_proof(asked: ProofTask) -> ExitCode {
     }
 }
 
-/// A proof on stdout.
+/// Prints a proof to stdout.
 fn proved(proof: Result<impl Display, ProveError>) -> ExitCode {
     match proof {
         Ok(proof) => print(&proof.to_string(), 0),
@@ -278,7 +278,7 @@ fn proved(proof: Result<impl Display, ProveError>) -> ExitCode {
     }
 }
 
-/// The record on stdout, what is to be said of it on stderr.
+/// Prints the result of the check to stderr, and the proven record to stdout.
 fn shown(shown: Result<CheckedProof, CheckError>) -> ExitCode {
     match shown {
         Ok(shown) => {
@@ -317,11 +317,11 @@ fn code_of(written: io::Result<()>, code: u8) -> ExitCode {
     match written {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             let said = writeln!(io::stderr(), "cannot write the complete output: {error}");
-            // Where nothing can be said, the code alone says it.
+            // If stderr fails too, the exit code alone reports the failure.
             said.unwrap_or_default();
             ExitCode::from(4)
         }
-        // Whoever closed the pipe has read enough; the exit code still says what was found.
+        // A broken pipe means that the reader has enough; still exit with the result's code.
         Ok(()) | Err(_) => ExitCode::from(code),
     }
 }
@@ -556,7 +556,7 @@ fn parse_witness(mut args: Parser) -> Result<Task, lexopt::Error> {
     }
 }
 
-/// Two of what there is one of is a mistake.
+/// Sets an option, and fails if it is already set.
 fn once<T: From<V>, V>(place: &mut Option<T>, value: V) -> Result<(), lexopt::Error> {
     match place.replace(value.into()) {
         Some(_) => Err("an option is repeated, or there are too many directories".into()),

@@ -1,9 +1,10 @@
 //! The level-0 hashes that are retained after pruning: those on both sides of each seal. They let a
 //! saved checkpoint from the pruned range be checked against a newer one.
 //!
-//! A file holds those of 2^24 records, a row for each size, ascending: the size (u64, big endian),
-//! then up to 9 hashes, the rest zero. They are the roots of the largest parts of the tile of 256
-//! records, left to right, of which each lies wholly before or wholly after the seal's end.
+//! Each file covers 2^24 records and has one row for each seal, ascending: the checkpoint's size
+//! (u64, big endian), then up to 9 hashes, padded with zeros. The hashes split the seal's tile of
+//! 256 records into the largest subtrees that are wholly before or wholly after that size. They are
+//! the roots of those subtrees, from left to right.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -19,15 +20,15 @@ use crate::read::RecordKind;
 use crate::tile::{TILE_HASHES, TILE_HEIGHT, in_thousands, perfect_root};
 use crate::tree::{Hash, leaf_hash};
 
-/// Records of a file, as a power of two.
+/// The base-2 logarithm of the number of records that one file covers.
 const FILE_HEIGHT: u32 = 24;
-/// As many parts as a tile has at most with a seam in it.
+/// The most subtrees into which a boundary splits a tile.
 const PARTS_MAX: usize = TILE_HEIGHT as usize + 1;
 const SIZE_BYTES: usize = size_of::<u64>();
 const ROW_BYTES: usize = SIZE_BYTES + PARTS_MAX * size_of::<Hash>();
 const TILE: u64 = TILE_HASHES as u64;
 
-/// Root of the `index`th 2^`height` records, which are fewer than a tile's.
+/// The root of the `index`th subtree of 2^`height` records. The subtree is smaller than a tile.
 pub(super) fn part(log: &Path, height: u32, index: u64) -> io::Result<Hash> {
     let missing = || io::Error::from(io::ErrorKind::NotFound);
     let tile = (index << height) / TILE;
@@ -50,8 +51,8 @@ pub(super) fn part(log: &Path, height: u32, index: u64) -> io::Result<Hash> {
     Err(missing())
 }
 
-/// Writes the rows of all seals from record `from` on, in the whole tiles before `until`. Durable
-/// on return; what is there already is not written twice.
+/// Writes the rows of the seals in the whole tiles between `from` and `until`. They are durable on
+/// return. Existing rows are not written twice.
 pub(super) fn keep(log: &Path, from: u64, until: u64) -> io::Result<()> {
     let tiles = from.div_ceil(TILE)..until / TILE;
     if tiles.is_empty() {
@@ -68,7 +69,7 @@ pub(super) fn keep(log: &Path, from: u64, until: u64) -> io::Result<()> {
             sizes.push(index + 1);
         }
         if leaves.len() == TILE_HASHES {
-            // At a tile's end the tiles above tell all.
+            // A size at a tile boundary needs no row: the higher tiles suffice.
             for size in sizes.drain(..).filter(|size| size % TILE != 0) {
                 rows.push((size, row(size, &leaves)?));
             }
@@ -89,7 +90,7 @@ fn append(path: &Path, rows: &[(u64, Vec<u8>)]) -> io::Result<()> {
     let new = make_folders(folder)?;
     let mut options = OpenOptions::new();
     let file = options.read(true).append(true).create(true).open(path)?;
-    // A crash can leave a part of a row, and the rows of a segment that was not deleted then.
+    // A crash can leave a partial row, or the rows of a segment that was not yet deleted.
     let held = file.metadata()?.len() / ROW_BYTES as u64;
     file.set_len(held * ROW_BYTES as u64)?;
     let last = match held.checked_sub(1) {
@@ -126,7 +127,7 @@ fn read_row(file: &File, at: u64) -> io::Result<(u64, Vec<Hash>)> {
     Ok((u64::from_be_bytes(*size), hashes.to_vec()))
 }
 
-/// Height and index of a tile's parts, where the first `before` of its records are on one side.
+/// The height and index of each subtree, when a tile is split after `before` records.
 fn parts(before: u64) -> Vec<(u32, u64)> {
     let (mut parts, mut at) = (Vec::new(), 0);
     for height in (0..TILE_HEIGHT).rev() {

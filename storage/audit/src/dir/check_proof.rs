@@ -16,37 +16,37 @@ use crate::read::RecordView;
 use crate::text_files;
 use crate::trust::{Trust, TrustError};
 
-/// What stands before a disclosure's proof: an argument's name, for the most part.
+/// Room for the lines before a disclosure's proof, mostly the argument's name.
 const HEAD_BYTES_MAX: usize = 4_096;
 
-/// What a file has shown.
+/// The fact that a valid proof or disclosure establishes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckedProof {
     /// A call had this value.
     Disclosed {
-        /// Where in the call, as `args.amount`.
+        /// The value's path in the call, such as `args.amount`.
         path: String,
-        /// The record that commits to it, from 0.
+        /// The index of the record that commits to the value.
         index: u64,
-        /// It, byte for byte.
+        /// The record's exact bytes.
         record: String,
-        /// What vouches for it.
+        /// The checkpoint that covers the record.
         checkpoint: Checkpoint,
     },
-    /// The log goes on from the checkpoint that was kept.
+    /// The log extends the saved checkpoint.
     Growth {
-        /// Records that were known.
+        /// The size of the saved checkpoint.
         old: u64,
         /// The newer checkpoint.
         checkpoint: Checkpoint,
     },
-    /// A record stands in the log.
+    /// A record is in the log.
     Record {
-        /// Which, from 0.
+        /// The record's index, from 0.
         index: u64,
-        /// It, byte for byte.
+        /// The record's exact bytes.
         record: String,
-        /// What vouches for it.
+        /// The checkpoint that covers the record.
         checkpoint: Checkpoint,
     },
 }
@@ -80,21 +80,19 @@ impl fmt::Display for CheckedProof {
     }
 }
 
-/// Why a proof shows nothing.
+/// Why a proof or disclosure was not accepted.
 #[derive(Debug)]
 pub enum CheckError {
-    /// The disclosure does not hold, or is none.
+    /// The disclosure is invalid or malformed.
     Disclosure(DisclosureError),
     /// A file cannot be read.
     Read {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// The proof does not hold, or is none.
+    /// The proof is invalid or malformed.
     Proof(ProofError),
-    /// The trust file.
+    /// The trust file is invalid.
     Trust(TrustError),
 }
 
@@ -121,8 +119,8 @@ impl core::error::Error for CheckError {
 }
 
 impl CheckError {
-    /// Whether it says that something is wrong, rather than that nothing could be said. By another
-    /// log's trust file, or an old one, nothing can.
+    /// Whether the check definitely failed, rather than being inconclusive. It is inconclusive with
+    /// another log's trust file, or an outdated one.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         match self {
@@ -135,7 +133,7 @@ impl CheckError {
     }
 }
 
-/// Checks by a trust file that a call had exactly `value` where the disclosure in a file says.
+/// Verifies, against a trust file, that a call had exactly `value` at the disclosure's path.
 pub fn check_disclosure(
     file: &Path,
     trust: &Path,
@@ -146,7 +144,7 @@ pub fn check_disclosure(
     let bytes = read(file, PROOF_BYTES_MAX + HEAD_BYTES_MAX)?;
     let mut found =
         Disclosure::parse(&text_files::lines(&bytes)).map_err(CheckError::Disclosure)?;
-    // An argument's name may end in a blank. Then the record says so, and no editor has added it.
+    // An argument's name may end in a space. Keep the space if the record has that exact path.
     let text = text_files::text(&bytes);
     let exact = text.lines().find_map(|line| line.strip_prefix("path "));
     let record = RecordView::parse(found.proof.record.as_bytes());
@@ -155,8 +153,8 @@ pub fn check_disclosure(
     {
         found.path = exact.into();
     }
-    // White space around JSON and the kind of its line ends are no part of a value, and an editor
-    // changes them. The commitment is to the bytes that were sent.
+    // Editors change line endings and the white space around JSON, but the commitment is to the
+    // exact bytes that were sent. So also try the value without such changes.
     let trimmed = text_files::value(value);
     let with_lf = String::from_utf8_lossy(&trimmed).replace("\r\n", "\n");
     let spellings = [value, &trimmed, with_lf.as_bytes()];
@@ -174,8 +172,8 @@ pub fn check_disclosure(
     })
 }
 
-/// Checks the proof in a file by a trust file: of a record, or, where the auditor's own checkpoint
-/// is given as `known`, that the log goes on from it.
+/// Verifies the proof in a file against a trust file. It is an inclusion proof or, if the auditor's
+/// checkpoint is given as `known`, a consistency proof.
 pub fn check_proof(
     proof: &Path,
     trust: &Path,

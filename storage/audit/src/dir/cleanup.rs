@@ -16,12 +16,12 @@ use crate::record::Micros;
 use crate::tile::TILE_HASHES;
 
 const HOUR: i64 = 60 * 60;
-/// Seconds for which all signed checkpoints stay.
+/// Seconds for which all signed checkpoints are retained.
 const ALL_NOTES: i64 = 48 * HOUR;
 
-/// Of signed checkpoints that are older than two days, keeps one for each hour: that with the most
-/// signatures, since a witness may have signed it, and of those the newest. Goes on as long as
-/// `go_on` says so, and gives how many were removed. Memory grows with the hours.
+/// Thins out signed checkpoints older than two days to one for each hour: the one with the most
+/// signatures, since a witness may have signed it, and among those the newest. Stops when `go_on`
+/// returns false, and returns the number removed. Memory use grows with the number of hours.
 pub fn thin_notes(dir: &Path, now: Micros, go_on: impl Fn() -> bool) -> io::Result<u64> {
     let folder = log_dir(dir).join(CHECKPOINTS);
     let old = i64::try_from(now.0 / 1_000_000).unwrap_or(i64::MAX) - ALL_NOTES;
@@ -57,8 +57,8 @@ pub fn thin_notes(dir: &Path, now: Micros, go_on: impl Fn() -> bool) -> io::Resu
     Ok(removed)
 }
 
-/// Removes the lowest tiles of records that are there, as programs before this one wrote them: at
-/// most so many, the newest first. Gives how many there were. Not while records are pruned.
+/// Removes up to `most` level-0 tiles that older versions wrote for records that still exist,
+/// newest first. Returns the number found. Must not run during pruning.
 pub fn remove_lowest_tiles(dir: &Path, most: usize) -> io::Result<usize> {
     let first = segments(dir)?.first().copied().unwrap_or(0);
     let mut found = Vec::new();
@@ -74,8 +74,8 @@ pub fn remove_lowest_tiles(dir: &Path, most: usize) -> io::Result<usize> {
     Ok(found.len())
 }
 
-/// Shows the tiles from index `from` on, the newest first, until `show` has enough. Folders without
-/// any are removed.
+/// Passes the tiles from index `from` on to `show`, newest first, until it returns false. Removes
+/// empty folders.
 fn find_tiles(
     folder: &Path,
     above: u64,
@@ -93,7 +93,7 @@ fn find_tiles(
     if names.is_empty() {
         fs::remove_dir(folder)?;
     }
-    // Of as many digits each: this is the order of the numbers. Folders come last of all.
+    // The names have a fixed number of digits, so they sort numerically, with folders last.
     names.sort_unstable();
     for name in names.iter().rev() {
         let number = name.trim_start_matches('x').trim_end_matches(".p");

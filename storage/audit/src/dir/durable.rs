@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{self, Path};
 
-/// Syncs every folder above `path`, so that a power cut leaves the whole way to it. A folder that
-/// this process may not read or write is passed over: it has created nothing there.
+/// Syncs every folder above `path`, so that the whole path survives a power loss. Skips folders
+/// that this process may not read or write, since it has created nothing there.
 pub fn sync_parents(path: &Path) -> io::Result<()> {
     for folder in path::absolute(path)?.ancestors().skip(1) {
         let synced = File::open(folder).and_then(|folder| folder.sync_all());

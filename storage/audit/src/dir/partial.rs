@@ -56,7 +56,7 @@ pub(crate) struct PartialRecords {
     tree: Tree,
     /// Size of the checkpoint.
     size: u64,
-    /// Bytes of the records' file that were read, and all its bytes.
+    /// Bytes read from the records file, and its total size.
     bytes: (u64, u64),
 }
 
@@ -76,7 +76,7 @@ impl PartialRecords {
         })
     }
 
-    /// The tree up to and with the last record that was read.
+    /// The tree up to and including the last record that was read.
     pub(crate) const fn tree(&self) -> &Tree {
         &self.tree
     }
@@ -286,7 +286,7 @@ fn cut_or_unreadable(error: &io::Error) -> Stop {
     }
 }
 
-/// Reads `selection.json`, which has exactly one spelling.
+/// Parses `selection.json`, which must be in its canonical form.
 fn parse_selection(text: &str) -> Result<PartialSelection, Check> {
     let fields = Fields::of(text);
     if fields.integer("format").is_some_and(|format| format > 2) {

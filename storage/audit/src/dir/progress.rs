@@ -7,15 +7,15 @@ use std::string::String;
 /// Bytes of the log that were checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckedBytes {
-    /// The last time.
+    /// At the previous update.
     pub before: u64,
-    /// Now.
+    /// At this update.
     pub now: u64,
-    /// Of so many, all in all.
+    /// The size of all data to check.
     pub total: u64,
 }
 
-/// What draws a bar on stderr, if that is a terminal.
+/// A callback that draws a progress bar on stderr, or `None` if stderr is not a terminal.
 #[must_use]
 pub fn shown_on_terminal() -> Option<fn(CheckedBytes)> {
     io::stderr().is_terminal().then_some(draw)
@@ -29,12 +29,12 @@ fn draw(progress: CheckedBytes) {
     }
     let done = usize::try_from(now / 4).unwrap_or(0);
     let bar = format!("{:25}", "#".repeat(done));
-    // Gone once it is done: what was found is printed in its place.
+    // Erase the bar at the end, so that the result is printed in its place.
     let line = if now < 100 {
         format!("\r[{bar}] {now:3} % of {} MB", progress.total / 1_000_000)
     } else {
         String::from("\r\x1b[K")
     };
-    // Nobody misses a bar that cannot be drawn.
+    // A failure to draw the bar is harmless.
     io::stderr().write_all(line.as_bytes()).ok();
 }

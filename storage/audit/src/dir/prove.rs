@@ -20,26 +20,26 @@ use crate::tree::{Hash, leaf_hash};
 /// Which record is to be proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecordToProve {
-    /// The intent of the call with this id, as records spell it.
+    /// The intent of the call with this ID, as written in records.
     Call(String),
-    /// By its index.
+    /// The record with this index.
     Index(u64),
-    /// The outcome of the call with this id that commits to its reply.
+    /// The outcome that commits to the response of the call with this ID.
     Reply(String),
 }
 
 /// Why there is no proof.
 #[derive(Debug)]
 pub enum ProveError {
-    /// The log has no checkpoint, or what was given is none.
+    /// The log has no checkpoint, or the given file is not a checkpoint.
     Checkpoint,
-    /// A file.
+    /// A file cannot be read.
     Io(io::Error),
     /// A record cannot be read.
     Records(RecordsError),
-    /// The records do not make the checkpoint's root.
+    /// The records do not hash to the checkpoint's root.
     Root,
-    /// Its newest checkpoint does not reach that far.
+    /// The log's newest checkpoint does not cover the requested record or size.
     Unknown,
 }
 
@@ -66,8 +66,8 @@ impl core::error::Error for ProveError {
     }
 }
 
-/// Proves a record of the log in `dir` by its newest checkpoint. Leaves signatures to whoever
-/// checks the proof.
+/// Builds an inclusion proof for a record against the log's newest checkpoint. Signatures are not
+/// checked here; the proof's recipient checks them.
 pub fn prove(dir: &Path, wanted: &RecordToProve) -> Result<Proof, ProveError> {
     let (note, Checkpoint { size, root, .. }) = newest(dir)?;
     let (index, record) = find(dir, wanted, size)?;
@@ -86,8 +86,8 @@ pub fn prove(dir: &Path, wanted: &RecordToProve) -> Result<Proof, ProveError> {
     Ok(proof)
 }
 
-/// Proves that the log in `dir` goes on from the signed checkpoint in the file `known`; without
-/// one, it is what a witness is asked first, who knows nothing of the log.
+/// Builds a consistency proof from the signed checkpoint in the file `known` to the log's newest.
+/// Without `known`, builds the first request for a new witness.
 pub fn prove_growth(dir: &Path, known: Option<&Path>) -> Result<Growth, ProveError> {
     let (note, new) = newest(dir)?;
     let Some(known) = known else {
@@ -101,7 +101,7 @@ pub fn prove_growth(dir: &Path, known: Option<&Path>) -> Result<Growth, ProveErr
     grown(dir, (old.size, old.root), &new, note)
 }
 
-/// The same from a size that somebody has, as this log has it.
+/// As [`prove_growth`], but starts from this log's own root at the size `old`.
 pub fn prove_growth_from(dir: &Path, old: u64) -> Result<Growth, ProveError> {
     let (note, new) = newest(dir)?;
     if old == 0 {
@@ -144,7 +144,7 @@ fn grown(
     })
 }
 
-/// The newest checkpoint, with what witnesses have signed since.
+/// The newest checkpoint, with any witness signatures that were added since.
 pub(super) fn newest(dir: &Path) -> Result<(String, Checkpoint), ProveError> {
     let log = log_dir(dir);
     let newest = read_checkpoint(&log.join(CHECKPOINT))?;
@@ -155,7 +155,7 @@ pub(super) fn newest(dir: &Path) -> Result<(String, Checkpoint), ProveError> {
         .unwrap_or(newest))
 }
 
-/// A note and what it says, which nobody has vouched for.
+/// Reads and parses a signed checkpoint without verifying its signatures.
 pub(crate) fn read_checkpoint(path: &Path) -> Result<(String, Checkpoint), ProveError> {
     let text = match read_lines(path, NOTE_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(ProveError::Checkpoint),
@@ -171,7 +171,7 @@ fn find(dir: &Path, wanted: &RecordToProve, size: u64) -> Result<(u64, Vec<u8>),
     let is_it = |index, record: &[u8]| match wanted {
         RecordToProve::Call(call) => is_of(record, RecordKind::Intent, call),
         RecordToProve::Index(wanted) => index == *wanted,
-        // Not the first outcome: a reply may come after a call was given up.
+        // This may not be the first outcome: a response can arrive after a call was abandoned.
         RecordToProve::Reply(call) => RecordView::parse(record).is_ok_and(|view| {
             view.reply_commitment.is_some() && view.call.is_some_and(|of| of.decode() == **call)
         }),
@@ -184,7 +184,7 @@ fn find(dir: &Path, wanted: &RecordToProve, size: u64) -> Result<(u64, Vec<u8>),
     };
     let mut found = find_among(near, size, is_it)?;
     if found.is_none() {
-        // An id that says no time, or a false one.
+        // The ID has no timestamp, or a wrong one.
         found = find_among(Records::open(dir, 0), size, is_it)?;
     }
     found.ok_or(ProveError::Unknown)
@@ -207,8 +207,8 @@ fn find_among(
     Ok(None)
 }
 
-/// When a call can have begun at the earliest: its id is a UUIDv7, which begins with the time in
-/// milliseconds. A minute less, since another node's clock may have made it.
+/// The earliest time at which a call can have begun. Its ID is a UUIDv7, which starts with the time
+/// in milliseconds. A minute is subtracted, since the ID may come from another node's clock.
 fn begun(call: &str) -> Option<Micros> {
     let digits: String = call.chars().filter(|c| *c != '-').take(12).collect();
     let millis = u64::from_str_radix(&digits, 16).ok()?;
@@ -223,7 +223,7 @@ fn is_of(record: &[u8], kind: RecordKind, call: &str) -> bool {
     })
 }
 
-/// Whether a tree goes on from an older one, by the tiles alone.
+/// Whether the new tree extends the old one, using only the tiles.
 pub(super) fn goes_on(tiles: &mut Tiles, old: (u64, Hash), new: (u64, Hash)) -> io::Result<bool> {
     let parts = SubtreeRoots::of_trees(old.0, new.0);
     let roots = parts.ranges().map(|part| Ok(tiles.tree(part)?.root()));
@@ -231,7 +231,8 @@ pub(super) fn goes_on(tiles: &mut Tiles, old: (u64, Hash), new: (u64, Hash)) -> 
     Ok(is_consistent(old, new, &hashes?))
 }
 
-/// The parts' roots: from the tiles, or from all records where there are none that hold.
+/// Computes the subtree roots from the tiles, or from all records if that fails or `hold` rejects
+/// them.
 fn hashes(
     dir: &Path,
     mut parts: SubtreeRoots,
@@ -251,7 +252,7 @@ fn hashes(
         }
         parts.push(leaf_hash(&record));
     }
-    // Whoever is shown what does not hold would find out, and could not say why.
+    // Fail here rather than return a bad proof, which its recipient could not diagnose.
     let hashes = parts.finish().filter(|hashes| hold(hashes));
     hashes.ok_or(ProveError::Root)
 }

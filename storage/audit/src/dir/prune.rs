@@ -21,25 +21,24 @@ use crate::verify::{NoteFile, Stop, TileFault, VerifiedCheckpoint};
 
 const TILE: u64 = TILE_HASHES as u64;
 
-/// The hashes of the tile that each level is filling once a log has so many records: all that must
-/// be known of them to go on with its tree.
+/// The right edge of the Merkle tree at some size: the hashes of the incomplete tile on each level.
+/// They are enough to continue the tree.
 pub type Edge = Vec<Vec<Hash>>;
 
-/// What was deleted.
+/// The segments that a prune deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeletedFiles {
-    /// Files.
+    /// The number of files.
     pub segments: u64,
-    /// Their length.
+    /// Their total size.
     pub bytes: u64,
 }
 
-/// Why nothing was deleted, or not all.
+/// Why pruning failed. Some segments may already have been deleted.
 #[derive(Debug)]
 pub enum PruneError {
-    /// A file.
     Io(io::Error),
-    /// The tiles do not stand for the records that would go.
+    /// The tiles do not match the records to be deleted.
     Tiles(ProveError),
 }
 
@@ -61,8 +60,8 @@ impl core::error::Error for PruneError {
     }
 }
 
-/// Index of the first record of the newest segment before which all records are older than `time`;
-/// 0 where there is none.
+/// The first index of the newest segment before which all records are older than `time`, or 0 if
+/// there is none.
 pub fn begins_at(dir: &Path, time: Micros) -> io::Result<u64> {
     let folder = log_dir(dir).join(SEGMENTS);
     let found = seek::last_segment(&folder, |segment| {
@@ -71,13 +70,13 @@ pub fn begins_at(dir: &Path, time: Micros) -> io::Result<u64> {
     Ok(found.unwrap_or(0))
 }
 
-/// The time of the record that a segment begins with; the beginning of time where there is none.
+/// The time of a segment's first record, or 0 if it has none.
 pub fn time_at(dir: &Path, first_index: u64) -> io::Result<Micros> {
     let begun = seek::begun(&log_dir(dir).join(SEGMENTS), first_index)?;
     Ok(begun.unwrap_or_default())
 }
 
-/// The log's edge after its first `size` records, held against its newest checkpoint.
+/// The tree's edge after the first `size` records, checked against the log's newest checkpoint.
 pub fn edge(dir: &Path, size: u64) -> Result<Edge, ProveError> {
     if size > 0 {
         stands(dir, size)?;
@@ -85,7 +84,7 @@ pub fn edge(dir: &Path, size: u64) -> Result<Edge, ProveError> {
     edge_by_tiles(dir, size).map_err(ProveError::Io)
 }
 
-/// An error unless the tiles of the first `size` records are those of the newest checkpoint.
+/// Fails unless the tiles of the first `size` records are consistent with the newest checkpoint.
 fn stands(dir: &Path, size: u64) -> Result<(), ProveError> {
     let (_, new) = newest(dir)?;
     let mut tiles = Tiles::of(dir);
@@ -115,9 +114,9 @@ pub(super) fn edge_by_tiles(dir: &Path, size: u64) -> io::Result<Edge> {
     Ok(levels)
 }
 
-/// Lets go of the segments of records below `before`, where one begins, the oldest first. `forget`
-/// deletes all below the segment that it is given, durably. A crash at any step leaves a log
-/// without a hole, and what stands for the records before it.
+/// Deletes the segments below `before`, oldest first. A segment must begin at `before`. `forget`
+/// must durably delete all segments below the one that it is given. A crash at any step leaves a
+/// log without gaps, and the hashes of the records before it.
 pub fn prune(
     dir: &Path,
     before: u64,
@@ -136,9 +135,9 @@ pub fn prune(
             let path = log.join(SEGMENTS).join(segment_name(*segment));
             let bytes = fs::metadata(path)?.len();
             keep_edges(&log, *segment, *next)?;
-            // A crash here leaves both; the same is written again.
+            // A crash here leaves both the segment and its hashes; a retry writes the same hashes.
             forget(*next)?;
-            // A crash here leaves tiles that nobody reads.
+            // A crash here leaves unused tiles.
             remove_leaves_of(&log, *segment, *next)?;
             Ok::<u64, io::Error>(bytes)
         };
@@ -148,11 +147,11 @@ pub fn prune(
     Ok(pruned)
 }
 
-/// Writes what stands for a segment's records in the lowest level of the tree.
+/// Writes the level-0 hashes that must outlive a segment's records.
 fn keep_edges(log: &Path, segment: u64, next: u64) -> io::Result<()> {
     boundary_hashes::keep(log, segment, next)?;
     let (first, last) = (segment / TILE, next / TILE);
-    // The tile in which a segment begins stays: of the seals before nobody knows any more.
+    // Retain the whole tile in which the segment begins: its earlier seals can no longer be found.
     if !segment.is_multiple_of(TILE) && first < last {
         let (level, index) = (0, first);
         let whole = log.join(TileName { level, index }.path());
@@ -168,7 +167,7 @@ fn keep_edges(log: &Path, segment: u64, next: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// The segment's lowest tiles, as programs before this one wrote them.
+/// Removes the level-0 tiles that older versions wrote for a segment.
 fn remove_leaves_of(log: &Path, segment: u64, next: u64) -> io::Result<()> {
     for index in segment.div_ceil(TILE)..next / TILE {
         remove_leaves(&log.join(TileName { level: 0, index }.path()))?;
@@ -176,7 +175,7 @@ fn remove_leaves_of(log: &Path, segment: u64, next: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes a tile and its parts.
+/// Removes a tile and its partial tiles.
 pub(super) fn remove_leaves(whole: &Path) -> io::Result<()> {
     match fs::remove_file(whole) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -184,8 +183,8 @@ pub(super) fn remove_leaves(whole: &Path) -> io::Result<()> {
     }
 }
 
-/// The tree of the records that are gone, by the tiles. Where they cannot give it: a tree of that
-/// size without meaning, and the reason.
+/// The tree of the pruned records, computed from the tiles. If that fails, returns a placeholder
+/// tree of that size, and the fault.
 pub(super) fn stands_for(log: &Path, first: u64) -> (Tree, Option<TileFault>) {
     match Tiles::of(log).tree(0..first) {
         Ok(tree) => (tree, None),
@@ -200,7 +199,8 @@ pub(super) fn stands_for(log: &Path, first: u64) -> (Tree, Option<TileFault>) {
     }
 }
 
-/// The log's origin where its genesis record is gone: that of its newest note by a trusted key.
+/// The origin of a log without its genesis record, from the newest checkpoint signed by a trusted
+/// key.
 pub(super) fn signed_origin(
     log: &Path,
     trust: &Trust,
@@ -226,9 +226,9 @@ fn open_own(log: &Path, trust: &Trust, size: u64) -> Result<VerifiedCheckpoint, 
     NoteFile { file, size, bytes }.open_own(trust)
 }
 
-/// Checks the checkpoints of records that are not read: some that were opened, and the log's own of
-/// these sizes. Each is signed, is of `origin`, and agrees with `tree` if there is one. Returns the
-/// first failure of the tiles to say so, which must not hide what else is wrong.
+/// Checks the checkpoints that end before the first record to read: those in `kept`, and the log's
+/// own with the sizes in `own`. Each must be signed, have `origin`, and agree with `tree` if there
+/// is one. The first fault of the tiles is returned as a value, so that it hides no other finding.
 pub(super) fn compare(
     log: &Path,
     trust: &Trust,
@@ -243,7 +243,7 @@ pub(super) fn compare(
         match tree.map(|tree| is_part(&mut tiles, &note, tree)) {
             None | Some(Ok(true)) => {}
             Some(Ok(false)) => return Err(note.contradicts()),
-            // A node that fell behind has lost the tiles of that time.
+            // A node that fell behind may lack the tiles of that period.
             Some(Err(error)) if is_missing(&error) && note.size_in_directory().is_some() => {}
             Some(Err(error)) => {
                 let stop = || TileFault::OldCheckpoint(unreadable(&log.join(TILES), &error));
@@ -255,7 +255,7 @@ pub(super) fn compare(
     Ok(fault)
 }
 
-/// Whether the tree goes on from a checkpoint. An error if the tiles do not even agree with it.
+/// Whether the tree extends a checkpoint. Fails if the tiles are inconsistent with the tree.
 fn is_part(tiles: &mut Tiles, note: &VerifiedCheckpoint, tree: &Tree) -> io::Result<bool> {
     let new = (tree.size(), tree.root());
     if goes_on(tiles, (note.size(), note.root()), new)? {

@@ -21,26 +21,26 @@ use crate::verify::{Depth, NoteFile, Stop, Verifier};
 #[derive(Debug)]
 pub(super) struct SegmentSource {
     folder: PathBuf,
-    /// The folder with the segments below this one.
+    /// The archive's folder, and the first segment that is not read from it.
     archive: Option<(PathBuf, u64)>,
     segments: vec::IntoIter<u64>,
     open: Option<File>,
-    /// Read, and the beginning of a frame that is not whole yet.
+    /// The start of an incomplete frame, carried over to the next piece.
     kept: Vec<u8>,
     turn: u64,
 }
 
-/// What a piece is besides its bytes.
+/// The metadata of a piece.
 #[derive(Debug)]
 struct PieceHeader {
     turn: u64,
-    /// It is the first of the segment that begins with this record.
+    /// The segment's first index, if this is the segment's first piece.
     begins: Option<u64>,
-    /// It is the last of its segment.
+    /// Whether this is the segment's last piece.
     ends: bool,
     /// No other segment follows.
     is_last: bool,
-    /// Bytes of frames; the rest is what ends the segment.
+    /// The length of the complete frames. Any further bytes are the segment's tail.
     whole: usize,
     failed: Option<Stop>,
 }
@@ -96,7 +96,7 @@ impl SegmentSource {
         Some(piece)
     }
 
-    /// Whether the segment has ended.
+    /// Reads the next piece. Returns whether the segment has ended.
     fn read(&mut self, begins: Option<u64>, buffer: &mut Vec<u8>) -> Result<bool, Stop> {
         let path = begins.map(|first_index| self.path(first_index));
         let failed = |error: io::Error| {
@@ -120,7 +120,7 @@ impl SegmentSource {
     }
 }
 
-/// The verifier, and whose turn it is.
+/// The verifier, and the number of the piece that it takes next.
 struct Course<'v, 't, N> {
     turn: u64,
     verifier: &'v mut Verifier<'t, N>,
@@ -131,13 +131,12 @@ struct Course<'v, 't, N> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadSettings {
     pub(super) depth: Depth,
-    /// Threads.
+    /// The number of threads.
     pub(super) jobs: usize,
-    /// Who is told how far it is, and how many bytes there are.
+    /// The progress callback, and the total number of bytes.
     pub(super) progress: Option<(fn(CheckedBytes), u64)>,
 }
 
-/// What the threads share.
 struct ReadShared<'v, 't, N> {
     source: Mutex<SegmentSource>,
     course: Mutex<Course<'v, 't, N>>,
@@ -146,7 +145,7 @@ struct ReadShared<'v, 't, N> {
 }
 
 impl ReadSettings {
-    /// Reads all of it and has it verified.
+    /// Reads all segments and passes them to the verifier.
     pub(super) fn all_of<N>(
         self,
         source: SegmentSource,
@@ -197,7 +196,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> ReadShared<'_, '_, N> {
         }
     }
 
-    /// Waits for the piece's turn. Whether to go on.
+    /// Waits for the piece's turn, then verifies it. Returns whether to continue.
     fn judge(&self, piece: PieceHeader, examined: &ExaminedPiece<'_>, rest: &[u8]) -> bool {
         let mut course = lock(&self.course);
         while course.turn != piece.turn && course.stopped.is_none() {
@@ -244,7 +243,7 @@ impl PieceHeader {
     }
 }
 
-/// A thread that panics never comes to its turn: the others must not wait for it.
+/// Stops the other threads if this one panics, so that they do not wait forever for its turn.
 struct Ends<'r, 'v, 't, N>(&'r ReadShared<'v, 't, N>);
 
 impl<N> Drop for Ends<'_, '_, '_, N> {

@@ -14,23 +14,24 @@ use crate::frame::{FRAME_BYTES_MAX, FrameError, FrameHeader, next_frame};
 use crate::layout::{SEGMENTS, parse_segment_name, segment_name};
 use crate::record::Micros;
 
-/// Room for the longest frame wherever it begins. No more: most who read want a few records.
+/// Room for the longest frame at any offset. No larger, because most readers want only a few
+/// records.
 const BUFFER_BYTES: usize = 2 * FRAME_BYTES_MAX;
 
-/// First indices of the segments of a node's directory or a log directory, ascending.
+/// The first index of each segment in a data directory or a log directory, ascending.
 pub fn segments(dir: &Path) -> io::Result<Vec<u64>> {
     list(&log_dir(dir).join(SEGMENTS), parse_segment_name)
 }
 
-/// Records with their indices. `None` is the end for now: asked again, it looks for what has been
-/// written since, also in a new segment. After an error there is nothing more to read.
+/// Iterates over records with their indices. `None` is not final: a later call picks up records
+/// written since, also in a new segment. After an error, it yields nothing more.
 #[derive(Debug)]
 pub struct Records {
     folder: PathBuf,
-    /// The segment that is read, by its first index.
+    /// The open segment: its first index and its file.
     segment: Option<(u64, File)>,
     buffer: Vec<u8>,
-    /// Of the buffer, from here to `filled` was read from the file and not taken yet.
+    /// `buffer[taken..filled]` has been read from the file but not yet parsed.
     taken: usize,
     filled: usize,
     /// Index of the first record that was not read yet.
@@ -44,18 +45,16 @@ pub struct Records {
 /// Why no more records can be read.
 #[derive(Debug)]
 pub enum RecordsError {
-    /// The frame before this record's cannot be read.
+    /// A frame is malformed or damaged.
     Frame {
         /// Index of the first record that cannot be read.
         record: u64,
-        /// What is wrong.
         error: FrameError,
     },
-    /// The file.
     Io(io::Error),
-    /// The frame holds other records than the ones that come next.
+    /// A frame does not begin with the next expected record.
     Order {
-        /// Index of the record that should come.
+        /// Index of the expected record.
         record: u64,
     },
 }
@@ -81,14 +80,14 @@ impl core::error::Error for RecordsError {
 }
 
 impl Records {
-    /// Records from index `from` on, of a node's directory or a log directory.
+    /// Reads from index `from` on, in a data directory or a log directory.
     pub fn open(dir: &Path, from: u64) -> io::Result<Self> {
         let begins_before = |_: &Path, segment| Ok(segment <= from);
         let records = Self::after(dir, begins_before, |header| header.first_index <= from)?;
         Ok(Self { from, ..records })
     }
 
-    /// Records from about that time on: some may be older.
+    /// Reads from about this time on. The first records may be older.
     pub fn since(dir: &Path, time: Micros) -> io::Result<Self> {
         let begins_before = |folder: &Path, segment| {
             Ok(seek::begun(folder, segment)?.is_some_and(|begun| begun < time))
@@ -96,9 +95,9 @@ impl Records {
         Self::after(dir, begins_before, |header| header.wall_us < time)
     }
 
-    /// From the last frame on for which `is_before` holds, as it does for all before that one; or
-    /// one that is not far before it. From the log's beginning where it holds for none.
-    /// `begins_before` says the same of the first frame of a segment.
+    /// Starts at, or shortly before, the last frame for which `is_before` holds; at the log's
+    /// beginning if there is none. `is_before` must hold for a prefix of the frames.
+    /// `begins_before` is the same test for a segment's first frame.
     fn after(
         dir: &Path,
         begins_before: impl Fn(&Path, u64) -> io::Result<bool>,
@@ -122,7 +121,7 @@ impl Records {
         {
             return Ok(records);
         }
-        // A crash can leave the newest without a frame.
+        // A crash can leave the newest segment without a frame.
         let segments = list(&records.folder, parse_segment_name)?;
         records.next = segments.first().copied().unwrap_or(0);
         let older = segments.into_iter().rev();
@@ -134,14 +133,14 @@ impl Records {
         Ok(records)
     }
 
-    /// Whether the segment has such a frame.
+    /// Seeks within a segment. Returns whether it has a frame for which `is_before` holds.
     fn go_to(
         &mut self,
         segment: u64,
         is_before: impl Fn(&FrameHeader) -> bool,
     ) -> io::Result<bool> {
         let mut file = match open_file(&self.folder.join(segment_name(segment))) {
-            // It was pruned since it was found.
+            // The segment was pruned after it was found.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             opened => opened?,
         };
@@ -203,7 +202,7 @@ impl Records {
         Ok(read > 0)
     }
 
-    /// Goes on to the segment that is named by the next index, once it is there.
+    /// Opens the segment that begins at the next index, if it exists yet.
     fn open_next(&mut self) -> io::Result<bool> {
         if self
             .segment
@@ -215,7 +214,7 @@ impl Records {
         match open_file(&self.folder.join(segment_name(self.next))) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             opened => {
-                // What is left of the one before was cut off there and is not part of the log.
+                // Leftover bytes of the previous segment were truncated and are not in the log.
                 (self.taken, self.filled) = (0, 0);
                 self.segment = Some((self.next, opened?));
                 Ok(true)

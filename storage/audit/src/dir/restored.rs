@@ -12,8 +12,8 @@ use crate::note::NoteError;
 use crate::read::RecordView;
 use crate::report::{BookVerdict, Report};
 
-/// Adds to a finding about two different logs that the one continues the other, if its first record
-/// says so. No trusted key vouches for that record, so the verdict stays.
+/// If the finding is a mix-up of two logs, and the genesis record says that this log continues the
+/// other, adds that explanation. No trusted key signs that record, so the result does not change.
 pub(super) fn explain(dir: &Path, options: &VerifyOptions, report: &mut Report) {
     let is_mixed_up = |check| {
         matches!(

@@ -1,5 +1,4 @@
-//! Finds a segment without looking into all of them, and a frame in it without reading what is
-//! before it.
+//! Binary search for a segment, and for a frame within a segment.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +14,7 @@ use crate::record::Micros;
 /// Bytes that are searched for a frame's beginning at once.
 const WINDOW_BYTES: usize = 16 * 1024;
 
-/// The last segment of a folder for which `is_before` holds, as it does for all before that one.
+/// The last segment for which `is_before` holds. It must hold for a prefix of the segments.
 pub(super) fn last_segment(
     folder: &Path,
     is_before: impl Fn(u64) -> io::Result<bool>,
@@ -34,7 +33,7 @@ pub(super) fn last_segment(
     Ok(last.and_then(|at: usize| segments.get(at)).copied())
 }
 
-/// The same by the file that a node keeps. None: it has none, or does not know.
+/// As [`last_segment`], using the segment index. `None` if the index is missing or inconclusive.
 fn by_order(folder: &Path, is_before: impl Fn(u64) -> io::Result<bool>) -> io::Result<Option<u64>> {
     let file = match open_file(&folder.join(ORDER)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -57,7 +56,7 @@ fn by_order(folder: &Path, is_before: impl Fn(u64) -> io::Result<bool>) -> io::R
     Ok(goes_on.then_some(found))
 }
 
-/// For how many numbers from 0 on it holds, if for none after the first for which it does not.
+/// The partition point of `0..count`: the length of the prefix for which `holds` is true.
 pub(super) fn partition(count: u64, holds: impl Fn(u64) -> io::Result<bool>) -> io::Result<u64> {
     let (mut low, mut high) = (0, count);
     while low < high {
@@ -71,8 +70,8 @@ pub(super) fn partition(count: u64, holds: impl Fn(u64) -> io::Result<bool>) -> 
     Ok(low)
 }
 
-/// When the first frame of a segment was written. None: it has none. The beginning of time, if the
-/// segment is gone: the oldest go first.
+/// The time of a segment's first frame, or `None` if it has no frame. A missing segment gives 0,
+/// because the oldest segments are pruned first.
 pub(super) fn begun(folder: &Path, segment: u64) -> io::Result<Option<Micros>> {
     match open_file(&folder.join(segment_name(segment))) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Some(Micros(0))),
@@ -80,8 +79,9 @@ pub(super) fn begun(folder: &Path, segment: u64) -> io::Result<Option<Micros>> {
     }
 }
 
-/// A frame for which `is_before` holds, less than two frames' length before the first for which it
-/// does not, and where it begins. None: it does not hold for the first frame, or there is none.
+/// The offset and header of a frame for which `is_before` holds, less than two maximum frame
+/// lengths before the first frame for which it does not. `None` if it does not hold for the first
+/// frame, or the file has no frame.
 pub(super) fn last_before(
     file: &File,
     is_before: impl Fn(&FrameHeader) -> bool,
@@ -108,8 +108,8 @@ pub(super) fn header_at(file: &File, at: u64) -> io::Result<Option<FrameHeader>>
     }
 }
 
-/// The first frame that begins at `from` or later, if one begins within a frame's length. No record
-/// holds the bytes that a frame begins with: they have control characters.
+/// The first frame that begins at `from` or later, within one maximum frame length. The frame
+/// preamble has control characters, so it cannot occur inside a record.
 fn next_beginning(file: &File, from: u64) -> io::Result<Option<(u64, FrameHeader)>> {
     let mut window = [0; WINDOW_BYTES + PREAMBLE.len()];
     for step in 0..=FRAME_BYTES_MAX.div_ceil(WINDOW_BYTES) {

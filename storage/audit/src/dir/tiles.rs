@@ -17,7 +17,7 @@ use crate::tile::{TILE_HASHES, TILE_HEIGHT, TileName, perfect_root};
 use crate::tree::{Hash, Tree, leaf_hash};
 
 const HASH_BYTES: usize = size_of::<Hash>();
-/// Records of a tile of the first level above the lowest.
+/// The number of records that one level-1 tile covers.
 const LEVEL_1: u64 = (TILE_HASHES * TILE_HASHES) as u64;
 
 /// Reads the tiles of a log.
@@ -35,12 +35,12 @@ impl Tiles {
         }
     }
 
-    /// Lets go of the lowest tiles, of which there are as many as records.
+    /// Drops the cached level-0 tiles, whose number grows with the records.
     pub(super) fn forget_leaves(&mut self) {
         self.read.retain(|(level, _), _| *level > 0);
     }
 
-    /// The tree of these records, which are all of it or one side of a part of it.
+    /// The tree of these records. The range must be a prefix of the log, or a subtree in a proof.
     pub(super) fn tree(&mut self, records: Range<u64>) -> io::Result<Tree> {
         let size = records.end.saturating_sub(records.start);
         let mut at = records.start;
@@ -55,10 +55,10 @@ impl Tiles {
         Ok(Tree::from_peaks(size, peaks).unwrap_or_default())
     }
 
-    /// Root of the `index`th 2^`height` records.
+    /// The root of the `index`th subtree of 2^`height` records.
     fn part(&mut self, height: u32, index: u64) -> io::Result<Hash> {
         let (level, above) = (height / TILE_HEIGHT, height % TILE_HEIGHT);
-        // Where records are gone, this is what there is of them.
+        // For pruned records, only the boundary hashes remain.
         if level == 0
             && let Ok(root) = boundary_hashes::part(&self.log, height, index)
         {
@@ -72,8 +72,8 @@ impl Tiles {
         root.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
-    /// The first hashes of a tile. What its file does not have yet, or no more, is made from the
-    /// tiles below: files follow a checkpoint within a second.
+    /// The first `count` hashes of a tile. Hashes that its file lacks are computed from the level
+    /// below, since tile files lag a checkpoint by up to a second.
     pub(super) fn first_of(&mut self, level: u32, tile: u64, count: usize) -> io::Result<&[Hash]> {
         let mut hashes = match self.read.remove(&(level, tile)) {
             Some(read) => read,
@@ -95,16 +95,16 @@ impl Tiles {
     }
 }
 
-/// The hashes of a lowest tile, as far as there are records: from its file where they are gone, or
-/// some of them, and from the records.
+/// The hashes of a level-0 tile: from its file for pruned records, and from the records for the
+/// rest.
 pub(super) fn leaves(log: &Path, index: u64) -> io::Result<Vec<Hash>> {
     let mut hashes = read_or_none(log, TileName { level: 0, index })?;
     add_leaves(log, index, &mut hashes, TILE_HASHES)?;
     Ok(hashes)
 }
 
-/// Fills a lowest tile up to `count` hashes from the records. Reads no record beyond those: a
-/// broken frame there is for the verifier to find, and no fault of the tile.
+/// Fills a level-0 tile up to `count` hashes from the records. Reads no further: a broken frame
+/// beyond them is for the verifier to report, and is not a fault of the tile.
 fn add_leaves(log: &Path, index: u64, hashes: &mut Vec<Hash>, count: usize) -> io::Result<()> {
     let left = count.saturating_sub(hashes.len());
     if left > 0 {
@@ -127,7 +127,7 @@ fn read_or_none(log: &Path, name: TileName) -> io::Result<Vec<Hash>> {
     }
 }
 
-/// The hashes of a tile, or of the largest part of it that is there.
+/// The hashes of a full tile, or else of its widest partial tile.
 fn read_tile(log: &Path, name: TileName) -> io::Result<Vec<Hash>> {
     let whole = log.join(name.path());
     let path = match whole.try_exists()? {
@@ -150,26 +150,26 @@ fn parse_width(name: &str) -> Option<u64> {
     (width.to_string() == name).then_some(width)
 }
 
-/// The folder of a tile's parts.
+/// The folder that holds a tile's partial tiles.
 fn with_suffix(whole: &Path) -> PathBuf {
     let mut name = whole.as_os_str().to_owned();
     name.push(".p");
     name.into()
 }
 
-/// Writes the tiles of a log as it grows, but for the lowest.
+/// Writes a log's tiles above level 0 as the log grows.
 #[derive(Debug)]
 pub struct TileWriter {
     log: PathBuf,
-    /// The tile that each level is filling: how many are whole before it, and its hashes.
+    /// For each level, the index and the hashes of the tile that is being filled.
     levels: Vec<(u64, Vec<Hash>)>,
     size: u64,
     records: Records,
 }
 
 impl TileWriter {
-    /// Goes on where the tiles of a node's directory end. What the newest two segments have is made
-    /// again: a machine's crash takes files that nobody synced.
+    /// Resumes where the tiles of a data directory end. The tiles of the newest two segments are
+    /// rebuilt, because a machine crash can lose unsynced files.
     pub fn open(dir: &Path) -> io::Result<Self> {
         let segments = segments(dir)?;
         let first = segments.first().copied().unwrap_or(0);
@@ -187,7 +187,7 @@ impl TileWriter {
         })
     }
 
-    /// Begins after the first `size` records, which are gone but for their edge.
+    /// Starts after the first `size` records, of which only the tree's `edge` remains.
     pub fn begin(dir: &Path, size: u64, edge: Edge) -> io::Result<Self> {
         let mut whole = size;
         let levels = edge.into_iter().map(|hashes| {
@@ -210,13 +210,13 @@ impl TileWriter {
         self.size
     }
 
-    /// Takes the records up to `size`, but at most `most` of them, and writes their tiles. Not
-    /// durable: what is lost is made again.
+    /// Adds the records up to `size`, but at most `most` of them, and writes their tiles. Not
+    /// durable: lost tiles are rebuilt.
     pub fn extend(&mut self, size: u64, most: u64) -> Result<(), RecordsError> {
         let until = size.min(self.size.saturating_add(most));
         while self.size < until {
             let Some(record) = self.records.next() else {
-                // Not written yet, or not there yet.
+                // The record has not been written or received yet.
                 break;
             };
             let (index, record) = record?;
@@ -262,7 +262,7 @@ impl TileWriter {
         Ok(())
     }
 
-    /// What no whole tile has yet, in the place of what stood there.
+    /// Writes the partial tile of each level from `from` up, replacing the previous ones.
     fn write_parts(&self, from: u32) -> io::Result<()> {
         for (level, (index, hashes)) in (0..).zip(&self.levels) {
             let name = TileName {
@@ -277,14 +277,14 @@ impl TileWriter {
     }
 }
 
-/// Writes a tile's first hashes, in the place of fewer or more of them.
+/// Writes a partial tile, and removes the tile's other partial tiles.
 pub(super) fn write_part(log: &Path, name: TileName, hashes: &[Hash]) -> io::Result<()> {
     let parts = with_suffix(&log.join(name.path()));
     let width = hashes.len().to_string();
     if parts.join(&width).try_exists()? {
         return Ok(());
     }
-    // Those of the first level change with each checkpoint, and are made again within a second.
+    // Level-1 tiles change with each checkpoint, and are rebuilt within a second.
     let kept = if name.level == 1 {
         TileDurability::Unsynced
     } else {
@@ -299,11 +299,11 @@ pub(super) fn write_part(log: &Path, name: TileName, hashes: &[Hash]) -> io::Res
     Ok(())
 }
 
-/// The tiles that are being filled once all of the first `size` records are whole, or of as many
-/// as there are tiles for, and how many records that are.
+/// Finds the largest size up to `size` from which the stored tiles allow resuming. Returns it with
+/// the tile that each level is filling.
 fn resume(log: &Path, mut size: u64) -> (u64, Vec<(u64, Vec<Hash>)>) {
     loop {
-        // The first level's own may not have been written, and those below it are no files.
+        // The partial level-1 tile may not have been written, and level 0 is not stored.
         size -= size % LEVEL_1;
         match filling(log, size / LEVEL_1) {
             Ok(levels) => return (size, levels),
@@ -312,7 +312,8 @@ fn resume(log: &Path, mut size: u64) -> (u64, Vec<(u64, Vec<Hash>)>) {
     }
 }
 
-/// An error: how many records come before the first tile that is missing.
+/// The tile that each level is filling after `parts` full level-1 tiles. The error is the number of
+/// records before the first missing tile.
 fn filling(log: &Path, mut parts: u64) -> Result<Vec<(u64, Vec<Hash>)>, u64> {
     let mut levels = Vec::from([
         (parts * TILE_HASHES as u64, Vec::new()),
@@ -332,8 +333,9 @@ fn filling(log: &Path, mut parts: u64) -> Result<Vec<(u64, Vec<Hash>)>, u64> {
     Ok(levels)
 }
 
-/// Roots of some tiles: as the tile above has them, or from themselves. That one may not have been
-/// written, and these may be of records that were gone before this node joined.
+/// The roots of these tiles, from the tile above or else from the tiles themselves. The tile above
+/// may not have been written, and these tiles may cover records that were pruned before this node
+/// joined.
 fn filled(log: &Path, level: u32, tiles: Range<u64>) -> Result<Vec<Hash>, u64> {
     let index = tiles.start / TILE_HASHES as u64;
     let above = TileName {
@@ -354,14 +356,14 @@ fn filled(log: &Path, level: u32, tiles: Range<u64>) -> Result<Vec<Hash>, u64> {
     hashes.collect()
 }
 
-/// Whether a file is on the disk for good when it is written, or may be made again.
+/// Whether a tile is synced when it is written, or may be lost and rebuilt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TileDurability {
     Synced,
     Unsynced,
 }
 
-/// As one step, so that nobody reads half a tile.
+/// Writes atomically, so that a reader never sees half a tile.
 pub(super) fn write(path: &Path, hashes: &[Hash], kept: TileDurability) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     let new = make_folders(folder)?;
@@ -379,7 +381,7 @@ pub(super) fn write(path: &Path, hashes: &[Hash], kept: TileDurability) -> io::R
     }
 }
 
-/// How many of the folders down to this one were not there.
+/// Creates a folder and its ancestors. Returns how many were created.
 pub(super) fn make_folders(folder: &Path) -> io::Result<usize> {
     let new = folder.ancestors().take_while(|above| !above.exists());
     let new = new.count();
@@ -387,10 +389,10 @@ pub(super) fn make_folders(folder: &Path) -> io::Result<usize> {
     Ok(new)
 }
 
-/// Makes the names in a folder durable, and those of the `new` ones down to it.
+/// Syncs a folder and its `new` nearest ancestors, which makes newly created folders durable.
 pub(super) fn sync_folders(folder: &Path, new: usize) -> io::Result<()> {
     for folder in folder.ancestors().take(new + 1) {
-        // The empty path is what stands above a relative one.
+        // The last ancestor of a relative path is the empty path.
         if !folder.as_os_str().is_empty() {
             File::open(folder)?.sync_all()?;
         }
@@ -398,7 +400,7 @@ pub(super) fn sync_folders(folder: &Path, new: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes the tile's parts.
+/// Removes a tile's partial tiles.
 pub(super) fn remove_parts(whole: &Path) -> io::Result<()> {
     match fs::remove_dir_all(with_suffix(whole)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

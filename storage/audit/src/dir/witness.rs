@@ -24,40 +24,39 @@ use crate::proof::{Growth, PROOF_BYTES_MAX, ProofError, is_consistent};
 use crate::tree::Tree;
 use crate::trust::{Trust, TrustError};
 
-/// End of the name of what contradicts the kept checkpoint.
+/// The file suffix of a checkpoint that contradicts the saved one.
 const EVIDENCE: &str = ".fork";
-/// So many are kept in one folder.
+/// The most such files in one folder.
 const EVIDENCE_MAX: usize = 64;
 
-/// Why a witness does not vouch.
+/// Why a witness operation failed.
 #[derive(Debug)]
 pub enum WitnessError {
-    /// The log goes on from another checkpoint than the one that was kept: ask again, from that.
+    /// The request does not start from the saved checkpoint. Send a new request that does.
     Behind {
-        /// Records that the kept one covers; 0 without one.
+        /// The size of the saved checkpoint; 0 if there is none.
         kept: u64,
     },
-    /// The log is not shown to go on from the checkpoint that was kept. Both are kept as evidence.
+    /// The request does not prove that the log extends the saved checkpoint. Both checkpoints are
+    /// retained as evidence.
     Forked {
-        /// Where the other one is.
+        /// The file with the new checkpoint.
         evidence: PathBuf,
-        /// Size of both, where it is the same: then they need no more to be the proof.
+        /// The size, if both have the same: the two checkpoints alone then prove the fork.
         kept: Option<u64>,
     },
-    /// A file.
+    /// A file cannot be read or written.
     Io {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// The checkpoint that was kept.
+    /// The trust file does not accept the saved checkpoint.
     Kept(NoteError),
-    /// A checkpoint is not the log's, or the witness's key is none.
+    /// A checkpoint is not accepted, or the witness's key is invalid.
     Note(NoteError),
-    /// What was asked is no request.
+    /// The request is invalid.
     Request(ProofError),
-    /// The trust file.
+    /// The trust file is invalid.
     Trust(TrustError),
 }
 
@@ -115,14 +114,14 @@ impl core::error::Error for WitnessError {
 }
 
 impl WitnessError {
-    /// Whether it says that the log was changed.
+    /// Whether the error indicates that the log was changed.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         matches!(self, Self::Forked { .. })
     }
 }
 
-/// Makes a witness's key in the new file `path`. Gives what trust files name it by.
+/// Creates a witness key in the new file `path`. Returns its verifier key, for trust files.
 pub fn make_witness_key(path: &Path, name: &str) -> Result<VerifierKey, WitnessError> {
     let failed = |source| io_error(path, source);
     let mut seed = [0; 32];
@@ -145,16 +144,18 @@ pub fn read_request(path: &Path) -> Result<String, WitnessError> {
     read(path, PROOF_BYTES_MAX)
 }
 
-/// Cosigns the checkpoint of a request that `audit consistency` made, if it meets the quorum of the
-/// file `trust`, this witness counted, and the log goes on from the one in the file `kept`. Keeps
-/// the new one there first. Gives the note with the lines that count, the witness's own last.
+/// Cosigns the checkpoint in a request from `audit consistency`. With this witness counted, it must
+/// meet the quorum of the file `trust`, and it must extend the checkpoint in the file `kept`.
+///
+/// Saves the new checkpoint in `kept`, then returns it with the trusted signatures, the witness's
+/// own last.
 pub fn cosign(
     request: &str,
     trust: &Path,
     kept: &Path,
     key: &Path,
 ) -> Result<String, WitnessError> {
-    // Two at once could vouch for two histories.
+    // Two concurrent requests could otherwise cosign two different histories.
     let _alone = lock(kept)?;
     let trust = read_trust(trust)?;
     let key = read(key, NOTE_BYTES_MAX)?;
@@ -165,7 +166,7 @@ pub fn cosign(
     };
     let request = Growth::parse(request).map_err(WitnessError::Request)?;
     let note = Note::parse(request.note.as_bytes()).map_err(WitnessError::Note)?;
-    // Whoever signed it: of a log that is not known here nothing else is asked.
+    // Reject an unknown log before any other check, regardless of its signatures.
     let said = Checkpoint::parse(note.unverified_text());
     if said.is_ok_and(|said| !trust.names(&said.origin)) {
         return Err(WitnessError::Note(NoteError::OtherLog));
@@ -177,7 +178,7 @@ pub fn cosign(
     if new.size == 0 && new.root != Tree::new().root() {
         return Err(WitnessError::Request(ProofError::Forked));
     }
-    // An empty log has nothing to vouch for, and no proof leads from it.
+    // An empty log has nothing to cosign, and no consistency proof starts from it.
     if new.size == 0 || request.old > new.size {
         return Err(WitnessError::Request(ProofError::Syntax));
     }
@@ -201,13 +202,13 @@ pub fn cosign(
             kept: of_same_size.map(|old| old.size),
         });
     }
-    // Never another root for a size that was vouched for: kept before anybody has the line.
+    // Save before releasing the signature, so that no second root is ever signed for this size.
     write(kept, &cosigned)?;
     Ok(cosigned)
 }
 
-/// The note with the lines that the trust file knows, and the witness's own: enough to be kept and
-/// read again, whatever lines came with it.
+/// The note with only the signatures that the trust file knows, plus the witness's own. Dropping
+/// other lines ensures that it can be saved and parsed again.
 fn with_own(
     trust: &Trust,
     note: &Note<'_>,
@@ -232,8 +233,8 @@ fn with_own(
     }
 }
 
-/// Writes a note that contradicts the kept one, or seems to, beside it. Whoever has a true
-/// checkpoint can ask with a false proof, so there is an end to it.
+/// Saves a checkpoint that seems to contradict the saved one, next to it. Anyone with a genuine
+/// checkpoint can send a false proof, so the number of these files is limited.
 fn keep_evidence(kept: &Path, other: &Checkpoint, note: &str) -> Result<PathBuf, WitnessError> {
     let root: Vec<u8> = other.root.iter().copied().take(8).collect();
     let mut name = kept.file_name().unwrap_or_default().to_owned();
@@ -250,13 +251,13 @@ fn keep_evidence(kept: &Path, other: &Checkpoint, note: &str) -> Result<PathBuf,
     Ok(path)
 }
 
-/// Reads what a witness signed from a file.
+/// Reads a cosigned checkpoint from a file.
 pub fn read_cosigned(path: &Path) -> Result<String, WitnessError> {
     read(path, NOTE_BYTES_MAX)
 }
 
-/// The checkpoint in the file `kept`, if the log whose origin has this hash has one there: what
-/// monitors ask a witness for.
+/// The checkpoint in the file `kept`, if its origin has this hash. Monitors request it from a
+/// witness.
 pub fn read_kept(kept: &Path, origin_hash: &str) -> Result<Option<String>, WitnessError> {
     let note = match read(kept, NOTE_BYTES_MAX) {
         Err(WitnessError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
@@ -269,11 +270,11 @@ pub fn read_kept(kept: &Path, origin_hash: &str) -> Result<Option<String>, Witne
     Ok(is_of_it.then_some(note))
 }
 
-/// Puts what witnesses of the file `trust` signed beside the log's own signatures. Lines of others
-/// are left out, as are those that do not verify. Gives the number of records that it covers.
+/// Adds the cosignatures of the witnesses in the file `trust` to the log's checkpoint. Unknown and
+/// invalid signatures are dropped. Returns the checkpoint's size.
 ///
-/// An error where nothing is new and the last line is by none of them: what a witness was asked for
-/// ends with its own, and the others may all be those of the log's nodes.
+/// Fails if no signature is new and the last line is not by a trusted witness. A witness's response
+/// ends with its own signature, and the others may all be from the log's nodes.
 pub fn attach(log: &Path, cosigned: &str, trust: &Path) -> Result<u64, WitnessError> {
     attach_trusted(log, cosigned, &read_trust(trust)?)
 }
@@ -285,7 +286,7 @@ pub fn attach_trusted(log: &Path, cosigned: &str, trust: &Trust) -> Result<u64, 
     let checkpoint = trust.open(&cosigned).map_err(WitnessError::Note)?;
     let size = checkpoint.size;
     let last = text.split_inclusive('\n').next_back().unwrap_or_default();
-    // Not the newest one's own file, which a node that runs writes too.
+    // Use the numbered file, because a running node also writes the file `checkpoint`.
     let path = super::log_dir(log).join(CHECKPOINTS).join(note_name(size));
     let mut note = read(&path, NOTE_BYTES_MAX)?;
     let mut attached = false;
@@ -295,7 +296,7 @@ pub fn attach_trusted(log: &Path, cosigned: &str, trust: &Trust) -> Result<u64, 
         if is_same && matches!(cosigned.is_cosigned(key), Ok(true)) {
             let line = cosigned.signed_by([key]);
             let (_, line) = line.split_once("\n\n").unwrap_or_default();
-            // Who was asked again has signed anew, perhaps at another second.
+            // A witness that was asked again has signed again, possibly with another timestamp.
             attached |= !note.contains(line) || key.check_cosignature(&checkpoint, last).is_ok();
             let joined = join_signatures(&parsed.without(key), line.split_inclusive('\n'));
             note = joined.map_err(WitnessError::Note)?;
@@ -312,7 +313,7 @@ fn read_trust(path: &Path) -> Result<Trust, WitnessError> {
     Trust::parse(read(path, TRUST_BYTES_MAX)?.as_bytes()).map_err(WitnessError::Trust)
 }
 
-/// Held until the file is dropped, in whichever way.
+/// Takes an exclusive lock, which is held until the file is closed or the process ends.
 fn lock(kept: &Path) -> Result<File, WitnessError> {
     let mut name = kept.file_name().unwrap_or_default().to_owned();
     name.push(".lock");
@@ -330,7 +331,7 @@ fn read(path: &Path, limit: usize) -> Result<String, WitnessError> {
     read_lines(path, limit).map_err(|source| io_error(path, source))
 }
 
-/// As one step, durable on return.
+/// Writes atomically. The file is durable on return.
 fn write(path: &Path, text: &str) -> Result<(), WitnessError> {
     let failed = |source| io_error(path, source);
     let mut name = path.file_name().unwrap_or_default().to_owned();

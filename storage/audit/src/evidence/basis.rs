@@ -11,7 +11,7 @@ use super::{show::plural, time};
 use crate::hex;
 use crate::report::{Covered, Report, TrustOrigin};
 
-/// Names and texts, in the order of reading.
+/// The facts as labels and texts, in display order.
 pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     let origin = report.origin.as_deref();
     let extent = match &report.partial {

@@ -1,7 +1,7 @@
 //! The CSV report (RFC 4180). Every row has every column, including the rows for the verification
 //! result and the totals.
 //!
-//! Spreadsheets take cells for formulas, so a text that could be one begins with an apostrophe.
+//! To prevent formula injection, a text that could be a formula is prefixed with an apostrophe.
 
 use std::borrow::Cow;
 use std::format;
@@ -13,7 +13,7 @@ use super::row::{COLUMNS, Cell};
 use super::show::clean;
 use super::{Evidence, basis, order};
 
-/// What begins a formula, also as wide characters, which some spreadsheets take for the same.
+/// Characters that begin a formula, including the full-width forms that some spreadsheets accept.
 const FORMULA: [char; 10] = ['=', '+', '-', '@', '\t', '\r', '＝', '＋', '－', '＠'];
 
 pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
@@ -70,7 +70,7 @@ fn line(out: &mut dyn Write, cells: &[(&str, Cell<'_>)]) -> io::Result<()> {
     out.write_all(b"\r\n")
 }
 
-/// Always in quotes, so that a separator of another country does not end it.
+/// Always quotes the text, so that another locale's separator, such as `;`, does not split it.
 fn quoted(out: &mut dyn Write, text: &str) -> io::Result<()> {
     let guard = if text.starts_with(FORMULA) { "'" } else { "" };
     let text = clean(text);

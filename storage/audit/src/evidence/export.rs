@@ -34,31 +34,29 @@ pub const PAYLOADS_FILE: &str = "payloads.jsonl.age";
 const README: &str = include_str!("pack.txt");
 const PARTIAL_README: &str = include_str!("partial.txt");
 const PAYLOADS_README: &str = include_str!("payloads.txt");
-/// Grants that an error lists.
+/// The most grants that an error lists.
 const GRANTS_NAMED_MAX: usize = 10;
 const WRITE_BYTES: usize = 256 * 1024;
-/// Folder of the log in a pack, as in a node's directory.
+/// The log's folder in an export, as in a data directory.
 const LOG: &str = "log";
-/// Folder of hash tiles, which others can make anew.
+/// The folder of hash tiles, which can be rebuilt from the records.
 const TILES: &str = "tile";
-/// Folders of tiles in each other: `tile/<level>/x001/…/<number>.p/<width>` has fewer.
+/// The most nested tile folders; `tile/<level>/x001/…/<number>.p/<width>` needs fewer.
 const TILES_DEPTH_MAX: usize = 12;
 
-/// Why there is no export.
+/// Why an export failed.
 #[derive(Debug)]
 pub enum ExportError {
     /// Several users have had the name, and none has it now.
     Ambiguous(AmbiguousUser),
-    /// It would lie in the log's own folder, which is only read.
+    /// The output is inside the log's directory, which an export must not modify.
     Inside,
-    /// A file.
+    /// A file cannot be read or written.
     Io {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// Something is there already.
+    /// The output directory is not empty.
     NotEmpty,
     /// A partial export needs a log that verifies, and this one does not.
     NotVerified(Box<Report>),
@@ -66,7 +64,6 @@ pub enum ExportError {
     Partial,
     /// Grants of different users have had this name.
     Reused {
-        /// The name.
         name: String,
         /// ID and owner of each grant.
         grants: Vec<(String, Option<String>)>,
@@ -151,10 +148,10 @@ impl core::error::Error for ExportError {
     }
 }
 
-/// Exports the log in `dir` into the new or empty folder `out`, with a report of what is wanted.
-/// With a grant or a user it is a partial export, else a copy of the whole log. The copy is
-/// verified, so the report is about what is handed over. All files are on the disk when it returns.
-/// A node may go on writing meanwhile.
+/// Exports the log in `dir`, with a report for `wanted`, into the new or empty folder `out`. A
+/// query for a grant or a user gives a partial export; any other gives a copy of the whole log. The
+/// copy itself is verified, so the report describes the exported files. All files are durable on
+/// return. A node may be writing to the log meanwhile.
 ///
 /// The file `SHA256SUMS` is written last: a folder without it was not finished, and can be deleted.
 pub fn export(
@@ -180,7 +177,7 @@ pub fn stage_export(
     }
     let mut pack = Pack::begin(dir, out)?;
     let (trust, _) = trust_path(dir, &log_dir(dir), options);
-    // A link to the auditor's own is fine here, as nowhere in the log.
+    // The trust file may be a symlink, unlike the log's files.
     let trust = fs::canonicalize(&trust).unwrap_or(trust);
     pack.copy(&trust, TRUST)?;
     let evidence = if wanted.is_filtered() {
@@ -253,7 +250,7 @@ fn readme(evidence: &Evidence, has_payloads: bool) -> String {
     let (whom, when) = evidence.subject();
     let origin = report.origin.as_deref().map(shown);
     let text = report.partial.as_ref().map_or(README, |_| PARTIAL_README);
-    // The verdict first: nothing that a log says can then stand for it.
+    // Substitute the result first, so that text from the log cannot inject its placeholder.
     text.replace(
         "{payloads}",
         if has_payloads { PAYLOADS_README } else { "" },
@@ -263,24 +260,24 @@ fn readme(evidence: &Evidence, has_payloads: bool) -> String {
     .replace("{subject}", &format!("{whom}, {when}"))
 }
 
-/// The folder while it is filled.
+/// An export folder that is being written.
 #[derive(Debug)]
 struct Pack {
     out: PathBuf,
     /// The folder did not exist before.
     is_new: bool,
-    /// The files and folders directly in it that this export has created, until it is finished.
+    /// The top-level files and folders to delete if the export does not finish.
     unfinished: BTreeSet<String>,
     /// Hex SHA-256 of each file by its name, with `/` between folders.
     sums: BTreeMap<String, String>,
 }
 
-/// A failed export leaves nothing that could be taken for evidence, or that blocks the next try.
+/// Cleans up, so that a failed export is not mistaken for evidence and does not block a retry.
 impl Drop for Pack {
     fn drop(&mut self) {
         for name in &self.unfinished {
             let path = self.out.join(name);
-            // The error that ended the export is the one to report.
+            // Ignore failures: the error that ended the export is the one to report.
             fs::remove_file(&path)
                 .or_else(|_| fs::remove_dir_all(&path))
                 .ok();
@@ -318,11 +315,11 @@ impl Pack {
 
     /// Copies checkpoints, segments and tiles, and nothing else that is stored beside them.
     fn whole(&mut self, dir: &Path) -> Result<(), ExportError> {
-        // The verifier wants the folder of segments, also of a log that has none yet.
+        // The verifier needs the segment folder, even if the log has no segments yet.
         let copies = self.out.join(LOG).join(SEGMENTS);
         self.unfinished.insert(LOG.to_owned());
         fs::create_dir_all(&copies).map_err(|source| at(&copies, source))?;
-        // In the verifier's order, so that records reach as far as the checkpoints say.
+        // Checkpoints first, as in the verifier, so that the records reach all of them.
         let log = log_dir(dir);
         self.copy(&log.join(CHECKPOINT), &format!("{LOG}/{CHECKPOINT}"))?;
         let notes = log.join(CHECKPOINTS);
@@ -374,8 +371,8 @@ impl Pack {
         Ok(subject.note())
     }
 
-    /// What is not there is not copied: old checkpoints may be thinned out meanwhile, and what is
-    /// missing otherwise the verification of the copy finds.
+    /// Skips a missing file, since old checkpoints may be thinned out meanwhile. Verifying the copy
+    /// detects any other missing file.
     fn copy(&mut self, from: &Path, name: &str) -> Result<(), ExportError> {
         let mut file = match open_file(from) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -412,7 +409,7 @@ impl Pack {
         Ok(())
     }
 
-    /// Hash tiles, where the log has them. Their names are digits and little else.
+    /// Copies the hash tiles, if any. Only names of ASCII letters, digits and dots are copied.
     fn tiles(&mut self, log: &Path) -> Result<(), ExportError> {
         let mut folders = vec![TILES.to_owned()];
         while let Some(folder) = folders.pop() {
@@ -440,7 +437,7 @@ impl Pack {
         Ok(())
     }
 
-    /// The sums, and then the folders themselves, without whose sync a crash could lose the files.
+    /// Writes the checksums, then syncs the folders, so that a crash cannot lose the files.
     fn finish(mut self) -> Result<(), ExportError> {
         let sums = core::mem::take(&mut self.sums);
         let lines = sums.iter().map(|(name, sum)| format!("{sum}  {name}\n"));
@@ -453,7 +450,7 @@ impl Pack {
     }
 }
 
-/// A file whose sum is known when it is written.
+/// A file that computes its SHA-256 while it is written.
 struct Summed {
     file: File,
     sum: Sha256,

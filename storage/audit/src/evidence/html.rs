@@ -35,7 +35,7 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     )
 }
 
-/// A text from outside, as text and nothing else.
+/// Escapes untrusted text for HTML.
 fn esc(text: &str) -> String {
     let text = clean(text);
     let mut out = String::with_capacity(text.len());
@@ -167,7 +167,7 @@ fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
     out.write_all(b"</td></tr>\n")
 }
 
-/// The cells of a call: who, what, the verdict, the outcome.
+/// Writes a call's cells: the caller, the tool, the decision and the outcome.
 fn called(out: &mut dyn Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) -> io::Result<()> {
     write!(out, "<td>{}", esc(row.label.as_deref().unwrap_or("")))?;
     small(out, row.grant.as_deref())?;

@@ -76,7 +76,7 @@ fn calls(json: &mut ReportJson, calls: VerdictCounts) {
     json.integer("denied", calls.denied);
 }
 
-/// By count; what is not named comes last, without a name.
+/// Ordered by count. The total of all other names comes last, without a name.
 fn names(names: &CallsByName) -> String {
     let (named, others) = names.top(usize::MAX);
     let others = (others.total() > 0).then_some((None, others));

@@ -1,9 +1,9 @@
 //! The second pass: yields report rows in the order of their first record, each call with its
 //! outcome.
 //!
-//! A call waits for its outcome, and what follows waits behind it, up to
-//! [`WAITING_BYTES_MAX`](super::tally::WAITING_BYTES_MAX) of records. An outcome that is further
-//! away, or never comes, is known from the first reading. So memory does not grow with the log.
+//! A call is queued until its outcome is read, and later rows queue behind it, up to
+//! [`WAITING_BYTES_MAX`](super::tally::WAITING_BYTES_MAX) of records. The first pass has noted the
+//! outcomes that are further away or missing, so memory does not grow with the log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -15,10 +15,10 @@ use super::row::{EvidenceRow, OutcomeFields};
 use super::{CHANGED, Evidence, each, parse};
 use crate::read::{IntentDecision, RecordKind, RecordView};
 
-/// What takes the lines.
+/// The receiver of report rows.
 pub(super) type Sink<'s> = dyn FnMut(&EvidenceRow<'_>) -> io::Result<()> + 's;
 
-/// Gives `sink` all lines of a report.
+/// Passes all rows of a report to `sink`.
 pub(super) fn rows(evidence: &Evidence, sink: &mut Sink<'_>) -> io::Result<()> {
     let range = evidence.tally.range.clone();
     let mut order = Order {
@@ -44,11 +44,11 @@ pub(super) fn rows(evidence: &Evidence, sink: &mut Sink<'_>) -> io::Result<()> {
 struct Order<'e> {
     evidence: &'e Evidence,
     queue: VecDeque<PendingRow>,
-    /// Lines that have left the queue.
+    /// The number of rows that have left the queue.
     gone: u64,
-    /// By call: which line waits for the outcome, or that it has it already.
+    /// By call: the row that awaits the outcome, or `None` if the row already has it.
     awaited: BTreeMap<String, Option<u64>>,
-    /// Over the same records as the tally's.
+    /// A hash of the records, to compare with that of the first pass.
     sum: Hasher,
 }
 
@@ -88,7 +88,7 @@ impl Order<'_> {
             end = far.map_or(AwaitedOutcome::Awaited, |ended| {
                 AwaitedOutcome::Known(ended.clone())
             });
-            // A call that never ends has no outcome to be told apart from others.
+            // Track only calls that have an outcome, so that it is matched when it is read.
             if !matches!(end, AwaitedOutcome::Known(None)) {
                 let line = far.is_none().then_some(line);
                 let call = view.call.map_or("", |call| call.raw());

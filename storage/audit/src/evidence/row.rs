@@ -1,4 +1,4 @@
-//! One line of a report: a call from its intent to its outcome, or another record in a sentence.
+//! One row of a report: a call with its outcome, or a one-sentence description of another record.
 
 use std::borrow::Cow;
 use std::format;
@@ -49,7 +49,7 @@ pub(super) const COLUMNS: [&str; 30] = [
 pub(super) struct EvidenceRow<'a> {
     pub(super) index: u64,
     pub(super) t: Micros,
-    /// A signed checkpoint covers all its records.
+    /// Whether a signed checkpoint covers all of the row's records.
     pub(super) is_signed: bool,
     pub(super) gs: Option<u64>,
     pub(super) grant: Option<Cow<'a, str>>,
@@ -64,21 +64,20 @@ pub(super) struct EvidenceRow<'a> {
 pub(super) enum What<'a> {
     Call(IntentFields<'a>),
     Note {
-        /// Of the record.
         kind: RecordKind,
         actor: Option<Cow<'a, str>>,
         text: String,
     },
 }
 
-/// What an intent says.
+/// The fields of an intent that a report shows.
 #[derive(Clone, Debug)]
 pub(super) struct IntentFields<'a> {
     pub(super) owner: Option<Cow<'a, str>>,
     pub(super) client: Cow<'a, str>,
-    /// The address that it came from.
+    /// The client's address.
     pub(super) from: Option<Cow<'a, str>>,
-    /// The call that it goes on with.
+    /// The earlier call that this one continues.
     pub(super) resumes: Option<Cow<'a, str>>,
     pub(super) server: Cow<'a, str>,
     pub(super) method: Cow<'a, str>,
@@ -92,7 +91,7 @@ pub(super) struct IntentFields<'a> {
     pub(super) policy: Option<(Cow<'a, str>, u64)>,
 }
 
-/// What an outcome says.
+/// The fields of an outcome that a report shows.
 #[derive(Clone, Debug)]
 pub(super) struct OutcomeFields {
     pub(super) index: u64,
@@ -138,7 +137,8 @@ impl OutcomeFields {
 }
 
 impl<'a> EvidenceRow<'a> {
-    /// `end` of a call that has one; an outcome that stands alone is its own.
+    /// Builds the row for a record. `end` is an intent's outcome, if any. A standalone outcome
+    /// record is its own `end`.
     pub(super) fn read(index: u64, record: &'a str, end: Option<OutcomeFields>) -> Option<Self> {
         let view = RecordView::parse(record.as_bytes()).ok()?;
         let fields = Fields::of(record);
@@ -215,7 +215,7 @@ impl<'a> EvidenceRow<'a> {
         end.max(self.index)
     }
 
-    /// Allowed, and no outcome in the log.
+    /// Whether this is an allowed call without an outcome in the log.
     pub(super) fn is_open(&self) -> bool {
         match &self.what {
             What::Call(call) => call.verdict == IntentDecision::Allow && self.end.is_none(),
@@ -223,7 +223,7 @@ impl<'a> EvidenceRow<'a> {
         }
     }
 
-    /// What is there, by column.
+    /// The cells that have a value, with their column names.
     pub(super) fn cells(&self) -> Vec<(&'static str, Cell<'_>)> {
         let entry = match &self.what {
             What::Call(_) => "call",
@@ -292,7 +292,7 @@ impl<'a> IntentFields<'a> {
         }
     }
 
-    /// What was called: the tool, or the method where there is none.
+    /// The tool, or the method if there is no tool.
     pub(super) fn target(&self) -> &str {
         self.tool.as_deref().unwrap_or(&self.method)
     }
@@ -348,7 +348,7 @@ impl<'a> IntentFields<'a> {
     }
 }
 
-/// What is there.
+/// Drops the cells that have no value.
 fn present<'c, const N: usize>(
     cells: [(&'static str, Option<Cell<'c>>); N],
 ) -> impl Iterator<Item = (&'static str, Cell<'c>)> {
@@ -394,7 +394,7 @@ fn admin(fields: &Fields<'_>) -> String {
     format!("{action} {of}, revision {revision}")
 }
 
-/// Records that stand for several requests.
+/// Describes a record that holds counts: a tool list, rejected requests or failed authentications.
 fn counted(kind: RecordKind, fields: &Fields<'_>) -> String {
     let text = |name| {
         fields

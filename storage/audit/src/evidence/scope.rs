@@ -11,12 +11,12 @@ use crate::read::{RecordKind, RecordText, RecordView};
 use crate::record::Micros;
 use crate::users::{AmbiguousUser, UserDirectory};
 
-/// Texts are as records spell them, so that equal ones are equal bytes.
+/// The filter of a report. Texts are escaped as in records, so they can be compared as bytes.
 #[derive(Clone, Debug)]
 pub(super) struct EvidenceScope {
-    /// Ids of the wanted grants; `None`: of all.
+    /// The IDs of the selected grants; `None` selects all.
     grants: Option<BTreeSet<String>>,
-    /// Policies that decided for them, and servers that they called.
+    /// The policies and servers that those grants' calls used.
     policies: BTreeSet<String>,
     servers: BTreeSet<String>,
     /// Set if the user's own roles and sign-ins are shown too.
@@ -68,7 +68,7 @@ impl EvidenceScope {
             }
             Ok(())
         });
-        // Where reading ends early, counting does too, and says so.
+        // Ignore a read error: the pass that computes the totals reports it.
         read.unwrap_or_default();
         let subject = EvidenceSubject::of(directory, wanted);
         scope.ambiguity = subject.as_ref().err().cloned();

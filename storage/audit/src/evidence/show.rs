@@ -8,7 +8,7 @@ use std::string::{String, ToString};
 
 use crate::encode::is_escaped;
 
-/// Without controls and marks that reorder a line: they are written out, as records write them.
+/// Escapes control characters and bidirectional marks, as records do.
 pub(super) fn clean(text: &str) -> Cow<'_, str> {
     if !text.contains(is_escaped) {
         return Cow::Borrowed(text);

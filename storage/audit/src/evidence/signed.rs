@@ -13,8 +13,8 @@ use crate::verify::Stop;
 
 /// The records under the checkpoint that a verification accepted, each with its index, in order.
 ///
-/// They are hashed again on the way. If the files have changed since the verification, the last
-/// item is an error, so a result may be trusted only once the iterator has ended without one.
+/// They are hashed again while they are read. If the files have changed since the verification, the
+/// last item is an error, so trust a result only after the iterator has ended without one.
 #[derive(Debug)]
 pub struct SignedRecords {
     /// `None` after the end.

@@ -45,8 +45,8 @@ impl EvidenceSubject {
         })
     }
 
-    /// Whether a record is about the account of one of these users, or of another user. None if it
-    /// is about no known user.
+    /// Whether a record is about the account of one of these users, rather than another user's.
+    /// `None` if it is about no known user.
     pub(super) fn is_own_account(
         &self,
         index: u64,

@@ -15,14 +15,14 @@ use crate::report::{BookVerdict, Covered, TrustOrigin};
 use crate::time::day_of;
 use crate::verify::Depth;
 
-/// Servers that the summary names.
+/// The most servers that the summary names.
 pub(super) const SERVERS_MAX: usize = 5;
-/// Break-glass events that the summary names.
+/// The most break-glass events that the summary names.
 const BREAK_GLASS_MAX: usize = 3;
 /// Characters of a name, and of a reason, in the summary. The entries have the whole text.
 const NAME_CHARS_MAX: usize = 40;
 const REASON_CHARS_MAX: usize = 70;
-/// What changes are counted by, and the beginnings of the actions that belong to each.
+/// The categories of changes, each with its action prefixes.
 const CHANGED: [(&str, &[&str]); 6] = [
     ("grants", &["grant_"]),
     ("policies", &["policy_"]),
@@ -31,7 +31,7 @@ const CHANGED: [(&str, &[&str]); 6] = [
     ("credentials", &["credential_", "vault_"]),
     ("other settings", &[""]),
 ];
-/// Beginnings of the actions that change no setting, unless [`CHANGED`] names them.
+/// Prefixes of the actions that change no setting, unless [`CHANGED`] names them.
 const NO_CHANGES: [&str; 8] = [
     "apply",
     "break_glass",

@@ -17,12 +17,12 @@ use crate::read::fields::Fields;
 use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
 use crate::record::Micros;
 
-/// Bytes of records that wait in the second reading for an outcome that belongs before them. What
-/// would take more is remembered from the first.
+/// The most bytes of records that the second pass queues while it waits for an outcome. The first
+/// pass saves the outcomes that are further away.
 pub(super) const WAITING_BYTES_MAX: u64 = 16 * 1024 * 1024;
-/// Tools, rules and statuses that are counted by name, each. Clients choose some of the names.
+/// The most names in each count of tools, rules or statuses. Clients choose some of the names.
 const NAMES_MAX: usize = 1024;
-/// Bars of the timeline.
+/// The most bars in the timeline.
 pub(super) const BARS_MAX: u64 = 60;
 
 /// Calls that were allowed, and calls that were denied.
@@ -32,17 +32,17 @@ pub(super) struct VerdictCounts {
     pub(super) denied: u64,
 }
 
-/// What one grant's records come to.
+/// The totals of one grant's records.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GrantTotals {
-    /// The newest.
+    /// The grant's newest name.
     pub(super) label: Option<String>,
-    /// The grant's own counter: its first and last value, and how often it did not go on by one.
+    /// The grant's first and last sequence number, and the number of gaps between them.
     pub(super) first_gs: u64,
     pub(super) last_gs: u64,
     pub(super) gaps: u64,
     pub(super) calls: VerdictCounts,
-    /// Allowed calls with an outcome, also one that came after the time that is reported.
+    /// Allowed calls with an outcome, even if it came after the report's period.
     pub(super) ended: u64,
     pub(super) outcomes: u64,
     pub(super) lists: u64,
@@ -51,7 +51,7 @@ pub(super) struct GrantTotals {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct EvidenceTotals {
-    /// By id, as records spell it.
+    /// By ID, as written in records.
     pub(super) grants: BTreeMap<String, GrantTotals>,
     pub(super) servers: CallsByName,
     pub(super) tools: CallsByName,
@@ -59,25 +59,26 @@ pub(super) struct EvidenceTotals {
     pub(super) ends: CallsByName,
     pub(super) timeline: Timeline,
     pub(super) oversight: OversightTotals,
-    /// Lines of the report.
+    /// The number of rows in the report.
     pub(super) rows: u64,
-    /// Records that hold all that the report shows.
+    /// The index range that contains all of the report's records.
     pub(super) range: Range<u64>,
-    /// Records that a signed checkpoint vouches for.
+    /// The number of records that a signed checkpoint covers.
     signed: u64,
-    /// Calls whose outcome comes too late to be waited for, or never, by the index of the intent.
+    /// Outcomes that are too distant to wait for, or missing (`None`), by the index of their
+    /// intent.
     pub(super) far: BTreeMap<u64, Option<OutcomeFields>>,
-    /// Over all records that make lines, so that the second reading is of the same.
+    /// A hash of the report's records, so that the second pass can detect a change.
     pub(super) sum: Hasher,
     open: BTreeMap<String, UnendedIntent>,
-    /// Bytes of all records so far that have a line.
+    /// The total size so far of the records that have a row.
     bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct UnendedIntent {
     index: u64,
-    /// `bytes` before it.
+    /// The value of `EvidenceTotals::bytes` before this intent.
     bytes: u64,
 }
 
@@ -155,7 +156,7 @@ impl EvidenceTotals {
         }
     }
 
-    /// The next record of the log.
+    /// Adds the next record of the log.
     pub(super) fn add(
         &mut self,
         scope: &EvidenceScope,
@@ -186,7 +187,7 @@ impl EvidenceTotals {
         self.bytes += u64::try_from(record.len()).unwrap_or(u64::MAX);
     }
 
-    /// No record follows.
+    /// Call after the last record, to mark the open calls as having no outcome.
     pub(super) fn finish(&mut self) {
         let open = core::mem::take(&mut self.open);
         self.far
@@ -232,7 +233,7 @@ impl EvidenceTotals {
     }
 
     fn enter(&mut self, grant: RecordText<'_>, view: &RecordView<'_>) {
-        // A failed authentication is not counted by the grant; it must not begin a ledger.
+        // A failed authentication has no sequence number, and must not create totals for a grant.
         let Some(gs) = view.gs else { return };
         if !self.grants.contains_key(grant.raw()) {
             self.grants
@@ -255,7 +256,7 @@ impl EvidenceTotals {
         let text = |name| fields.text(name).map(RecordText::decode);
         if let Some(ledger) = self.grants.get_mut(grant.raw()) {
             ledger.calls.add(verdict);
-            // What nobody signed gives no name to what somebody did.
+            // An unsigned record must not change the name under which signed calls appear.
             let label = text("label").filter(|_| index < self.signed || self.signed == 0);
             if label.is_some() && label.as_deref() != ledger.label.as_deref() {
                 ledger.label = label.map(Cow::into_owned);
@@ -275,7 +276,7 @@ impl EvidenceTotals {
                 let former = self
                     .open
                     .insert(call.raw().into(), UnendedIntent { index, bytes });
-                // Only in a log that is not sound: nobody will answer the one before.
+                // Only in an invalid log: the earlier intent with this ID gets no outcome.
                 self.far.extend(former.map(|open| (open.index, None)));
             }
         }
@@ -286,7 +287,7 @@ impl EvidenceTotals {
 #[derive(Clone, Debug, Default)]
 pub(super) struct CallsByName {
     named: BTreeMap<String, VerdictCounts>,
-    /// Of all names that came when there were too many.
+    /// The total for names that appeared after `NAMES_MAX` was reached.
     others: VerdictCounts,
 }
 
@@ -313,14 +314,14 @@ impl CallsByName {
     }
 }
 
-/// Calls by time, in at most `BARS_MAX` equal parts, which grow with the time to be shown.
+/// Calls by time, in at most `BARS_MAX` equal intervals. The interval grows with the time span.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Timeline {
     step: usize,
     bars: BTreeMap<u64, VerdictCounts>,
 }
 
-/// Each divides the next, so that bars can be joined.
+/// Bar lengths in seconds. Each divides the next, so that bars can be merged.
 const STEPS: [(u64, &str); 12] = [
     (1, "1 second"),
     (10, "10 seconds"),
@@ -333,7 +334,7 @@ const STEPS: [(u64, &str); 12] = [
     (2_419_200, "4 weeks"),
     (31_449_600, "52 weeks"),
     (3_144_960_000, "5,200 weeks"),
-    // All of time in one bar: a tampered log may name any.
+    // A tampered log may contain any time, so the last step covers the whole range.
     (u64::MAX / 1_000_000, "all time"),
 ];
 
@@ -363,7 +364,7 @@ impl Timeline {
         STEPS.get(self.step).map_or("", |(_, name)| name)
     }
 
-    /// From the first bar to the last, with the empty ones between.
+    /// The number of bars from the first to the last, including empty ones.
     pub(super) fn length(&self) -> u64 {
         let ends = (self.bars.first_key_value(), self.bars.last_key_value());
         let (Some((first, _)), Some((last, _))) = ends else {
@@ -372,7 +373,7 @@ impl Timeline {
         (last - first).saturating_add(1)
     }
 
-    /// Place, beginning and calls of each bar that is not empty.
+    /// The position, start time and calls of each bar that is not empty.
     pub(super) fn bars(&self) -> impl Iterator<Item = (u64, Micros, VerdictCounts)> {
         let first = self.bars.first_key_value().map_or(0, |(first, _)| *first);
         let step = self.step_us();

@@ -10,7 +10,7 @@ use super::tally::CallsByName;
 use super::{Evidence, order, time};
 use crate::read::{IntentDecision, RecordText};
 
-/// Names of a list that are shown.
+/// The most names that a list shows.
 const NAMED_MAX: usize = 20;
 
 pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
@@ -91,7 +91,7 @@ fn names(out: &mut dyn Write, title: &str, names: &CallsByName) -> io::Result<()
     Ok(())
 }
 
-/// Two lines: what happened, and by what it can be looked up.
+/// Writes two lines: the event, then its details and identifiers.
 fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
     let label = row.label.as_deref().or(row.grant.as_deref());
     let label = clean(label.unwrap_or("-"));

@@ -12,10 +12,10 @@ const SECOND_US: u64 = 1_000_000;
 const MINUTE_US: u64 = 60 * SECOND_US;
 const HOUR_US: u64 = 60 * MINUTE_US;
 const DAY_US: u64 = 24 * HOUR_US;
-/// Digits of a fraction that are read.
+/// The most digits in a fraction.
 const FRACTION_MAX: usize = 9;
 
-/// Units as people write them, the shortest first; words also with an `s` at the end.
+/// The accepted names of each unit, shortest unit first. Words may also have a plural `s`.
 const UNITS: [(&[&str], u64); 7] = [
     (&["ms", "millisecond"], 1_000),
     (&["s", "sec", "second"], SECOND_US),
@@ -26,19 +26,18 @@ const UNITS: [(&[&str], u64); 7] = [
     (&["y", "year"], 365 * DAY_US),
 ];
 
-/// When something is: an instant, or a day, a month or a year as a whole.
+/// A parsed time: an instant, or a whole day, month or year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct When {
-    /// Where it begins.
+    /// Inclusive.
     pub begin: Micros,
-    /// Where it is over; an instant ends where it begins.
+    /// Exclusive. For an instant, it equals `begin`.
     pub end: Micros,
 }
 
-/// A text that is no time.
+/// The text is not a valid time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WhenError {
-    /// What was given.
     pub text: String,
 }
 
@@ -57,7 +56,7 @@ impl fmt::Display for WhenError {
 impl core::error::Error for WhenError {}
 
 impl When {
-    /// Reads a time; what counts from now does so by this machine's clock.
+    /// Parses a time. Relative times use this machine's clock.
     pub fn read(text: &str) -> Result<Self, WhenError> {
         #[expect(
             clippy::disallowed_methods,
@@ -68,7 +67,7 @@ impl When {
         Self::read_at(text, Micros(u64::try_from(now).unwrap_or(u64::MAX)))
     }
 
-    /// Reads a time as it is meant at the instant `now`. Without a zone it is UTC.
+    /// Parses a time, with relative times counted from `now`. The default time zone is UTC.
     pub fn read_at(text: &str, now: Micros) -> Result<Self, WhenError> {
         let typed = text.trim().to_ascii_lowercase();
         let ago = typed.strip_prefix('-').unwrap_or(&typed);
@@ -98,7 +97,7 @@ impl When {
     }
 }
 
-/// How long `90m`, `1h30m`, `1.5 hours` or `2 days` are, in microseconds.
+/// Parses a duration such as `90m`, `1h30m`, `1.5 hours` or `2 days` into microseconds.
 #[must_use]
 pub fn span(text: &str) -> Option<u64> {
     let text = text.trim().to_ascii_lowercase();
@@ -127,14 +126,14 @@ fn unit(name: &str) -> Option<u64> {
     found.map(|(_, us)| *us)
 }
 
-/// A number with or without a fraction, of this unit.
+/// Multiplies a decimal number, with or without a fraction, by `unit`.
 fn amount(number: &str, unit: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
     let whole = digits(whole, 1..=15)?.checked_mul(unit)?;
     whole.checked_add(part(fraction, unit)?)
 }
 
-/// So many digits behind a point, of this unit.
+/// Multiplies the digits after a decimal point by `unit`.
 fn part(fraction: &str, unit: u64) -> Option<u64> {
     let parts = digits(fraction, 1..=FRACTION_MAX)?;
     let all = 10_u128.pow(u32::try_from(fraction.len()).ok()?);
@@ -159,7 +158,7 @@ fn word(text: &str, now: Micros) -> Option<When> {
     When::days(day, day.checked_add(1)?)
 }
 
-/// Seconds, milliseconds or microseconds since the epoch, as records and other programs have them.
+/// Parses a Unix timestamp in seconds, milliseconds or microseconds.
 fn stamp(text: &str) -> Option<When> {
     let number = digits(text.strip_prefix('@').unwrap_or(text), 10..=16)?;
     match text.len() {
@@ -182,7 +181,7 @@ fn calendar(text: &str, now: Micros) -> Option<When> {
     if clock.is_empty() {
         return Some(whole);
     }
-    // A month has no time of the day.
+    // Only a full date can have a time of day.
     let is_day = whole.end.0.checked_sub(whole.begin.0) == Some(DAY_US);
     let clock = clock.strip_prefix('t').unwrap_or(clock).trim_start();
     instant(whole.begin.0, clock).filter(|_| is_day)
@@ -228,7 +227,7 @@ fn instant(midnight: u64, text: &str) -> Option<When> {
     let mut parts = clock.split(':');
     let hour = digits(parts.next()?, 1..=2)?;
     let minute = digits(parts.next()?, 2..=2).filter(|minute| *minute < 60)?;
-    // A leap second is the one after.
+    // A leap second is treated as the following second.
     let second = parts.next().map_or(Some(0), |part| digits(part, 2..=2));
     let second = second.filter(|second| *second <= 60)?;
     let us = hour * HOUR_US + minute * MINUTE_US + second * SECOND_US + part(fraction, SECOND_US)?;

@@ -11,7 +11,7 @@ pub(crate) fn first_height(start: u64, end: u64) -> u32 {
     start.trailing_zeros().min((end - start).ilog2())
 }
 
-/// Collects the roots of the current gap while the log's leaves go by.
+/// Collects the subtree roots of the current gap while the log's leaves are streamed.
 #[derive(Debug)]
 pub(crate) struct GapRoots {
     /// Index of the next leaf.

@@ -28,7 +28,7 @@ pub fn first_record_since(dir: &Path, time: Micros, size: u64) -> io::Result<u64
 pub struct NeededFile {
     /// No retained record refers to a file with a lower number.
     pub file: u64,
-    /// The answer stays the same while this record is retained.
+    /// The result stays the same while this record is retained.
     pub record: u64,
 }
 

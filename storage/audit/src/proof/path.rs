@@ -5,15 +5,15 @@ use core::ops::Range;
 
 use crate::tree::{Hash, Tree, node_hash};
 
-/// Root of the tree of `size` in which `leaf` stands at `index` beside these hashes; none where
-/// they are of no such tree. RFC 9162, section 2.1.3.2.
+/// Computes the root of a tree of `size` from the leaf at `index` and its Merkle path. `None` if
+/// the path does not fit. RFC 9162, section 2.1.3.2.
 #[must_use]
 pub fn root_of(leaf: Hash, index: u64, size: u64, hashes: &[Hash]) -> Option<Hash> {
     let last = size.checked_sub(1).filter(|last| index <= *last)?;
     climb(leaf, index, last, hashes).map(|(_, root)| root)
 }
 
-/// Whether the tree of `new` begins with that of `old`, by this proof. RFC 9162, section 2.1.4.2.
+/// Whether this proof shows that the tree `new` extends `old`. RFC 9162, section 2.1.4.2.
 #[must_use]
 pub fn is_consistent(old: (u64, Hash), new: (u64, Hash), hashes: &[Hash]) -> bool {
     let ((old_size, old_root), (new_size, new_root)) = (old, new);
@@ -23,7 +23,7 @@ pub fn is_consistent(old: (u64, Hash), new: (u64, Hash), hashes: &[Hash]) -> boo
     if old_size == new_size {
         return hashes.is_empty() && old_root == new_root;
     }
-    // The largest whole part at the old tree's end; all of it, if its size is a power of two.
+    // Start at the old tree's last perfect subtree: the whole tree if its size is a power of two.
     let (part, rest) = if old_size.is_power_of_two() {
         (old_root, hashes)
     } else if let Some((first, rest)) = hashes.split_first() {
@@ -36,8 +36,9 @@ pub fn is_consistent(old: (u64, Hash), new: (u64, Hash), hashes: &[Hash]) -> boo
     climb(part, node, last, rest) == Some((old_root, new_root))
 }
 
-/// From a part of the tree up to its root. `node` counts the parts of that height before it, `last`
-/// those before the last. With the root comes that of all up to the part alone.
+/// Hashes from a subtree up to the root. `node` is the subtree's index on its level, and `last` is
+/// that level's last index. Returns the root of the tree that ends with the subtree, and the root
+/// of the whole tree.
 fn climb(part: Hash, mut node: u64, mut last: u64, hashes: &[Hash]) -> Option<(Hash, Hash)> {
     let (mut before, mut root) = (part, part);
     for hash in hashes {
@@ -60,18 +61,18 @@ fn climb(part: Hash, mut node: u64, mut last: u64, hashes: &[Hash]) -> Option<(H
     (last == 0).then_some((before, root))
 }
 
-/// Roots of parts of the tree, made as leaves go by: a proof needs no tree in memory.
+/// Computes the subtree roots of a proof while leaves are streamed, without a tree in memory.
 #[derive(Debug)]
 pub struct SubtreeRoots {
-    /// In the order of the proof, each with its root once its last leaf has passed.
+    /// The subtrees in proof order, each with its root once its last leaf has been pushed.
     wanted: Vec<(Range<u64>, Option<Hash>)>,
-    /// The part that the next leaf is in.
+    /// The subtree that the next leaf belongs to.
     tree: Tree,
     next: u64,
 }
 
 impl SubtreeRoots {
-    /// What proves the record at `index` of a tree of `size`.
+    /// The subtrees of an inclusion proof for the record at `index` in a tree of `size`.
     #[must_use]
     pub fn of_record(index: u64, size: u64) -> Self {
         let mut parts = Vec::new();
@@ -90,12 +91,12 @@ impl SubtreeRoots {
         Self::new(parts)
     }
 
-    /// What proves that the tree of `new` begins with that of `old`; both above 0.
+    /// The subtrees of a consistency proof from size `old` to `new`. Both must be above 0.
     #[must_use]
     pub fn of_trees(old: u64, new: u64) -> Self {
         let mut parts = Vec::new();
         let mut whole = 0..new;
-        // Whether the part in question is all of the old tree, whose root the reader has.
+        // Whether the current subtree is the whole old tree, whose root the verifier already has.
         let mut is_old = true;
         while old != whole.end {
             let middle = whole.start + split(whole.end - whole.start);
@@ -123,12 +124,12 @@ impl SubtreeRoots {
         }
     }
 
-    /// Leaves of each part, in the order of the proof.
+    /// The leaf range of each subtree, in proof order.
     pub fn ranges(&self) -> impl Iterator<Item = Range<u64>> {
         self.wanted.iter().map(|(part, _)| part.clone())
     }
 
-    /// Takes the next leaf, from the first on.
+    /// Adds the next leaf. Leaves must be pushed in order, from index 0.
     pub fn push(&mut self, leaf: Hash) {
         let at = self.next;
         self.next += 1;
@@ -140,7 +141,7 @@ impl SubtreeRoots {
         }
     }
 
-    /// The proof; none where leaves are missing.
+    /// The proof's hashes, or `None` if leaves are missing.
     #[must_use]
     pub fn finish(self) -> Option<Vec<Hash>> {
         self.wanted.into_iter().map(|(_, root)| root).collect()

@@ -10,11 +10,11 @@ use super::{RecordError, RecordText};
 pub(super) struct RecordCursor<'a> {
     pub(super) rest: &'a str,
     length: usize,
-    /// From version 2 on: what is passed over.
+    /// The state for skipping unknown fields; set from record version 2 on.
     pub(super) newer: Option<Newer>,
 }
 
-/// Inlined where a name is passed, so that names are compared as constants.
+/// Methods that take a name are inlined, so that names are compared as constants.
 impl<'a> RecordCursor<'a> {
     pub(super) const fn new(text: &'a str) -> Self {
         Self {
@@ -28,7 +28,7 @@ impl<'a> RecordCursor<'a> {
         self.length - self.rest.len()
     }
 
-    /// What was read since `before` was the rest.
+    /// The text consumed since `rest` was `before`.
     pub(super) fn since(&self, before: &'a str) -> &'a str {
         let length = before.len() - self.rest.len();
         before.get(..length).unwrap_or_default()
@@ -46,7 +46,7 @@ impl<'a> RecordCursor<'a> {
         self.literal(token).then_some(())
     }
 
-    /// `,"name":`, from version 2 on behind members that nobody here knows.
+    /// Consumes `,"name":` if it is next. From version 2 on, unknown fields before it are skipped.
     #[inline(always)]
     pub(super) fn key(&mut self, name: &str) -> bool {
         self.is_next(name) || (self.newer.is_some() && self.is_behind(name))
@@ -121,7 +121,7 @@ impl<'a> RecordCursor<'a> {
         })
     }
 
-    /// A count that is written when it is not zero.
+    /// Reads an optional count, which must not be zero.
     #[inline(always)]
     pub(super) fn more(&mut self, name: &'static str) -> Result<(), RecordError> {
         if !self.key(name) {
@@ -130,7 +130,7 @@ impl<'a> RecordCursor<'a> {
         self.expect(name, |c| (c.value_integer()? > 0).then_some(()))
     }
 
-    /// A list that is written when it is not empty.
+    /// Reads an optional list, which must not be empty.
     #[inline(always)]
     pub(super) fn array(
         &mut self,
@@ -154,7 +154,7 @@ impl<'a> RecordCursor<'a> {
         })
     }
 
-    /// Digits up to `INTEGER_MAX`; a larger one as a string of digits.
+    /// Reads an integer: digits up to `INTEGER_MAX`, and a quoted string of digits above it.
     pub(super) fn value_integer(&mut self) -> Option<u64> {
         let quoted = self.literal("\"");
         let mut value = 0_u64;
@@ -186,8 +186,8 @@ impl<'a> RecordCursor<'a> {
     }
 }
 
-/// Where the text ends that is plain up to `at`: at its quote, if all before it is spelt as the
-/// encoder spells it.
+/// The offset of a string's closing quote, given that it is plain up to `at`. `None` if the string
+/// is not canonically encoded.
 fn end_of_text(text: &str, mut at: usize) -> Option<usize> {
     let bytes = text.as_bytes();
     let mut ascii = true;
@@ -206,8 +206,8 @@ fn end_of_text(text: &str, mut at: usize) -> Option<usize> {
     (ascii || !text.get(..at)?.chars().any(is_escaped)).then_some(at)
 }
 
-/// The character of the escape that `text` begins with, and the escape's length. Only what the
-/// encoder escapes, as it escapes it.
+/// The character of the escape that `text` begins with, and the escape's length. Accepts only the
+/// escapes that the encoder writes.
 pub(super) fn unescape(text: &str) -> Option<(char, usize)> {
     let escape = text.strip_prefix('\\')?;
     if escape.starts_with(['"', '\\']) {

@@ -34,7 +34,7 @@ impl<'a> Fields<'a> {
         self.value(name).map(Self::of)
     }
 
-    /// The texts of a list; none where there is no list.
+    /// The strings of a list; empty if there is no such list.
     pub(crate) fn texts(&self, name: &str) -> impl Iterator<Item = RecordText<'a>> + use<'a> {
         items(inside(self.value(name).unwrap_or(""), '[', ']')).filter_map(text)
     }
@@ -81,7 +81,7 @@ fn inside(value: &str, open: char, close: char) -> &str {
         .unwrap_or("")
 }
 
-/// What stands between the commas of this object or list, not of those in it.
+/// Splits the contents of an object or a list at its top-level commas.
 fn items(mut rest: &str) -> impl Iterator<Item = &str> {
     core::iter::from_fn(move || {
         let end = end_of_item(rest);

@@ -3,54 +3,33 @@
 /// The value of `k`. Alphabetical.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RecordKind {
-    /// `access`
     Access,
-    /// `admin`
     Admin,
-    /// `approval`
     Approval,
-    /// `baseline`
     Baseline,
-    /// `census`
     Census,
-    /// `clock`
     Clock,
-    /// `config`
     Config,
-    /// `deny_auth`
     DenyAuth,
-    /// `erase`
     Erase,
-    /// `genesis`
     Genesis,
-    /// `intent`
     Intent,
-    /// `key`
     Key,
-    /// `list`
     List,
-    /// `manifest`
     Manifest,
-    /// None of these: a newer program's, in a record of version 2 or later.
+    /// A kind that only a newer version knows, in a record of version 2 or later.
     Newer,
-    /// `node`
     Node,
-    /// `outcome`
     Outcome,
-    /// `prune`
     Prune,
-    /// `refused`
     Refused,
-    /// `seal`
     Seal,
-    /// `state`
     State,
-    /// `text`
     Text,
 }
 
 impl RecordKind {
-    /// Every kind that has a name here, in the order of the enum.
+    /// Every known kind, in the order of the enum.
     pub const ALL: [Self; 21] = [
         Self::Access,
         Self::Admin,
@@ -75,7 +54,7 @@ impl RecordKind {
         Self::Text,
     ];
 
-    /// As records spell it; `newer` for what has no name here.
+    /// The name in records; `newer` for an unknown kind.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -104,7 +83,8 @@ impl RecordKind {
         }
     }
 
-    /// Whether a record is of this kind, by how it begins: for logs that are known to be good.
+    /// Whether a record is of this kind. Checks only its prefix, so the log must be known to be
+    /// valid.
     #[must_use]
     pub fn is_of(self, record: &[u8]) -> bool {
         let rest = record.strip_prefix(b"{\"v\":");

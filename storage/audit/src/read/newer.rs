@@ -4,24 +4,25 @@
 use super::RecordKind;
 use super::cursor::RecordCursor;
 
-/// Lists and objects in each other, in a member that is not known.
+/// The deepest nesting of lists and objects in an unknown field.
 const DEPTH_MAX: u32 = 32;
-/// Digits before the point of a number there, and behind it.
+/// The most digits before, and after, the decimal point of a number in an unknown field.
 const DIGITS_MAX: usize = 32;
-/// Digits of its exponent: no reader of JSON takes it for infinite.
+/// The most digits in an exponent, so that no JSON parser reads the number as infinite.
 const EXPONENT_DIGITS_MAX: usize = 2;
 
-/// How a record is read that may have more members than are known. Names stand in one text, with
-/// spaces between.
+/// The state for reading a record that may have unknown fields. Each list of names is one string,
+/// separated by spaces.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Newer {
-    /// Of the object that is read; of the record's verdict or event; and of every record.
+    /// The known names: of the current object, of the record's `verdict` or `event`, and of every
+    /// record.
     known: [&'static str; 3],
-    /// Those of the first that were not found yet: most members stand in this order.
+    /// The current object's names that are still expected. Most fields come in this order.
     ahead: &'static str,
-    /// Bytes that were left when the next member was found to be a known one.
+    /// The remaining input length at which the next field was last found to be known.
     known_at: usize,
-    /// Members that were passed over.
+    /// The number of fields skipped.
     pub(super) passed: u32,
 }
 
@@ -45,7 +46,7 @@ impl Newer {
     }
 }
 
-/// The names from this one on, if it is among them.
+/// The suffix of `names` that starts at `name`, if it is among them.
 fn from<'n>(mut names: &'n str, name: &str) -> Option<&'n str> {
     while !names.is_empty() {
         let (first, rest) = names.split_once(' ').unwrap_or((names, ""));
@@ -57,10 +58,10 @@ fn from<'n>(mut names: &'n str, name: &str) -> Option<&'n str> {
     None
 }
 
-/// The members of every record.
+/// The fields of every record.
 const COMMON: &str = "v k call t node";
 
-/// What each kind has besides, in the order of the enum.
+/// The further fields of each kind, in the order of [`RecordKind`].
 const MEMBERS: [&str; 22] = [
     "actor action query",
     "actor action target name revision before after fields",
@@ -93,7 +94,7 @@ const MEMBERS: [&str; 22] = [
 ];
 
 impl<'a> RecordCursor<'a> {
-    /// The record's verdict or event has these members too.
+    /// Adds the known fields that the record's `verdict` or `event` implies.
     pub(super) fn know(&mut self, more: &'static str) {
         if let Some(newer) = &mut self.newer {
             let [names, _, common] = newer.known;
@@ -102,7 +103,7 @@ impl<'a> RecordCursor<'a> {
         }
     }
 
-    /// Reads the members of an object in the record, of which it has these, up to its end.
+    /// Reads a nested object up to its closing brace. `names` are its known fields.
     pub(super) fn inside<T>(
         &mut self,
         names: &'static str,
@@ -123,13 +124,13 @@ impl<'a> RecordCursor<'a> {
         Some(found)
     }
 
-    /// Passes over members that are not known, up to one that is. Whether there were any.
+    /// Skips unknown fields up to the next known one. Returns whether it skipped any.
     pub(super) fn pass_over(&mut self) -> bool {
         let Some(mut newer) = self.newer else {
             return false;
         };
         let before = newer.passed;
-        // Of the fields that may be absent each asks here for itself.
+        // Each optional field calls this at the same position, so `known_at` caches the result.
         while newer.known_at != self.rest.len() {
             if let Some(rest) = self.behind_unknown(&mut newer) {
                 self.rest = rest;
@@ -142,7 +143,7 @@ impl<'a> RecordCursor<'a> {
         newer.passed > before
     }
 
-    /// What follows the next member, if that is a whole one and not known.
+    /// The input after the next field, if that field is complete and unknown.
     fn behind_unknown(&self, newer: &mut Newer) -> Option<&'a str> {
         let mut c = Self::new(self.rest.strip_prefix(',')?);
         let name = c.value_text()?;
@@ -154,9 +155,9 @@ impl<'a> RecordCursor<'a> {
         Some(c.rest)
     }
 
-    /// Any JSON without white space, its texts spelt as records spell them.
+    /// Skips any JSON value without white space, whose strings are escaped as in records.
     fn any_value(&mut self) -> Option<()> {
-        // What is open around a value, from the inside out: 1 is an object.
+        // A bit stack of the open containers, innermost in the lowest bit: 1 is an object.
         let (mut objects, mut depth) = (0_u32, 0);
         loop {
             let is_object = self.rest.starts_with('{');
@@ -189,7 +190,7 @@ impl<'a> RecordCursor<'a> {
         }
     }
 
-    /// In an object each value has a name.
+    /// Consumes a field name and its colon, if the innermost container is an object.
     fn name_in(&mut self, objects: u32) -> Option<()> {
         if objects & 1 == 1 {
             self.value_text()?;

@@ -35,7 +35,7 @@ fn reference(c: &mut RecordCursor<'_>) -> Option<PayloadRef> {
     c.token("{\"file\":")?;
     let (file, at) = (c.value_integer()?, c.integer("at").ok()?);
     let bytes = c.small("bytes").ok()?;
-    // To all verifiers a hash is any string. One that is not 32 hex digits matches no ciphertext.
+    // Verifiers accept any string as a hash. Unless it is 32 hex digits, it matches no ciphertext.
     let mut hash = [0; 16];
     let decoded = base16ct::lower::decode(c.text("hash").ok()?.raw(), &mut hash);
     if decoded.map(<[u8]>::len) != Ok(16) {

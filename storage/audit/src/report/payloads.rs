@@ -57,7 +57,7 @@ impl fmt::Display for PayloadFault {
     }
 }
 
-/// Entries of [`PayloadReport::damage`]. Further damaged payloads are only counted.
+/// The most entries in [`PayloadReport::damage`]. Further damaged payloads are only counted.
 const DAMAGE_NAMED_MAX: usize = 256;
 
 /// The state of the payloads that a range of records refers to.
@@ -82,7 +82,6 @@ pub struct PayloadReport {
 pub struct DamagedPayloads {
     /// The file's number.
     pub file: u64,
-    /// What is wrong.
     pub fault: PayloadFault,
     /// Index of the first record whose payload is affected.
     pub first_record: u64,

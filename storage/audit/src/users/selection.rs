@@ -8,7 +8,7 @@ use std::vec::Vec;
 
 use crate::quoting::shown;
 
-/// Users that one message lists.
+/// The most users that one message lists.
 const LISTED_MAX: usize = 10;
 
 /// A user's ID and names.
@@ -41,7 +41,6 @@ impl RecordedUser {
 /// The user whom a filter selects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SelectedUser {
-    /// The user.
     pub user: RecordedUser,
     /// The IDs of all their grants, including revoked and deleted ones.
     pub grants: BTreeSet<String>,

@@ -10,18 +10,18 @@ use crate::report::BookVerdict;
 use crate::tree::Hash;
 use crate::trust::Trust;
 
-/// A signed checkpoint as a file, not opened yet.
+/// A signed checkpoint file that has not been verified yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NoteFile {
     /// Its name, for the report.
     pub file: String,
-    /// The size in its name; `None` where the name says none.
+    /// The size in its name; `None` if the name has no size.
     pub size: Option<u64>,
     /// The note.
     pub bytes: Vec<u8>,
 }
 
-/// Who holds a checkpoint, and so what a contradiction means.
+/// The source of a checkpoint, which determines the result if the log contradicts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckpointHolder {
     /// The auditor: a contradiction is `diverged`.
@@ -37,15 +37,15 @@ pub struct VerifiedCheckpoint {
     pub(super) checkpoint: Checkpoint,
     quorate: bool,
     pub(super) holder: CheckpointHolder,
-    /// No key of the trust file has signed it.
+    /// Set if no key in the trust file has signed the checkpoint.
     doubt: Option<Doubt>,
 }
 
-/// A checkpoint of the directory that no key of the trust file has signed. The log may say why:
-/// then it does not count, and nobody has changed anything.
+/// A checkpoint of the directory that no key in the trust file has signed. If the log's records
+/// explain its key, it is not tampering; the checkpoint just does not count.
 #[derive(Clone, Debug)]
 struct Doubt {
-    /// What it comes to if the log does not.
+    /// The fault to report if the records do not explain it.
     stop: Stop,
     note: Vec<u8>,
 }
@@ -69,7 +69,7 @@ impl VerifiedCheckpoint {
         self.checkpoint.root
     }
 
-    /// The finding that the log's root is another.
+    /// The fault for a log whose root differs from this checkpoint's.
     pub(crate) fn contradicts(&self) -> Stop {
         let verdict = match self.holder {
             CheckpointHolder::Auditor => BookVerdict::Diverged,
@@ -84,9 +84,9 @@ impl VerifiedCheckpoint {
         self.doubt.is_none().then_some(&self.checkpoint.origin)
     }
 
-    /// Checks signature and origin where the records that it covers are not read. None of them can
-    /// name another key then, so only those of the trust file count. `origin`: that of the log's
-    /// signed notes, if it has any.
+    /// Checks the signature and the origin when the covered records are not read. No record can
+    /// then name another key, so only the trust file's keys count. `origin` is that of the log's
+    /// signed checkpoints, if it has any.
     pub(crate) fn check_without_records(
         &self,
         trust: &Trust,
@@ -120,7 +120,7 @@ impl NoteFile {
         holder: CheckpointHolder,
     ) -> Result<VerifiedCheckpoint, Stop> {
         let failed = |check| match holder {
-            // What the auditor brings along proves nothing against the log when it is not signed.
+            // An invalid checkpoint from the auditor is no evidence against the log.
             CheckpointHolder::Auditor => Stop::at_file(BookVerdict::Unreadable, &self.file, check),
             CheckpointHolder::Directory => Stop::at_file(BookVerdict::Tampered, &self.file, check),
         };
@@ -145,8 +145,8 @@ impl NoteFile {
         })
     }
 
-    /// As [`NoteFile::open`], of the directory's own. What is only not signed by a key of the trust
-    /// file is looked at when the log has reached its size.
+    /// As [`NoteFile::open`], for the directory's own checkpoints. If the only fault is the lack of
+    /// a trusted signature, the decision is deferred until the log reaches that size.
     pub(crate) fn open_own(&self, trust: &Trust) -> Result<VerifiedCheckpoint, Stop> {
         self.open(trust, CheckpointHolder::Directory)
             .or_else(|stop| {
@@ -175,7 +175,7 @@ impl NoteFile {
 }
 
 impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
-    /// All checkpoints are of one log, the directory's; else the auditor's.
+    /// Checks that all checkpoints have one origin: the directory's, or else the auditor's.
     pub(super) fn agree_on_origin(&mut self) -> Result<(), Stop> {
         let signed = || self.held.iter().filter(|held| held.doubt.is_none());
         let first = signed().max_by_key(|held| held.holder);
@@ -228,8 +228,7 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         Ok(())
     }
 
-    /// Whether a key of the trust file has signed a checkpoint of the directory, as far as they
-    /// were looked at.
+    /// Whether a key in the trust file has signed any currently loaded checkpoint of the directory.
     pub(super) fn is_vouched(&self) -> bool {
         let mut held = self.held.iter().chain(&self.next_note);
         held.any(|held| held.holder == CheckpointHolder::Directory && held.doubt.is_none())
@@ -242,14 +241,14 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         }
     }
 
-    /// Why no key of the trust file has signed a checkpoint, if the log says so: the file may be
-    /// another log's, or of a time when this one had another key.
+    /// Checks whether the log explains why no trusted key has signed a checkpoint: the trust file
+    /// may be for another log, or for a time when this log had another key.
     fn explain(&mut self, held: &VerifiedCheckpoint) -> Result<(), Stop> {
         let Some(Doubt { stop, note }) = &held.doubt else {
             return Ok(());
         };
         let origin = &held.checkpoint.origin;
-        // Who says which log it is may be gone, or not asked.
+        // The genesis record, which names the log, may be pruned or not read.
         if self.origin.is_none() && !self.trust.names(origin) {
             self.report.origin = Some(origin.clone());
             let check = Check::OtherLog;
@@ -261,15 +260,15 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         if note.is_none_or(|(note, key)| note.open(&key).is_err()) {
             return Err(stop.clone());
         }
-        // Until a record leads from this key to one of the trust file, or from there.
+        // This is a fault unless a later record links this key to a trusted one.
         if !self.trusted_key {
             self.unexplained.get_or_insert_with(|| stop.clone());
         }
         Ok(())
     }
 
-    /// Passes over the checkpoints that the chain alone has reached. Their signatures were
-    /// verified; that the records are what was signed was not.
+    /// Accepts the checkpoints reached in a chain-only verification. Their signatures are verified,
+    /// but their roots are not compared with the records.
     pub(super) fn checkpoints_of_chain(&mut self) -> Result<(), Stop> {
         while self.watch <= self.report.records {
             let size = self.watch;
@@ -282,8 +281,8 @@ impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
         Ok(())
     }
 
-    /// The checkpoints of this size. The auditor's first: where both sides are signed, it is the
-    /// log that has two faces.
+    /// The checkpoints of this size. The auditor's comes first: if two signed checkpoints disagree,
+    /// the log has diverged.
     fn due(&mut self, size: u64) -> Result<Vec<VerifiedCheckpoint>, Stop> {
         let of_size = |held: &&VerifiedCheckpoint| held.checkpoint.size == size;
         let mut due: Vec<VerifiedCheckpoint> = self.held.iter().filter(of_size).cloned().collect();

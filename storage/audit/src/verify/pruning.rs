@@ -10,23 +10,24 @@ use crate::check::Check;
 use crate::layout::{SEGMENTS, segment_name};
 use crate::report::{BookVerdict, Covered};
 
-/// What the tiles of a pruned log fail to give. It is reported only if nothing was tampered with.
+/// A fault in the tiles of a pruned log. It is reported only if no tampering is found.
 #[derive(Clone, Debug)]
 pub enum TileFault {
-    /// The tree of the records that are gone, so no root can be compared.
+    /// The tiles do not give the tree of the pruned records, so no root can be compared.
     NoTree(Stop),
-    /// The hashes that lead from a checkpoint of that time to the tree.
+    /// The tiles do not link a checkpoint from the pruned range to the tree.
     OldCheckpoint(Stop),
 }
 
-/// What is known of the records that are gone.
+/// The verifier's state about the pruned records.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PruningFacts {
-    /// `before` of the newest `prune` record; it counts once a checkpoint does that covers it.
+    /// `before` of the newest `prune` record. It counts once a trusted checkpoint covers it.
     pub(super) declared: Option<u64>,
-    /// The same, as far as any checkpoint covers it.
+    /// As `declared`, but only for records that some checkpoint covers.
     pub(super) signed: Option<u64>,
-    /// A checkpoint covers a record that only a newer program can read, which may allow more.
+    /// A checkpoint covers a record that only a newer version can read, which may allow more
+    /// pruning.
     pub(super) is_in_doubt: bool,
     tiles: Option<TileFault>,
 }
@@ -38,15 +39,15 @@ impl PruningFacts {
 }
 
 impl<N: Iterator<Item = Result<NoteFile, Stop>>> Verifier<'_, N> {
-    /// What was found out about the records that are skipped: the origin of the log's signed notes,
-    /// and what is wrong with the tiles. Before the first segment.
+    /// Sets the facts about the skipped records: the origin in the log's signed checkpoints, and
+    /// any fault of the tiles. Call before the first segment.
     pub fn know(&mut self, origin: Option<String>, tiles: Option<TileFault>) {
         self.origin = self.origin.take().or(origin);
         self.pruning.tiles = tiles;
     }
 
-    /// The beginning is missing where no record allows it, whatever else keeps the log from being
-    /// judged. After that, a fault of the tiles.
+    /// Fails if the log's beginning is missing and no record allows that, even if verification is
+    /// otherwise inconclusive. Then reports any fault of the tiles.
     pub(super) fn check_beginning(&mut self) -> Result<(), Stop> {
         let first = Some(self.report.first_record);
         let is_missing = if self.pruning.has_tree() {

@@ -5,7 +5,7 @@ use core::str::FromStr;
 
 use crate::unhex;
 
-/// What a client was told of the record of a call of its own, and kept.
+/// The position of a call's record, which the gateway reported to the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientReceipt {
     /// Origin of the log.
@@ -19,7 +19,7 @@ pub struct ClientReceipt {
 impl FromStr for ClientReceipt {
     type Err = &'static str;
 
-    /// `LOG:INDEX:FRAME`, as the answer spells them.
+    /// Parses `LOG:INDEX:FRAME`, with the values from the response.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let parsed = || {
             let (rest, frame) = text.rsplit_once(':')?;

@@ -1,6 +1,6 @@
 //! Attacks on a written log, one test each. `docs/internals/attacks.md` lists them.
 //!
-//! Who forges holds the files and knows the format, but has no key, unless a test says so.
+//! The attacker has the files and knows the format, but has no key unless a test says so.
 
 use tollbook_audit::note::{LogKey, NodeKey, join_signatures};
 use tollbook_audit::record::RecordVersion;
@@ -11,11 +11,11 @@ use tollbook_audit::{FrameOrigin, Head, next_frame};
 
 use crate::book::{Book, ORIGIN, assert_tampered, key, outcome_of, trust, with_record};
 
-/// The records of one frame and what its header says of them.
+/// A frame's header fields and its records.
 type Entry = (FrameOrigin, Vec<Vec<u8>>);
 
-/// The same notes over a log that is written anew from edited records: chained, numbered, counted
-/// and sealed as if it had always been so. All that a forger cannot make is the signature.
+/// Rebuilds a log from edited records, with a valid chain, numbering and seals, and keeps the
+/// original checkpoints. Only the signatures cannot be forged.
 fn retold(book: &Book, edit: impl FnOnce(&mut Vec<Entry>)) -> Book {
     let mut entries: Vec<Entry> = book
         .frames
@@ -53,8 +53,8 @@ fn entry(frame: &[u8]) -> Entry {
     (meta, frame.records().map(<[u8]>::to_vec).collect())
 }
 
-/// The frame of `Book::of_all_kinds` that holds six records, none of the first three with a counter
-/// that would miss it.
+/// The records of the six-record frame in `Book::of_all_kinds`. The first and third have no
+/// sequence number, so removing them leaves no gap.
 fn of_many(entries: &mut [Entry]) -> &mut Vec<Vec<u8>> {
     let mut records = entries.iter_mut().map(|(_, records)| records);
     records.find(|records| records.len() == 6).unwrap()
@@ -88,7 +88,7 @@ fn a_flipped_bit_is_found_in_its_frame() {
             let mut rest = good[usize::try_from(frame.segment_offset).unwrap()..].to_vec();
             for bit in 0..frame.bytes.len() * 8 {
                 rest[bit / 8] ^= 1 << (bit % 8);
-                // What was read before is the same for all: go on from there.
+                // The earlier frames are the same for every bit, so resume from a clone.
                 let mut flipped = verifier.clone();
                 let read = flipped.feed(&rest);
                 let read = read.and_then(|at| flipped.end_segment(&rest[at..], *segment == last));
@@ -143,7 +143,7 @@ fn an_edited_record_in_a_log_that_is_chained_anew_is_found() {
     assert_tampered(&forged, "root");
     let report = forged.verify();
     assert_eq!(report.finding.unwrap().file, "checkpoints/33.note");
-    // Who chains anew and forgets the seals does not come so far.
+    // Rebuilding the chain without the seals fails even earlier.
     let mut frames = book.raw_frames();
     frames[6] = with_record(&frames[6], "acme.example/next", "evil.example/next");
     assert_tampered(&book.rechained(&frames), "key_former");
@@ -191,7 +191,7 @@ fn a_dropped_frame_is_found() {
 #[test]
 fn a_dropped_frame_in_a_log_that_is_chained_anew_is_found() {
     let book = Book::of_all_kinds(2);
-    // Of one `state` record, which no other record refers to.
+    // The frame has one `state` record, which no other record refers to.
     let forged = retold(&book, |entries| {
         let is_state = |entry: &Entry| entry.1[0].starts_with(b"{\"v\":1,\"k\":\"state\"");
         let at = entries.iter().position(is_state).unwrap();
@@ -228,7 +228,7 @@ fn two_swapped_frames_are_found() {
     }
 }
 
-/// Two checkpoints in one segment, and the log cut to this length.
+/// Copies of a log with two checkpoints in one segment, truncated to each length that `to` returns.
 fn cut(to: impl Fn(&[u64]) -> Vec<usize>) -> Vec<Book> {
     let mut book = Book::new();
     book.call(1);
@@ -292,7 +292,7 @@ fn an_old_signed_checkpoint_with_its_records_contradicts_a_kept_one() {
     let (size, _) = old.notes.pop_last().unwrap();
     let (last, _) = old.segments.pop_last().unwrap();
     assert!(last < size);
-    // On its own the old state is sound: only somebody who kept a newer note can tell.
+    // The old state is valid on its own. Only a saved newer checkpoint reveals the rollback.
     assert_eq!(outcome_of(&old.verify()), (BookVerdict::Valid, ""));
     let report = old.verify_with(&trust(), Some(&newest), Depth::Full);
     assert_eq!(
@@ -322,7 +322,7 @@ fn history_that_who_holds_the_key_writes_anew_contradicts_a_kept_checkpoint() {
     );
 }
 
-/// The one attack that no verifier finds, and what closes it: somebody else who signs.
+/// The one attack that no verifier can detect, and its remedy: an independent witness.
 #[test]
 fn what_is_newer_than_every_kept_checkpoint_is_safe_from_the_key_only_with_a_witness() {
     let mut common = Book::new();
@@ -341,7 +341,7 @@ fn what_is_newer_than_every_kept_checkpoint_is_safe_from_the_key_only_with_a_wit
         "not found: {report}"
     );
 
-    // A witness has signed both checkpoints of the first history, and signs no other of their size.
+    // A witness has cosigned both honest checkpoints, and signs no others of those sizes.
     let witness = NodeKey::from_seed("witness.example", &[5; 32]).unwrap();
     let witnesses = [("w".to_owned(), witness.verifier())];
     let text = cluster_text(&[key().verifier()], &witnesses, 1).unwrap();
@@ -413,13 +413,13 @@ fn records_of_another_cluster_under_our_notes_are_found() {
     other.call(1);
     other.notes.clone_from(&book.notes);
     assert_tampered(&other, "origin");
-    // Of the same origin, but another beginning: a second log that was made from a copy.
+    // The same origin but another genesis record: a second log that was created from a copy.
     let mut frames = book.raw_frames();
     frames[0] = with_record(&frames[0], "0.1.0", "0.1.1");
     assert_tampered(&book.rechained(&frames), "log_id");
 }
 
-/// A log that is chained anew after an edit of the header of its sixth frame.
+/// Edits the header of the sixth frame, and rebuilds the chain.
 fn with_header(edit: impl FnOnce(&mut [u8])) -> Book {
     let book = Book::sample();
     let mut frames = book.raw_frames();
@@ -436,7 +436,7 @@ fn a_clock_set_back_is_found() {
 #[test]
 fn a_term_that_goes_back_is_found() {
     assert_tampered(&with_header(|header| header[32] -= 1), "term");
-    // Above the next one, which then goes back.
+    // A term above the next frame's makes that frame's term decrease.
     assert_tampered(&with_header(|header| header[32] += 1), "term");
 }
 
@@ -453,9 +453,9 @@ fn an_edited_header_over_records_as_they_were_is_found() {
     assert_tampered(&with_header(|header| header[40] -= 5), "log_index");
     assert_tampered(&with_header(|header| header[48] -= 1), "config_epoch");
     assert_tampered(&with_header(|header| header[64] ^= 1), "log_id");
-    // What no record of the frame says, the next seal does.
+    // The next seal covers the header fields that no record repeats.
     assert_tampered(&with_header(|header| header[40] -= 1), "seal_header");
-    // And who mends that seal as well does not sign it: the header is under the root.
+    // Repairing the seal too changes the signed root, which thus covers the header.
     let book = Book::of_all_kinds(2);
     let forged = retold(&book, |entries| entries[1].0.log_index -= 1);
     assert_tampered(&forged, "root");

@@ -1,4 +1,4 @@
-//! A log in memory, written as the state writes it, and the verifier over it.
+//! An in-memory log that is written as the state machine writes it, with helpers to verify it.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub(crate) fn trust() -> Trust {
     Trust::parse(single_signer_text(&key().verifier()).as_bytes()).expect("our own text")
 }
 
-/// A log: its head, and what a directory would hold.
+/// A log: its head, and the files of its directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Book {
     pub(crate) head: Head,
@@ -78,7 +78,7 @@ impl Book {
         book
     }
 
-    /// What the calls of the tests are decided under stands before the first of them.
+    /// Records the servers, policy and grant that the tests' calls use, once.
     pub(crate) fn publish(&mut self) {
         if self.published {
             return;
@@ -210,7 +210,7 @@ impl Book {
         self.entry(&[(None, Record::Node(node))]);
     }
 
-    /// A change of membership: the epoch goes on, and says so first.
+    /// A membership change: a new epoch that begins with a `config` record.
     pub(crate) fn membership(&mut self) {
         self.meta.config_epoch += 1;
         let members = &[Member {
@@ -222,7 +222,7 @@ impl Book {
         self.entry(&[(None, Record::Config(ConfigRecord { epoch, members }))]);
     }
 
-    /// The node of the entry leads from here on.
+    /// Records that the current node becomes the leader.
     pub(crate) fn led(&mut self, term: u64) {
         let node = NodeRecord {
             event: "lead",
@@ -232,7 +232,7 @@ impl Book {
         self.entry(&[(None, Record::Node(node))]);
     }
 
-    /// The log's key changes: an epoch of its own.
+    /// Changes the log key, which begins a new epoch.
     pub(crate) fn rekeyed(&mut self, former: &str, log_key: &str) {
         self.meta.config_epoch += 1;
         let (epoch, actor) = (self.meta.config_epoch, "0perat0r0001");
@@ -357,7 +357,7 @@ impl Book {
         Ok(())
     }
 
-    /// What a log directory holds, by name.
+    /// The files of the log directory, by name.
     pub(crate) fn files(&self) -> BTreeMap<String, Vec<u8>> {
         let segments = self.segments.iter().map(|(first_index, bytes)| {
             let name = layout::segment_name(*first_index);
@@ -388,8 +388,8 @@ impl Book {
         book
     }
 
-    /// The same notes over these frames, numbered and chained anew: what a forger without the
-    /// log's key can always do.
+    /// The same checkpoints over these frames, renumbered and rechained. An attacker can always do
+    /// this without the log key.
     pub(crate) fn rechained(&self, frames: &[Vec<u8>]) -> Self {
         let mut chain = [0; 32];
         let mut first_index = 0_u64;
@@ -482,7 +482,7 @@ pub(crate) fn intent(gs: u64, verdict: Decision<'_>) -> IntentRecord<'_> {
     }
 }
 
-/// The verdict and the failed check's name.
+/// The verification result and the failed check's name.
 pub(crate) fn outcome_of(report: &Report) -> (BookVerdict, &'static str) {
     let check = report
         .finding

@@ -1,4 +1,4 @@
-//! Values that the log only commits to, and witnesses who saw it grow.
+//! Disclosure of committed values, and cosigning by witnesses.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ use crate::files::Folder;
 
 pub(crate) const DAY_KEY: [u8; 32] = [5; 32];
 
-/// A log with one call whose amount and reply are committed to.
+/// A log with one call that has commitments to its amount and its response.
 pub(crate) fn committed() -> (Book, String) {
     let mut book = Book::new();
     let call = call_id(1);
@@ -90,7 +90,7 @@ fn one_value_of_a_call_is_shown_and_no_other_passes_for_it() {
     assert!(reply.check(br#"{"ok":true}"#, &trust()).is_ok());
     let absent = disclosed("args.order", intent());
     assert_eq!(absent.check(b"1", &trust()), Err(DisclosureError::None));
-    // What opens one value opens no other.
+    // The key of one commitment does not work for another.
     let moved = Disclosure {
         opening: amount.opening,
         ..all
@@ -146,12 +146,12 @@ fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
     let second = ask(true).unwrap();
     folder.put("with.policy", with_witness(&witness).as_bytes());
     let attach = |note: &str| dir::attach(&folder.root, note, &at("with.policy"));
-    // A line that does not verify is left out, and does not stand in a good one's way.
+    // An invalid signature is dropped, and does not block a valid one.
     let line = |note: &str| note.rsplit_once("— ").unwrap().1.to_owned();
     let false_line = second.replace(&line(&second), &line(&first));
     assert!(attach(&false_line).is_err());
     attach(&second).unwrap();
-    // Asked again, it signs anew at another second.
+    // A witness that is asked again signs with another timestamp.
     let own = fs::read_to_string(&key).unwrap();
     let own = NodeKey::parse(own.trim_end()).unwrap();
     attach(&(second.clone() + &own.cosign(&checkpoint, 1))).unwrap();
@@ -163,7 +163,7 @@ fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
         0
     );
 
-    // Another log of the same name and key, as long.
+    // A fork: another log with the same origin and key.
     let mut other = Book::new();
     (3..6).for_each(|call| other.call(call));
     other.checkpoint();
@@ -182,7 +182,7 @@ fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
     assert_eq!(&fs::read(evidence).unwrap(), theirs);
     assert_eq!(fs::read_to_string(&kept).unwrap(), second);
 
-    // As many lines as a note may have, all of strangers: what is kept stays readable.
+    // Even with nearly the maximum of unknown signatures, the saved checkpoint stays readable.
     let mut request = dir::prove_growth(&folder.root, Some(&kept)).unwrap();
     let strangers = (0..60).map(|at| format!("— stranger{at} AAAAAAAA\n"));
     request.note.extend(strangers);
@@ -190,7 +190,7 @@ fn a_witness_vouches_for_growth_and_keeps_what_contradicts_it() {
     assert!(counts(&fs::read_to_string(&kept).unwrap()));
 }
 
-/// Requests for two histories of one length, at once: one of them gets a line.
+/// Of two concurrent requests for different histories of one size, exactly one is cosigned.
 #[test]
 fn a_witness_that_is_asked_twice_at_once_vouches_for_one_history() {
     let folder = Folder::new("raced");

@@ -1,4 +1,4 @@
-//! Reports for people and packs: what they show of a log, whatever its texts say.
+//! Reports and exports: their contents, and their handling of hostile text.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -179,7 +179,7 @@ fn calls_stand_in_order_with_their_outcomes() {
     let counts = "records 1 to 9 without a gap: 4 intents, 3 outcomes, 1 list, \
         1 rejected request; 3 allowed, 1 denied; 2 ended, 1 open";
     assert!(column(&csv, "detail").contains(&counts.to_owned()));
-    // By id it is the same grant, and nobody's report is not an empty one.
+    // The ID selects the same grant. An unknown grant gives a warning, not just an empty report.
     let by_id = written(&report(&folder, &of_grant("Gr4nt0000001")), Format::Csv);
     assert_eq!(by_id, csv);
     let nobody = written(&report(&folder, &of_grant("ci-bto")), Format::Csv);
@@ -195,7 +195,7 @@ fn a_time_has_the_calls_that_began_in_it() {
     let wanted = EvidenceQuery::new(None, Some(&at(1)), Some(&at(3))).unwrap();
     let csv = written(&report(&folder, &wanted), Format::Csv);
     assert_eq!(column(&csv, "record"), ["6", "7"]);
-    // The outcomes came later, and are there.
+    // The outcomes are included although they came after the period.
     assert_eq!(column(&csv, "outcome"), ["unknown", "ok"]);
     assert!(csv.contains("records 2 to 3 without a gap: 2 intents, 0 outcomes"));
     let wanted = EvidenceQuery::new(None, Some("2026-05-28T23:26:40.009Z"), None).unwrap();
@@ -221,7 +221,7 @@ const HOSTILE: [&str; 8] = [
     "-2,\"\"\r\n@SUM(1)",
 ];
 
-/// These texts wherever a record has one.
+/// A log with the hostile texts in every text field.
 fn hostile() -> Book {
     let mut book = Book::new();
     book.publish();
@@ -301,7 +301,7 @@ fn hostile_names_steer_no_reader() {
             .all(|cell| !cell.starts_with(['=', '+', '-', '@', '＝']))
     );
     assert!(cells.iter().any(|cell| *cell == "'=cmd|' /C calc'!A0"));
-    // Without the texts, the page of a hostile log has the tags of any other.
+    // Hostile text adds no tags to the page.
     let html = written(&evidence, Format::Html);
     assert!(!html.contains("<script"));
     assert!(!html.contains("onload=\"x"));
@@ -373,7 +373,7 @@ fn a_tampered_log_is_marked_and_what_was_signed_before_is_told_apart() {
     assert!(evidence.write(Format::Text, &mut Vec::new()).is_err());
 }
 
-/// More is written between a call and its outcome than may wait in memory.
+/// The records between a call and its outcome exceed the in-memory queue's limit.
 #[test]
 fn an_outcome_far_away_still_stands_beside_its_call() {
     let mut book = Book::new();

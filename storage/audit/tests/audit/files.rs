@@ -1,4 +1,4 @@
-//! A log as files: what a directory may look like, and the program that verifies it.
+//! Verification of log directories, and the `tollbook-verify` binary.
 
 use std::fs;
 use std::io::Write;
@@ -15,7 +15,7 @@ use tollbook_audit::trust::single_signer_text;
 
 use crate::book::{Book, ORIGIN, call_id, key, outcome_of};
 
-/// A node's directory that is gone when dropped.
+/// A data directory that is deleted when dropped.
 pub(crate) struct Folder {
     pub(crate) root: PathBuf,
 }
@@ -104,7 +104,7 @@ fn a_segment_longer_than_one_read_verifies() {
 fn the_newest_checkpoint_file_counts_on_its_own() {
     let mut book = Book::sample();
     let folder = Folder::of("newest", &book);
-    // The list of notes is cut together with the log, the newest file is forgotten.
+    // Truncate the log and its numbered checkpoints, but leave the file `checkpoint`.
     book.segments.pop_last();
     let (size, _) = book.notes.pop_last().unwrap();
     fs::remove_file(folder.root.join("log/checkpoints").join(note_name(size))).unwrap();
@@ -332,7 +332,7 @@ fn one_record_is_proved_to_someone_who_has_only_the_proof_and_a_trust_file() {
     assert_eq!(grown.status.code(), Some(0), "{grown:?}");
     assert!(grown.stdout.is_empty());
 
-    // A proof of the one kind shows nothing of the other.
+    // An inclusion proof is not accepted as a consistency proof, or the reverse.
     for (proof, more) in [
         ("growth.proof", &[][..]),
         ("call.proof", &["--known", "kept.note"]),
@@ -363,7 +363,7 @@ fn records_are_read_from_any_index_and_followed_as_they_come() {
     let last = *book.segments.last_key_value().unwrap().0;
     book.started();
     let whole = book.segments[&last].clone();
-    // Half a frame is not there yet.
+    // A half-written frame is not returned yet.
     folder.put(
         &format!("log/seg/{}", segment_name(last)),
         &whole[..whole.len() - 40],
@@ -456,7 +456,7 @@ fn the_program_makes_the_proofs_that_it_checks() {
     assert_eq!(run(&grown).status.code(), Some(0));
     assert!(run(&["consistency", "."]).stdout.starts_with(b"old 0\n"));
 
-    // A proof of this log says nothing to whom another one's trust file was given.
+    // With another log's trust file, the check is inconclusive.
     let other = LogKey::from_seed("other.example", &[9; 32]).unwrap();
     folder.put("other", single_signer_text(&other.verifier()).as_bytes());
     let mixed = run(&["check-proof", "proof", "--trust", "other"]);

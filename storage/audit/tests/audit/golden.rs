@@ -1,5 +1,5 @@
-//! Whole logs as files, byte for byte: what later versions must still verify, and what
-//! `.ci/peers/book.py` gives to both verifiers.
+//! Golden logs, byte for byte. Later versions must still verify them, and `.ci/peers/book.py` gives
+//! them to both verifiers.
 
 use std::fs;
 use std::io::Write;
@@ -15,7 +15,7 @@ use crate::trust::{cluster, noted};
 
 const WRITE: &str = "TOLLBOOK_WRITE_GOLDEN";
 
-/// The log's files and its trust file are those that are stored under this name.
+/// Asserts that the log's files and its trust file equal the golden files under this name.
 fn assert_golden(name: &str, book: &Book, trust: &str) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/audit/golden")
@@ -45,7 +45,7 @@ fn assert_golden(name: &str, book: &Book, trust: &str) {
 #[test]
 fn a_log_of_one_signer_has_its_golden_bytes() {
     let mut book = Book::of_all_kinds(2);
-    // Above every checkpoint.
+    // These records follow the last checkpoint.
     book.denied(&call_id(90));
     book.intent(&call_id(91));
     book.clamped();

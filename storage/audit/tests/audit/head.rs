@@ -1,4 +1,4 @@
-//! What the head promises to the replicated state: the same frames from the same entries.
+//! The head's guarantee to the state machine: the same entries give the same frames.
 
 use tollbook_audit::frame::{FRAME_CONTEXT, FrameError, HEADER_BYTES, next_frame};
 use tollbook_audit::head::{HeadError, log_id};
@@ -119,7 +119,7 @@ fn a_seal_is_due_only_after_another_record() {
     let first = book.checkpoint();
     assert_eq!((first.size, book.head.sealed_size()), (2, 2));
     assert!(!book.head.seal_is_due());
-    // An idle hour: asked every second, it adds nothing.
+    // During an idle hour, a seal attempt every second adds nothing.
     for _ in 0..3_600 {
         book.meta.wall_us.0 += 1_000_000;
         book.meta.log_index += 1;

@@ -8,7 +8,7 @@ thread_local! {
     static VERIFIED: Cell<u32> = const { Cell::new(0) };
 }
 
-/// Where the next log of this test goes. Of a test that has thousands, ever fewer are kept.
+/// The path for this test's next log. After the first 32, only each power of two is copied.
 pub(crate) fn next_place() -> Option<PathBuf> {
     let folder = PathBuf::from(std::env::var_os("TOLLBOOK_KEEP_LOGS")?);
     let count = VERIFIED.replace(VERIFIED.get() + 1);
@@ -16,7 +16,7 @@ pub(crate) fn next_place() -> Option<PathBuf> {
     (count < 32 || count.is_power_of_two()).then(|| folder.join(name))
 }
 
-/// Where a log of this name goes, however many its test has.
+/// The path for a log with this name, which is always copied.
 pub(crate) fn place(name: &str) -> Option<PathBuf> {
     Some(PathBuf::from(std::env::var_os("TOLLBOOK_KEEP_LOGS")?).join(name))
 }

@@ -25,7 +25,7 @@ const APPROVAL: Approval<'_> = Approval {
 };
 
 impl Book {
-    /// Chapters under a checkpoint each.
+    /// A log of this many chapters, each ending in a checkpoint.
     pub(crate) fn of_all_kinds(chapters: u64) -> Self {
         let mut book = Self::new();
         for number in 0..chapters {
@@ -34,7 +34,7 @@ impl Book {
         book
     }
 
-    /// Every kind of record, and of each all that its events, verdicts and statuses change.
+    /// Appends every kind of record, in each form that its events, decisions and statuses give it.
     fn chapter(&mut self, number: u64) {
         let call = |of: u64| call_id(number * 10 + of);
         self.publish();
@@ -60,7 +60,7 @@ impl Book {
         self.checkpoint();
     }
 
-    /// A held tool, an approved call, and its redacted result.
+    /// A quarantined tool, an approved call, and its redacted result.
     pub(crate) fn controlled(&mut self) {
         self.version = RecordVersion::Two;
         let tool = Some(ManifestTool {

@@ -143,7 +143,7 @@ fn longest_lists(long: &str) -> [String; 5] {
     [Record::Intent(denied), allowed, outcome, genesis, census].map(|it| encode_longest(long, &it))
 }
 
-/// The others, all too long.
+/// The other kinds of record, with all fields too long.
 fn longest_plain(long: &str) -> [String; 8] {
     let (some, count) = (Some(long), u64::MAX);
     let admin = Record::Admin(AdminRecord {

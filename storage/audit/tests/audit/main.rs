@@ -1,4 +1,4 @@
-//! Tests of the book, from outside: what a producer and an auditor can call.
+//! Tests of the audit log through its public API, as a writer and an auditor use it.
 
 #[cfg(test)]
 mod attacks;

@@ -1,5 +1,4 @@
-//! Files that were mixed up, are old or incomplete: nobody has changed anything, and the verdict
-//! says so.
+//! Files that are mixed up, outdated or incomplete must not be reported as tampering.
 
 use std::fs;
 
@@ -48,7 +47,7 @@ fn the_trust_file_of_another_log_is_named_as_that() {
         BookVerdict::Unreadable,
         "other_log",
     );
-    // The right file and a wrong folder.
+    // The right trust file with the wrong log.
     let foreign_key = LogKey::from_seed(OTHER, &[9; 32]).unwrap();
     let mut foreign = Book::of(OTHER, &foreign_key);
     let checkpoint = foreign.seal();
@@ -58,7 +57,7 @@ fn the_trust_file_of_another_log_is_named_as_that() {
     no_alarm(&report, BookVerdict::Unreadable, "other_log");
 }
 
-/// A log of three segments whose first is gone, on record, with its tiles.
+/// A log with tiles, whose first segment was pruned with a `prune` record.
 fn pruned(name: &str) -> Folder {
     let mut book = Book::new();
     for round in 0..3 {
@@ -142,7 +141,7 @@ fn a_trust_file_of_former_members_is_told_from_a_delay() {
     cosign(&mut book, &first, &[1, 2]);
     book.call(2);
     let second = book.checkpoint();
-    // One of them has not signed yet.
+    // One of the two nodes has not cosigned yet.
     cosign(&mut book, &second, &[1]);
     let late = book.verify_with(&former, None, Depth::Full);
     assert_eq!(outcome_of(&late), (BookVerdict::Exceptions, ""), "{late}");
@@ -186,7 +185,7 @@ fn a_trust_file_from_before_or_after_a_change_of_the_logs_key_is_no_forgery() {
     no_alarm(&old, BookVerdict::Incomplete, "outdated_trust");
     let new = book.verify_with(&trust_of(&next), None, Depth::Full);
     assert_eq!(outcome_of(&new), (BookVerdict::Valid, ""), "{new}");
-    // A key that the log does not name is a forger's, and so is one that it names out of nowhere.
+    // A key is a forgery if the log does not name it, or no record links it to a trusted key.
     let stranger = LogKey::from_seed(ORIGIN, &[7, 8].repeat(16).try_into().unwrap()).unwrap();
     let forged = stranger.sign(&checkpoint).into_bytes();
     book.notes.insert(checkpoint.size, forged);
@@ -274,7 +273,7 @@ fn a_frame_that_was_cut_is_torn_and_one_that_was_edited_is_not() {
     };
     for length in [last + 1, last + 100, last + 140, whole.len() - 1] {
         check(&whole[..length], "torn");
-        // Whatever is left of it.
+        // A truncated frame counts as torn even if its remaining bytes are edited.
         let mut edited = whole[..length].to_vec();
         *edited.last_mut().unwrap() ^= 1;
         let is_magic = length == last + 1;

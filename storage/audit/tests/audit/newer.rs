@@ -1,5 +1,5 @@
-//! Records of version 2: what a newer program adds is passed over and counted, never called an
-//! edit.
+//! Records of version 2: fields and kinds from a newer version are skipped and counted, and never
+//! reported as tampering.
 
 use tollbook_audit::Record;
 use tollbook_audit::dir::{self, VerifyOptions};
@@ -11,7 +11,7 @@ use tollbook_audit::report::{BookVerdict, Report};
 use crate::book::{Book, assert_tampered, call_id, encode, intent, outcome_of};
 use crate::files::Folder;
 
-/// Values that a member may have.
+/// Valid values for an unknown field.
 const VALUES: [&str; 9] = [
     "1",
     "\"x\"",
@@ -32,8 +32,8 @@ fn second(record: &str) -> String {
     record.replacen("{\"v\":1,", "{\"v\":2,", 1)
 }
 
-/// Places in a record where a member may stand: before each comma that a field follows, and at the
-/// end.
+/// The offsets in a record at which a field can be inserted: before each top-level comma, and at
+/// the end.
 fn places(record: &str) -> Vec<usize> {
     let (mut depth, mut in_text, mut escaped, mut found) = (0, false, false, Vec::new());
     for (at, byte) in record.bytes().enumerate() {
@@ -77,7 +77,7 @@ fn version_2_reads_what_version_1_does_and_passes_over_the_rest() {
                 assert_eq!(view.counted().count(), first.counted().count(), "{more}");
                 let policy = view.under.and_then(|under| under.policy);
                 assert_eq!(policy, first.under.and_then(|under| under.policy));
-                // Not in version 1.
+                // Version 1 allows no unknown field.
                 let old = more.replacen("{\"v\":2,", "{\"v\":1,", 1);
                 assert!(RecordView::parse(old.as_bytes()).is_err(), "{old}");
             }
@@ -149,7 +149,7 @@ fn a_kind_that_is_not_known_is_one_of_version_2_only() {
     }
 }
 
-/// An entry of these records of version 2, each with one more member.
+/// Appends these records as version 2, each with two more fields, of which `risk` is unknown.
 fn newer_entry(book: &mut Book, records: &[(Option<&str>, Record<'_>)]) {
     book.tick();
     let meta = book.meta;
@@ -166,7 +166,7 @@ fn newer_entry(book: &mut Book, records: &[(Option<&str>, Record<'_>)]) {
     book.raw_entry(&records);
 }
 
-/// A call, and what only a newer program can read, both counted by the grant.
+/// A log with a call and a record of an unknown kind, both in the grant's sequence.
 fn of_today() -> Book {
     let mut book = Book::new();
     book.publish();
@@ -234,7 +234,7 @@ fn what_is_passed_over_is_under_the_signed_root_all_the_same() {
         let at = frames.iter().position(is_it).unwrap();
         let kept = frames[at].clone();
         frames[at] = crate::book::with_record(&kept, from, to);
-        // Whoever chains it anew contradicts the seal, whoever forgets to, the chain.
+        // A rebuilt chain contradicts the seal. Without rebuilding, the chain itself breaks.
         assert_tampered(&book.rechained(&frames), "seal_header");
         frames[at] = kept;
     }

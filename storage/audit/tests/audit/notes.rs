@@ -1,4 +1,4 @@
-//! Signed notes: other people's vectors, our own round trips, and every single bit.
+//! Signed notes: third-party test vectors, round trips, and single-bit changes.
 
 use sha2::{Digest, Sha256};
 
@@ -61,7 +61,7 @@ fn go_keys_are_read_as_go_reads_them() {
 fn go_signature_verifies_and_its_text_is_no_checkpoint() {
     let public = VerifierKey::parse(GO_PUBLIC).expect("a key");
     let note = Note::parse(GO_NOTE.as_bytes()).expect("a note");
-    // Past the signature, at the text: it verified.
+    // The error is about the text, so the signature was accepted.
     assert_eq!(note.open(&public), Err(NoteError::Checkpoint));
     let changed = GO_NOTE.replace("answer", "Answer");
     let note = Note::parse(changed.as_bytes()).expect("a note");
@@ -155,7 +155,7 @@ fn broken_notes_and_keys_are_refused_with_their_reason() {
         (String::new(), NoteError::Key),
     ] {
         let parsed = VerifierKey::parse(&bad);
-        // A hash without letters has no other spelling.
+        // A hash without letters is unchanged by upper-casing.
         if bad != public {
             assert_eq!(parsed, Err(error), "{bad}");
         }
@@ -165,7 +165,7 @@ fn broken_notes_and_keys_are_refused_with_their_reason() {
 #[test]
 fn a_weak_key_is_refused() {
     use base64ct::{Base64, Encoding};
-    // The identity point: under a laxer check it verifies one signature over anything.
+    // The identity point: under a laxer check, one signature would verify for any message.
     let mut identity = [0; 33];
     identity[0] = 1;
     identity[1] = 1;
@@ -228,7 +228,7 @@ fn log_and_node_keys_do_not_pass_for_each_other() {
         NodeKey::from_seed("a b", &[1; 32]).err(),
         Some(NoteError::KeyName)
     );
-    // The log's key has cosigned nothing, even where name and seed are the cosigner's.
+    // A log key never counts as a cosigner, even with the same name and seed.
     let line = NodeKey::from_seed(ORIGIN, &crate::book::SEED)
         .expect("a name")
         .cosign(&checkpoint(), 5);
@@ -311,7 +311,7 @@ fn signatures_are_joined_in_order_once_a_key_and_no_more_than_fit() {
     let lines = [&one, &later, &two, &one].map(String::as_str);
     let joined = join_signatures(&signed, lines).expect("joined");
     assert_eq!(joined, format!("{signed}{one}{two}"));
-    // Again changes nothing, and the log's own line is no second one either.
+    // Repeated lines are skipped, including the log's own.
     let own = signed.split_once("\n\n").expect("a note").1;
     assert_eq!(
         join_signatures(&joined, [two.as_str(), own]).as_ref(),

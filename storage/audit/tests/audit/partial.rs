@@ -1,4 +1,5 @@
-//! Partial exports: what they hold, what they leave out, and which changes the verifier finds.
+//! Partial exports: the records that they include and omit, and the changes that the verifier
+//! finds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -110,7 +111,7 @@ impl Bank {
         self.add("census", None, &rest);
     }
 
-    /// Calls of all grants, a daily census, and one that was asked for.
+    /// Calls of all grants, a daily census, and a requested census.
     fn busy() -> Self {
         let mut bank = Self::new();
         bank.call(&[MINE, OTHER, SECOND, MINE, OTHER, OTHER, MINE]);

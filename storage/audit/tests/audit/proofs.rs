@@ -1,4 +1,4 @@
-//! Proofs against RFC 6962's own definitions, and every way to spoil them.
+//! Proofs compared with RFC 6962's definitions, and corrupted proofs.
 
 use base64ct::{Base64, Encoding as _};
 use proptest::prelude::*;
@@ -89,7 +89,7 @@ fn every_record_of_every_small_tree_is_proved_as_the_definition_says() {
             assert_eq!(hashes, path(usize::try_from(at).unwrap(), &leaves));
             let good = proof(at, hashes.clone());
             assert_eq!(good.root(size), Some(whole), "{at} of {size}");
-            // At no other place, and in no other tree.
+            // The proof fails at any other index, and with a hash added or removed.
             for other in (0..size + 2).filter(|other| *other != at) {
                 let moved = Proof {
                     index: other,
@@ -138,7 +138,7 @@ fn every_small_tree_goes_on_from_those_before_it_and_from_no_other() {
     }
 }
 
-/// The leaves of a book, and its notes by their sizes.
+/// The records of a test log, and its signed checkpoints by size.
 fn of_book() -> (Vec<Vec<u8>>, Vec<(u64, String)>) {
     let mut book = Book::new();
     for calls in [0..3, 3..5] {
@@ -219,9 +219,9 @@ fn a_log_that_goes_on_is_told_from_one_that_was_changed() {
     assert_eq!(growth.check(after, &trust()), Err(ProofError::Other));
 }
 
-/// One line of `vectors.txt`: whether the proof holds by our code. None: no base64.
+/// Whether our code accepts the proof in one line of `vectors.txt`. `None` for invalid base64.
 fn holds(kind: &str, numbers: [u64; 2], hashes: [&str; 2], proof: &str) -> Option<bool> {
-    // Some of theirs are shorter or longer than a hash: another hash then.
+    // Some vectors have hashes of the wrong length. Pad or truncate them.
     let hash = |text| -> Option<Hash> {
         let mut bytes = Base64::decode_vec(text).ok()?;
         bytes.resize(32, 0);

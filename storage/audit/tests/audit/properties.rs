@@ -1,4 +1,4 @@
-//! No bytes make the reader, the verifier or a parser panic, and what is written is read.
+//! Property tests: no input makes a parser or the verifier panic, and records survive a round trip.
 
 use proptest::prelude::*;
 
@@ -127,7 +127,7 @@ proptest! {
         }
         if let Ok(view) = RecordView::parse(&bytes) {
             for text in [view.call, view.grant, view.status].into_iter().flatten() {
-                // Written again it is the same text: nothing was spelt another way.
+                // Encoding the text again gives the same bytes, so its form was canonical.
                 let node = NodeRecord {
                     event: &text.decode(),
                     boot: Some(0),

@@ -1,5 +1,4 @@
-//! Logs whose oldest records were deleted: what is left verifies, and what was said of the rest
-//! stands.
+//! Pruned logs: the remaining records verify, and so do checkpoints from the pruned range.
 
 use std::fs;
 
@@ -16,7 +15,7 @@ use crate::files::Folder;
 use crate::records::PRUNE;
 use crate::tiles::long;
 
-/// As a node does it: the oldest first.
+/// Prunes as a node does, oldest segment first.
 pub(crate) fn prune(folder: &Folder, before: u64) -> Result<dir::DeletedFiles, dir::PruneError> {
     dir::prune(&folder.root, before, |next| {
         let old = dir::segments(&folder.root)?.into_iter();
@@ -29,7 +28,7 @@ pub(crate) fn prune(folder: &Folder, before: u64) -> Result<dir::DeletedFiles, d
 
 const PRUNED: (BookVerdict, &str) = (BookVerdict::Exceptions, "");
 
-/// A long log with its tiles that says from where on it stays, and where that is.
+/// A long log with tiles and a `prune` record. Also returns the first index to retain.
 fn declared(name: &str) -> (Book, Folder, u64) {
     let mut book = long();
     let before = *book.segments.keys().nth(2).expect("some segments");
@@ -69,7 +68,7 @@ fn what_is_left_of_a_pruned_log_verifies_and_so_does_what_was_kept_of_the_rest()
         );
         assert!(report.to_string().contains("records are gone"), "{report}");
     }
-    // The log's own checkpoints of that time are looked at, too.
+    // The log's own checkpoints from the pruned range are checked too.
     let (size, note) = book.notes.first_key_value().unwrap();
     let name = format!("log/checkpoints/{size}.note");
     let mut spoilt = note.clone();
@@ -77,7 +76,7 @@ fn what_is_left_of_a_pruned_log_verifies_and_so_does_what_was_kept_of_the_rest()
     folder.put(&name, &spoilt);
     assert_eq!(verify(&folder, None).verdict, BookVerdict::Tampered);
     folder.put(&name, note);
-    // Tiles are no evidence: a damaged one accuses nobody.
+    // Tiles are not authenticated, so a damaged one is not tampering.
     let leaves = fs::read(folder.root.join("log/tile/0/000")).unwrap();
     let mut spoilt = leaves.clone();
     spoilt[0] ^= 1;
@@ -106,7 +105,7 @@ fn what_is_gone_is_neither_shown_nor_denied_and_the_log_goes_on() {
     let (book, folder, before) = declared("goes-on");
     folder.put("kept", book.notes.first_key_value().unwrap().1);
     prune(&folder, before).unwrap();
-    // What a client was told of a record.
+    // A client's receipt for a pruned record.
     let seen = ClientReceipt {
         log: ORIGIN.into(),
         index: 5,
@@ -144,7 +143,7 @@ fn what_is_gone_is_neither_shown_nor_denied_and_the_log_goes_on() {
         told.verification()
     );
 
-    // A node goes on with it, and proves from it.
+    // A node can continue the pruned log, and build proofs from it.
     let mut tiles = TileWriter::open(&folder.root).unwrap();
     tiles.extend(book.head.size(), u64::MAX).unwrap();
     assert_eq!(outcome_of(&verify(&folder, Some("kept"))), PRUNED);
@@ -180,7 +179,7 @@ fn a_log_without_its_beginning_is_tampered_with_unless_its_records_say_that_it_m
         "{unreadable}"
     );
 
-    // Nor does a record that nobody signed.
+    // An unsigned `prune` record does not authorise pruning.
     let mut book = long();
     let before = *book.segments.keys().nth(2).unwrap();
     let folder = Folder::of("unsigned", &book);
@@ -192,7 +191,7 @@ fn a_log_without_its_beginning_is_tampered_with_unless_its_records_say_that_it_m
     folder.put(&format!("log/seg/{}", segment_name(*newest)), bytes);
     assert_eq!(outcome_of(&verify(&folder, None)), missing);
 
-    // More than was declared.
+    // More is deleted than the `prune` record allows.
     let (book, folder, before) = declared("too much");
     prune(&folder, before).unwrap();
     fs::remove_file(folder.root.join("log/seg").join(segment_name(before))).unwrap();
@@ -206,7 +205,7 @@ fn a_node_that_joins_later_needs_the_edge_alone() {
     let edge = dir::edge(&folder.root, before).unwrap();
     folder.put("kept", book.notes.first_key_value().unwrap().1);
     prune(&folder, before).unwrap();
-    // It has neither the tiles nor the checkpoints of before.
+    // The new node has neither the earlier tiles nor the earlier checkpoints.
     fs::remove_dir_all(folder.root.join("log/tile")).unwrap();
     for size in book.notes.keys().filter(|size| **size < before) {
         let name = format!("log/checkpoints/{size}.note");
@@ -217,11 +216,11 @@ fn a_node_that_joins_later_needs_the_edge_alone() {
     assert_eq!(outcome_of(&verify(&folder, None)), PRUNED);
     assert_eq!(dir::edge(&folder.root, before).unwrap(), edge);
     dir::prove(&folder.root, &RecordToProve::Index(before + 5)).unwrap();
-    // After a restart, from its own tiles.
+    // After a restart, it resumes from its own tiles.
     let mut tiles = TileWriter::open(&folder.root).unwrap();
     tiles.extend(book.head.size(), u64::MAX).unwrap();
     assert_eq!(outcome_of(&verify(&folder, None)), PRUNED);
-    // What it never had it cannot speak for.
+    // It cannot verify a checkpoint from before it joined.
     let known = verify(&folder, Some("kept"));
     assert_eq!(
         outcome_of(&known),
@@ -241,7 +240,7 @@ fn nothing_is_deleted_that_the_tiles_do_not_stand_for() {
         folder.put(&format!("log/tile/1/000.p/{name}"), &bytes);
     }
     assert!(prune(&folder, before).is_err());
-    // Where no segment begins there is nothing to cut at.
+    // Pruning does nothing at an index where no segment begins.
     assert_eq!(prune(&folder, before + 1).unwrap().segments, 0);
     assert_eq!(
         dir::segments(&folder.root).unwrap().len(),
@@ -249,7 +248,7 @@ fn nothing_is_deleted_that_the_tiles_do_not_stand_for() {
     );
 }
 
-/// Some segments of more than a tile's records, with checkpoints in the midst of tiles.
+/// Segments that are each longer than a tile, with checkpoints in the middle of tiles.
 fn wide() -> Book {
     let mut book = Book::new();
     for round in 0..4 {
@@ -272,7 +271,7 @@ fn each_checkpoint_of_the_time_that_is_gone_can_be_held_against_the_log() {
     let folder = Folder::of("all kept", &book);
     let mut tiles = TileWriter::open(&folder.root).unwrap();
     tiles.extend(book.head.size(), u64::MAX).unwrap();
-    // Cut off in the middle: the next one goes on.
+    // Interrupt a prune halfway. The next prune completes it.
     let mut left = 2;
     let cut_off = dir::prune(&folder.root, before, |next| {
         left -= 1;
@@ -295,7 +294,7 @@ fn each_checkpoint_of_the_time_that_is_gone_can_be_held_against_the_log() {
         gone += 1;
     }
     assert!(gone > 10);
-    // What stands for the records is no evidence either: damaged, it accuses nobody.
+    // Boundary hashes are not authenticated either, so damage to them is not tampering.
     let name = "log/tile/seams/000";
     let mut rows = fs::read(folder.root.join(name)).unwrap();
     rows.chunks_mut(296).for_each(|row| row[20] ^= 1);

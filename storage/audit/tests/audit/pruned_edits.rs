@@ -19,7 +19,7 @@ use crate::records::PRUNE;
 
 const SEEDS: u64 = 240;
 
-/// A pruned log on disk, and what it was made from.
+/// A pruned log on disk, and the in-memory log that it came from.
 struct Subject {
     book: Book,
     folder: Folder,
@@ -45,8 +45,8 @@ impl Draw {
     }
 }
 
-/// Two long segments that go, and three short ones that stay: all of those are in the tile that the
-/// first record stands in.
+/// Two long segments to prune, and three short ones that remain. The remaining records are all in
+/// one tile.
 fn book() -> (Book, u64) {
     let mut book = Book::new();
     for (round, calls) in (0..).zip([75, 75, 5, 5]) {
@@ -91,7 +91,7 @@ impl Subject {
         fs::remove_file(self.folder.root.join("log").join(name)).unwrap();
     }
 
-    /// Puts other bytes in the place of a frame. Returns the frame's place.
+    /// Replaces a frame's bytes. Returns the location that the report must name.
     fn replace(&self, frame: &Frame, bytes: &[u8]) -> Place {
         let mut segment = self.book.segments[&frame.segment_first_index].clone();
         let at = usize::try_from(frame.segment_offset).unwrap();
@@ -182,7 +182,7 @@ impl Subject {
         }
     }
 
-    /// Spoils or replaces a checkpoint of the records that are gone.
+    /// Corrupts or replaces a checkpoint from the pruned range.
     fn edit_old_note(&self, draw: &mut Draw) -> Place {
         let (size, note) = draw.of(self.book.notes.range(..=self.first));
         let forged = |origin: &str, key: &LogKey| {
@@ -225,7 +225,7 @@ fn every_edit_of_a_pruned_log_is_tampering_at_its_place() {
             2 => subject.edit_segment(&mut draw),
             _ => subject.edit_old_note(&mut draw),
         };
-        // Whoever also takes the tiles away hides nothing that can be seen without them.
+        // Deleting the tiles too does not hide an edit that is detectable without them.
         if seed % 4 != 3 && draw.below(4) == 0 {
             fs::remove_dir_all(subject.folder.root.join("log/tile")).unwrap();
         }

@@ -338,7 +338,7 @@ fn every_kind_is_among_the_golden_and_is_read_back() {
         seen.push(view.kind);
     }
     seen.dedup();
-    // The golden log of tool control has approvals, and that of changes the others.
+    // The golden log `tools` covers approvals, and `changes` covers the other two kinds.
     let of_version_1 = RecordKind::ALL.into_iter().filter(|kind| {
         ![RecordKind::Approval, RecordKind::Baseline, RecordKind::Text].contains(kind)
     });
@@ -467,7 +467,8 @@ fn no_byte_outside_the_texts_of_a_record_can_be_dropped_or_doubled() {
         let good = line.as_bytes();
         let texts = quoted_parts(line);
         for at in 0..good.len() {
-            // Within a text, or a number, it is another text or number; only the hash tells.
+            // A change inside a string or a number is still a valid record; only the hash detects
+            // it.
             let inside = texts.iter().any(|(from, to)| *from < at && at < *to);
             if inside || good[at].is_ascii_digit() {
                 continue;
@@ -604,7 +605,7 @@ fn a_text_at_its_limit_is_whole_and_one_byte_more_is_cut_at_a_character() {
     let whole = "é".repeat(64);
     assert_eq!(event(&whole), whole);
     assert_eq!(event(&format!("{whole}x")), format!("{}…", "é".repeat(62)));
-    // Escapes count as they are written, and are never cut in two.
+    // Escapes count at their encoded length, and are never split.
     let escapes = "\n".repeat(21);
     assert_eq!(
         event(&format!("{escapes}xx")),

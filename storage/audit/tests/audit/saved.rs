@@ -1,4 +1,4 @@
-//! The files that auditors bring, as editors and mail programs save them.
+//! Auditors' files, as editors and mail clients save them.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
     text.encode_utf16().flat_map(bytes).collect()
 }
 
-/// The same text in other bytes.
+/// Ways to save the same text as different bytes.
 const WAYS: [fn(&str) -> Vec<u8>; 13] = [
     |text| text.replace('\n', "\r\n").into(),
     |text| text.replace('\n', "\r\r\n").into(),
@@ -33,7 +33,7 @@ const WAYS: [fn(&str) -> Vec<u8>; 13] = [
     |text| format!("\n{text}\n\n").into(),
     |text| text.replace('\n', " \t\n  ").into(),
     |text| text.replace(' ', "\u{a0}").into(),
-    // Windows-1252, and what PowerShell makes of UTF-8 in the console's code page and in ASCII.
+    // Windows-1252, and PowerShell's conversions of UTF-8 to the console's code page and to ASCII.
     |text| {
         text.chars()
             .map(|c| u8::try_from(c).unwrap_or(0x97))

@@ -1,4 +1,4 @@
-//! What a log may hold and leave out, what its records must say together, and what a crash leaves.
+//! Missing or added data, checks across records, and the torn tails that a crash leaves.
 
 use tollbook_audit::note::LogKey;
 use tollbook_audit::record::{
@@ -107,7 +107,7 @@ fn a_tail_that_a_crash_left_is_an_exception_only_above_every_checkpoint() {
         );
         assert_eq!(report.torn_bytes, (length - sealed) as u64);
     }
-    // A file that grew before its bytes were there.
+    // The file was extended, but its data was never written.
     let mut torn = book.clone();
     torn.segments
         .insert(last, [&whole[..sealed], &[0; 5_000]].concat());
@@ -125,11 +125,11 @@ fn a_tail_that_a_crash_left_is_an_exception_only_above_every_checkpoint() {
         );
         assert_eq!(report.torn_bytes, (whole.len() - sealed) as u64);
     }
-    // A segment that was only begun.
+    // A new segment that is still empty.
     let mut begun = book.clone();
     begun.segments.insert(book.head.size(), Vec::new());
     assert_eq!(begun.verify().unsealed(), 1);
-    // Rubbish is not what a crash leaves, nor is a torn frame that others follow.
+    // A crash leaves neither garbage nor a torn frame before another segment.
     let mut rubbish = book.clone();
     rubbish
         .segments
@@ -233,7 +233,7 @@ fn a_log_that_nothing_vouches_for_is_incomplete() {
     );
     assert_eq!(report.exit_code(Strictness::Lenient), 4);
     assert_eq!(report.unsealed(), book.head.size());
-    // Older ones may be thinned out: the newest vouches for all.
+    // Older checkpoints may be thinned out, since the newest covers all records.
     let mut thinned = Book::sample();
     thinned.notes = thinned.notes.into_iter().next_back().into_iter().collect();
     assert_eq!(outcome_of(&thinned.verify()), (BookVerdict::Valid, ""));
@@ -287,7 +287,7 @@ fn open_calls_held_clocks_and_restores_are_exceptions() {
 
 type Story = fn(&mut Book);
 
-/// Each ends in the one record that makes no sense.
+/// Each scenario ends with its only invalid record.
 const OUTCOMES: [(&str, Story); 7] = [
     ("outcome_without_intent", |book| {
         book.outcome(&call_id(1), "ok", false);
@@ -321,7 +321,7 @@ const OUTCOMES: [(&str, Story); 7] = [
     }),
 ];
 
-/// What the log says of its own course: epochs, keys, leaders.
+/// Scenarios with invalid changes of epoch, key or leader.
 const COURSE: [(&str, Story); 8] = [
     ("config_epoch", |book| {
         book.meta.config_epoch += 1;
@@ -378,7 +378,7 @@ fn a_log_that_changes_hands_and_keys_in_order_is_valid() {
     assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""), "{report}");
 }
 
-/// What calls were decided under.
+/// Scenarios with a call under a grant, server or policy revision that is not active.
 const REVISIONS: [(&str, Story); 7] = [
     ("not_in_force", |book| {
         book.published = true;
@@ -565,7 +565,7 @@ fn a_record_of_a_newer_program_is_unreadable_and_not_tampered_with() {
         "{report}"
     );
     assert_eq!(report.finding.unwrap().record, Some(1));
-    // So is a kind that is no string, and whatever else follows another version.
+    // So is a kind that is not a string, and any record of another version.
     for foreign in ["{\"v\":1,\"k\":5}", "{\"v\":2}"] {
         let mut book = Book::new();
         book.tick();
@@ -578,7 +578,7 @@ fn a_record_of_a_newer_program_is_unreadable_and_not_tampered_with() {
             "{foreign}"
         );
     }
-    // In a log whose root is another one it is a forgery all the same.
+    // If the root differs from the signed one, it is still tampering.
     let mut forged = Book::new();
     forged.started();
     forged.checkpoint();
@@ -615,7 +615,7 @@ fn the_chain_alone_finds_what_is_not_chained_and_says_what_it_did_not_look_at() 
         outcome_of(&chain(&book.with_frames(&frames))),
         (BookVerdict::Tampered, "short")
     );
-    // Chained anew it passes: that is what the tree is for.
+    // With a rebuilt chain the edit passes. Only the Merkle tree detects it.
     let mut frames = book.raw_frames();
     frames[6] = with_record(&frames[6], "refund", "repaid");
     assert_eq!(

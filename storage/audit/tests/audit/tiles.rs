@@ -1,4 +1,4 @@
-//! Tiles, what is read through them, and reading by several threads.
+//! Tiles, the proofs and verifications that use them, and multi-threaded verification.
 
 use std::fs::{self, File};
 use std::io;
@@ -48,15 +48,15 @@ fn tiles_prove_a_logs_growth_without_most_of_its_segments() {
     let mut writer = TileWriter::open(&folder.root).unwrap();
     let (_, kept) = book.notes.first_key_value().unwrap();
     folder.put("kept", kept);
-    // As a node does it: up to each checkpoint, and no more at once than is good.
+    // As a node does: up to each checkpoint, in bounded batches.
     for size in book.notes.keys() {
         while writer.size() < *size {
             writer.extend(*size, 100).unwrap();
         }
     }
     let whole = dir::prove_growth(&folder.root, Some(&folder.root.join("kept"))).unwrap();
-    // The lowest tiles are made from the records on both sides: those about the older checkpoint,
-    // and the newest.
+    // Level-0 tiles are computed from records, so keep the segments around the older checkpoint and
+    // the newest ones.
     let segments = dir::segments(&folder.root).unwrap();
     for segment in &segments[2..segments.len() - 2] {
         fs::remove_file(folder.root.join("log/seg").join(segment_name(*segment))).unwrap();
@@ -64,7 +64,7 @@ fn tiles_prove_a_logs_growth_without_most_of_its_segments() {
     let tiles = dir::prove_growth(&folder.root, Some(&folder.root.join("kept"))).unwrap();
     assert_eq!(tiles, whole);
 
-    // Only what the checkpoint's size asks for is left of the tiles that are not whole.
+    // Only the partial tiles for the checkpoint's size remain.
     let files = |folder: PathBuf| -> Vec<String> {
         let entries = fs::read_dir(folder).unwrap();
         let name = |entry: io::Result<fs::DirEntry>| entry.unwrap().file_name().into_string();
@@ -102,7 +102,7 @@ fn damaged_tiles_are_passed_over_and_lost_ones_made_again() {
     assert!(folder.root.join(name).exists());
 }
 
-/// A program before this one wrote the lowest tiles, too.
+/// Older versions also wrote level-0 tiles.
 #[test]
 fn the_lowest_tiles_of_an_older_program_are_used_and_then_removed() {
     let book = long();
@@ -149,7 +149,7 @@ fn of_old_checkpoints_one_an_hour_stays_and_rather_a_witnessed_one() {
         let time = UNIX_EPOCH + Duration::from_secs(now - age);
         file.unwrap().set_modified(time).unwrap();
     };
-    // Of the same hour, of the next, and of yesterday.
+    // Three checkpoints in one hour, two in the next, and two from yesterday.
     for (size, age, length) in [
         (10, 90 * HOUR - 1, 300),
         (11, 90 * HOUR - 2, 400),
@@ -252,7 +252,7 @@ fn the_newer_part_of_a_log_is_verified_from_its_tiles() {
         (BookVerdict::Valid, "")
     );
 
-    // Tiles are no evidence: where they are false, the records before are read instead.
+    // Tiles are not authenticated: if they are wrong, the earlier records are read instead.
     let tile = format!("log/tile/1/000.p/{}", book.head.size() / 256);
     let mut bad = fs::read(folder.root.join(&tile)).unwrap();
     bad[0] ^= 1;
@@ -291,7 +291,7 @@ fn the_older_part_of_a_log_is_verified_without_what_comes_after() {
     assert_eq!(outcome_of(&verify(0, None)), sound);
     assert_eq!(verify(last, None).verdict, BookVerdict::Tampered);
 
-    // What a client was told of is reached, wherever the part ends.
+    // The record in a client's receipt is always reached, even beyond `to`.
     folder.write(&book);
     let frame = book.head.chain();
     let cases = [

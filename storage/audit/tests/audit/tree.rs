@@ -1,4 +1,4 @@
-//! The frontier against RFC 6962's own definition and published roots.
+//! The Merkle tree compared with RFC 6962's definition and with published roots.
 
 use proptest::prelude::*;
 use sha2::{Digest, Sha256};

@@ -96,7 +96,7 @@ fn a_cosignature_that_does_not_verify_spoils_the_note() {
     let note = cosigned(&[1], &checkpoint()) + &cosignature(2, &other, 5);
     let note = Note::parse(note.as_bytes()).expect("a note");
     assert_eq!(trust.is_quorate(&note), Err(NoteError::Signature));
-    // One by somebody unknown is ignored.
+    // A cosignature by an unknown key is ignored.
     let note = cosigned(&[1], &checkpoint()) + &cosignature(9, &other, 5);
     let note = Note::parse(note.as_bytes()).expect("a note");
     assert_eq!(trust.is_quorate(&note), Ok(true));
@@ -113,7 +113,7 @@ fn a_log_without_its_quorum_is_incomplete_and_with_it_valid() {
         .insert(checkpoint.size, cosigned(&[1], &checkpoint).into_bytes());
     let report = book.verify_with(&trust, None, Depth::Full);
     assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""));
-    // A newer checkpoint that lacks it covers nothing.
+    // A newer checkpoint without the quorum covers nothing.
     book.started();
     book.checkpoint();
     let report = book.verify_with(&trust, None, Depth::Full);
@@ -163,11 +163,11 @@ fn a_clusters_text_asks_for_so_many_of_its_nodes() {
                 "{some} of {nodes}"
             );
         }
-        // A key that the file does not name stands for nobody.
+        // A key that the file does not name does not count.
         let mut strangers = all[..count - 1].to_vec();
         strangers.extend([11, 12, 13]);
         assert_eq!(quorate(&strangers), Ok(false));
-        // One key that signs often, at several times, is one.
+        // A key counts once, however often it signs.
         let mut note = key().sign(&checkpoint());
         for time in 1..=5 {
             note += &node(1).cosign(&checkpoint(), time);
@@ -217,7 +217,7 @@ fn a_clusters_log_is_valid_with_its_majority_and_incomplete_without() {
         let report = book.verify_with(&trust, None, Depth::Full);
         assert_eq!(outcome_of(&report), outcome, "{signers:?}");
     }
-    // Who trusts the log's key alone can read it too.
+    // A trust file with only the log key accepts the log too.
     let single = Trust::parse(single_signer_text(&key().verifier()).as_bytes()).expect("good");
     let report = book.verify_with(&single, None, Depth::Full);
     assert_eq!(outcome_of(&report), (BookVerdict::Valid, ""));

@@ -21,9 +21,9 @@ type FaultAt = (u64, Check);
 #[derive(Debug)]
 pub(crate) struct PartialChecks {
     facts: PartialFacts,
-    /// What the exported calls refer to.
+    /// The objects that the exported calls refer to.
     referred: BTreeSet<Referent>,
-    /// What other exported records describe, with the first such record.
+    /// The objects that other exported records describe, each with the first such record's index.
     described: BTreeMap<Referent, u64>,
     /// Allowed calls of the period without an outcome, with their intents.
     open: BTreeMap<String, u64>,
@@ -31,13 +31,13 @@ pub(crate) struct PartialChecks {
     late_start: Option<FaultAt>,
     /// For each grant, the first record with another owner that no later rename explains.
     other_owners: BTreeMap<String, u64>,
-    /// What the records say about users, if the selection claims several names for one.
+    /// The users in the records. Filled only if the selection claims several names for one user.
     users: UserDirectory,
     /// The index of the newest record.
     last: u64,
-    /// The newest census.
+    /// The index of the newest census.
     census: Option<u64>,
-    /// The newest record, unless it is a seal.
+    /// The index of the newest record, unless it is a seal.
     unsealed: Option<u64>,
 }
 

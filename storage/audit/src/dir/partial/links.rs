@@ -8,12 +8,13 @@ use crate::read::fields::Fields;
 use crate::read::{RecordKind, RecordText, RecordView};
 use crate::user_names::{folded, is_same_user};
 
-/// Something that a call refers to, and that other records describe. Texts are spelt as in records.
+/// An object that a call refers to, and that other records describe. Texts are escaped as in
+/// records.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Referent {
     /// A tool definition or a policy text.
     Digest(String),
-    /// The grant's owner, or the ID of a grant without one, without letter case.
+    /// The grant's owner, or the grant's ID if it has no owner; case-folded.
     Owner(String),
     Policy(String),
     /// A request for approval.
@@ -25,15 +26,15 @@ pub(crate) enum Referent {
 /// Why a record may be in a partial export.
 #[derive(Debug)]
 pub(crate) enum RecordLink<'a> {
-    /// It counts the records of some grants.
+    /// The record counts the records of some grants.
     Census,
-    /// It belongs to the grant with this ID.
+    /// The record belongs to the grant with this ID.
     Grant(Cow<'a, str>),
-    /// It is about the log, and names no grant.
+    /// The record is about the log, and names no grant.
     Log,
-    /// It never belongs to a grant.
+    /// The record never belongs to a grant.
     Other,
-    /// It belongs to every grant whose calls refer to this.
+    /// The record belongs to every grant whose calls refer to this object.
     Referent(Referent),
 }
 
@@ -70,7 +71,7 @@ fn action<'a>(fields: &Fields<'a>) -> &'a str {
     fields.text("action").map_or("", RecordText::raw)
 }
 
-/// What an `admin` or `baseline` record is about, such as `grant`.
+/// The kind of object that an `admin` or `baseline` record is about, such as `grant`.
 fn subject<'a>(fields: &Fields<'a>) -> &'a str {
     let of_action = || action(fields).split('_').next().unwrap_or("");
     fields
@@ -82,7 +83,7 @@ fn is_sign_in(action: &str) -> bool {
     action.starts_with("sign_in") && action != "sign_in_rules"
 }
 
-/// What a call, a list or an approval refers to.
+/// The objects that a call, a list or an approval refers to.
 pub(crate) fn referents(
     view: &RecordView<'_>,
     fields: &Fields<'_>,
@@ -158,7 +159,7 @@ pub(crate) fn named_user<'a>(view: &RecordView<'_>, fields: &Fields<'a>) -> Opti
     fields.text(field).map(RecordText::decode)
 }
 
-/// The ID of that user, if the record has it.
+/// The ID of the user that a record is about, if the record has it.
 pub(crate) fn user_id<'a>(fields: &Fields<'a>) -> Option<Cow<'a, str>> {
     match subject(fields) {
         "user" => fields.text("target").map(RecordText::decode),
@@ -166,7 +167,7 @@ pub(crate) fn user_id<'a>(fields: &Fields<'a>) -> Option<Cow<'a, str>> {
     }
 }
 
-/// What one record says about whose grant it is.
+/// A grant's ID, name and owner, as far as one record states them.
 #[derive(Debug)]
 pub(crate) struct GrantNames<'a> {
     pub(crate) id: Cow<'a, str>,

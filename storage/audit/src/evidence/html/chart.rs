@@ -1,4 +1,4 @@
-//! Bars as inline SVG. The figures stand beside them as text, so nothing is lost without them.
+//! Charts as inline SVG. The numbers also appear as text, so the report is complete without them.
 
 use std::format;
 use std::io::{self, Write};
@@ -8,9 +8,9 @@ use crate::evidence::show::{count, plural};
 use crate::evidence::tally::{CallsByName, Timeline, VerdictCounts};
 use crate::evidence::time;
 
-/// Names of a list that are shown.
+/// The most names that a chart shows.
 const NAMED_MAX: usize = 12;
-/// Fewer bars of time tell nothing.
+/// A timeline with fewer bars is omitted.
 const BARS_MIN: u64 = 4;
 /// Width of a whole bar.
 const WIDE: u64 = 1000;
@@ -85,7 +85,7 @@ pub(super) fn decisions(out: &mut dyn Write, calls: VerdictCounts) -> io::Result
     )
 }
 
-/// Seen even where it is next to nothing.
+/// Scales a number to a bar's length. A non-zero number always gets a visible bar.
 fn part(number: u64, most: u64) -> u64 {
     let part = number.saturating_mul(WIDE) / most.max(1);
     part.max(u64::from(number > 0) * 4)

@@ -61,7 +61,7 @@ fn describe(
         user.take_if(|asked| !is_same_user(asked, name));
         user.get_or_insert_with(|| name.to_owned());
     }
-    // An export of one grant lacks the records that would show whose the names are.
+    // An export of one grant lacks the records that link the names to one user.
     if grant.is_some() && !other_names.is_empty() {
         (user, other_names) = (None, Vec::new());
     }

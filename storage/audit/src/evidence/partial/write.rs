@@ -1,5 +1,5 @@
-//! Writes the records of a partial export and their proof. One pass finds what the selected calls
-//! refer to, and a second one writes.
+//! Writes the records of a partial export and their proof. The first pass finds the objects that
+//! the selected calls refer to, and the second pass writes.
 
 use std::borrow::ToOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,9 +26,9 @@ use crate::tree::leaf_hash;
 pub(in crate::evidence) struct PartialPlan<'s> {
     selection: &'s PartialSelection,
     subject: &'s EvidenceSubject,
-    /// What the calls of the period refer to.
+    /// The objects that the calls of the period refer to.
     referred: BTreeSet<Referent>,
-    /// Records that are exported as evidence of an edge: seals, the newest `prune` record, and each
+    /// Records that are exported to prove a boundary: seals, the newest `prune` record, and each
     /// grant's last numbered record before the period.
     edges: BTreeSet<u64>,
     /// The index of each grant's last numbered record before the period.
@@ -117,8 +117,8 @@ impl<'s> PartialPlan<'s> {
         }
         let links_names =
             !selection.other_names.is_empty() && self.subject.directory.is_source(index);
-        // What was set up before the period still applies in it. What explains the period's records
-        // may have been written after it.
+        // Configuration from before the period still applies in it, and records that explain the
+        // period may have been written after it.
         let is_relevant = !selection.is_late(view.t) || is_timeless(view) || links_names;
         if is_relevant && is_about_user(selection, view, &fields) {
             return true;
