@@ -1,4 +1,5 @@
-//! Searches an audit log for calls. A result is one row a call: its intent joined with its outcome.
+//! Searches an audit log for calls. Each result row is one call: its intent joined with its
+//! outcome.
 //!
 //! A search reads *summaries* instead of segments. Each covers a block of frames, and says where
 //! the block's calls are and which users, grants, servers, tools and rules they have. Summaries are

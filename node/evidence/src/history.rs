@@ -42,7 +42,7 @@ pub(crate) const ANY_SIZE: ProfileLimits = ProfileLimits {
     number_bytes: 1 << 16,
 };
 
-/// The kinds of record that a history reads. Of others it notes only the time.
+/// The kinds of record that a history reads. For other kinds, it tracks only the time.
 pub const HISTORY_KINDS: [RecordKind; 5] = [
     RecordKind::Admin,
     RecordKind::Baseline,
@@ -101,7 +101,7 @@ impl ObjectFields {
     }
 }
 
-/// What the log says of an object at one point.
+/// An object's state at one point, according to the log.
 #[derive(Clone, Debug)]
 pub(crate) enum ObjectState {
     Exists(Arc<ObjectFields>),
@@ -151,7 +151,7 @@ struct DescribingFields {
     prior: Option<String>,
 }
 
-/// See the module. Give it the records of one log in order.
+/// The configuration history of one audit log. Add the log's records in order.
 #[derive(Debug, Default)]
 pub struct History {
     /// By kind and key: a grant's or server's ID, a policy's name, a user, or `SERVER/TOOL`.
@@ -167,7 +167,7 @@ pub struct History {
     span: Option<(u64, u64)>,
     beginning: LogBeginning,
     baseline: BaselineProgress,
-    /// The index at which the cluster rose to version 14, or none if no record says so.
+    /// The index at which the cluster was upgraded to version 14; `None` if no record says so.
     upgraded_at: Option<u64>,
     is_partial: bool,
     bytes: usize,
@@ -199,7 +199,7 @@ impl History {
         }
     }
 
-    /// Takes the next record.
+    /// Adds the next record.
     pub fn add(&mut self, index: u64, record: &[u8]) -> Result<(), HistoryError> {
         let t = time_of(record).ok_or(HistoryError::Malformed(index))?;
         self.reaches(Micros(t));
@@ -223,7 +223,7 @@ impl History {
         Ok(())
     }
 
-    /// Notes that no change up to this time is left out, as on a running node.
+    /// Marks the history as complete up to this time, as on a running node.
     pub fn reaches(&mut self, Micros(t): Micros) {
         let (first, last) = self.span.unwrap_or((t, t));
         self.span = Some((first, last.max(t)));
@@ -241,7 +241,7 @@ impl History {
         }
     }
 
-    /// The last time of which all changes are known.
+    /// The time up to which all changes are known.
     #[must_use]
     pub fn end(&self) -> Micros {
         Micros(self.span.map_or(0, |(_, last)| last))
@@ -271,7 +271,7 @@ impl History {
             .collect()
     }
 
-    /// The one recorded text whose digest begins with these hex digits.
+    /// The recorded text whose digest begins with these hex digits. The match must be unique.
     pub fn text(&self, digest: &str) -> Result<(TextKind, &str), TextError> {
         self.texts.find(digest)
     }
@@ -418,7 +418,7 @@ impl History {
         steps.map_or(&[], Vec::as_slice)
     }
 
-    /// An object just before the record with this index, and the index of its next record.
+    /// An object's state just before the record with this index, and the index of its next record.
     pub(crate) fn state(&self, kind: ObjectKind, key: &str, index: u64) -> (&ObjectState, u64) {
         let steps = self.steps(kind, key);
         let (earlier, later) = steps.split_at(steps.partition_point(|step| step.index < index));
@@ -493,7 +493,7 @@ pub(crate) fn rfc_3339(t: u64) -> String {
     time.map_or_else(|| t.to_string(), |time| format!("{time:.6}"))
 }
 
-/// A user's name without letter case. As in the gateway, only true pairs of letters are folded.
+/// Case-folds a user's name. As in the gateway, only letters with a one-to-one case mapping fold.
 pub(crate) fn user_key(name: &str) -> String {
     name.chars().map(tollbook_audit::fold_letter).collect()
 }

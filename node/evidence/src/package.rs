@@ -26,18 +26,16 @@ use crate::calls::PayloadLine;
 /// secret key.
 #[derive(Debug, Error)]
 pub enum PackageError {
-    /// The encrypted file is cut, changed, or not an `age` file.
+    /// The encrypted file is truncated, modified, or not an `age` file.
     #[error("`{PAYLOADS_FILE}` is damaged; compare it with SHA256SUMS, and ask for it again")]
     Damaged,
-    /// The export's folder.
+    /// The export's folder cannot be written.
     #[error(transparent)]
     Export(#[from] ExportError),
     /// A file cannot be read.
     #[error("cannot read `{path}`; check that it exists and that this user may read it")]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
     /// A file has no usable secret key.
@@ -45,13 +43,12 @@ pub enum PackageError {
         "`{path}` is not an age identity file; give the unencrypted file that `age-keygen` wrote"
     )]
     Identity {
-        /// Which.
         path: PathBuf,
     },
     /// A decrypted line is malformed or out of order.
     #[error("line {line} of `{PAYLOADS_FILE}` is not a payload in its place; ask for a new export")]
     Line {
-        /// Its number, from 1.
+        /// The line number, from 1.
         line: u64,
     },
     /// The node's payloads are not those of the exported records.
@@ -60,13 +57,11 @@ pub enum PackageError {
          belongs to this audit log and has not just pruned it, then export again"
     )]
     Mismatch {
-        /// The record.
         index: u64,
     },
     /// The recipients cannot share one file.
     #[error("post-quantum keys (`age1pq1…`) cannot be mixed with others; give only one kind")]
     MixedRecipients,
-    /// There is no recipient.
     #[error("there is no recipient; give the auditor's public key, which begins with `age1`")]
     NoRecipient,
     /// The records did not verify, so there is nothing to bind payloads to.
@@ -74,7 +69,7 @@ pub enum PackageError {
         "the audit log did not verify, so no payloads are exported; run `tollbook audit verify`"
     )]
     NotVerified,
-    /// A text is not a public key. It is not repeated, because it may be a secret.
+    /// A text is not a public key. The error omits the text, because it may be a secret.
     #[error(
         "{place} is not an age public key; expected `age1…`, as `age-keygen -y` prints it (SSH and \
          plugin keys are not supported)"
@@ -92,7 +87,7 @@ pub enum PackageError {
         /// Where the key was given.
         place: String,
     },
-    /// Reading the exported records, or writing the encrypted file.
+    /// Reading the exported records or writing the encrypted file failed.
     #[error("cannot write `{PAYLOADS_FILE}`")]
     Write(#[source] io::Error),
     /// The file was encrypted to other keys.

@@ -49,12 +49,12 @@ pub enum RecheckError {
     Payloads(#[from] PackageError),
 }
 
-/// What a recheck tells its caller while it runs.
+/// An event that a running recheck reports to its caller.
 #[derive(Debug)]
 pub enum RecheckEvent<'a> {
     /// A call should not have passed. One call can have several violations.
     Violation(&'a Violation),
-    /// So many percent of the records have been checked.
+    /// The percentage of records checked so far.
     Progress(u64),
 }
 
@@ -107,8 +107,8 @@ pub fn recheck(
     })
 }
 
-/// Reads what a call's check needs from later records: the baseline after a prune, and whether the
-/// call is resumed. Also counts the signed records, and the intents among them.
+/// Collects the data from later records that a call's check needs: the baseline after a prune, and
+/// whether the call is resumed. Also counts the signed records, and the intents among them.
 fn first_pass(
     export: &Path,
     verification: &Report,

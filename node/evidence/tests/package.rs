@@ -31,7 +31,7 @@ use tollbook_evidence::package::{
 const ORIGIN: &str = "test/tollbook/1";
 const OPENING: [u8; 32] = [9; 32];
 
-/// A signed log with calls of the grants `mine`, `other` and `mine`, and what a node would answer.
+/// A signed log with calls of the grants `mine`, `other` and `mine`, and a node's payload lines.
 struct Site {
     home: TempDir,
     /// Arguments and result of each call.

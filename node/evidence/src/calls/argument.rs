@@ -32,7 +32,7 @@ enum ArgumentStep {
     AnyItem,
 }
 
-/// A filter that has been parsed.
+/// A parsed [`ArgumentFilter`].
 pub(super) struct ArgumentTest {
     steps: Vec<ArgumentStep>,
     text: String,

@@ -22,11 +22,12 @@ use super::summary::{BlockEdge, SummaryBuilder, SummaryHeader, SummaryReader};
 /// Bytes of frames that one summary covers. The log's last block is still growing, so every search
 /// summarises it again.
 const BLOCK_BYTES: u64 = 8 << 20;
-/// Bytes of summaries that stay in memory because they are not in the cache folder. Any further
-/// ones are built again each time that they are needed.
+/// Memory budget for summaries that are not in the cache folder. Summaries beyond it are rebuilt
+/// each time they are needed.
 const MEMORY_BYTES_MAX: usize = 64 << 20;
 
-/// Is told the index of the record that slow work has reached. An error ends the search.
+/// Progress callback, given the record index that a slow step has reached. An error ends the
+/// search.
 pub(super) type OnProgress<'p> = &'p mut dyn FnMut(u64) -> io::Result<()>;
 
 /// An audit log that is open for searching.
@@ -44,7 +45,7 @@ pub struct CallLog {
 #[derive(Debug)]
 struct BlockedSegment {
     first: u64,
-    /// None until a search needs them.
+    /// `None` until a search loads them.
     blocks: Option<Vec<SummaryBlock>>,
 }
 
@@ -54,7 +55,7 @@ struct SummaryBlock {
     memory: Option<Arc<[u8]>>,
 }
 
-/// A block, by the position of its segment and its own position in that.
+/// The position of a segment, and of a block within that segment.
 pub(super) type BlockAt = (usize, usize);
 
 /// A summary's header and pages.
@@ -120,9 +121,9 @@ impl CallLog {
         self
     }
 
-    /// Stores the summaries that are missing, ahead of any search, and returns the first index of
-    /// the last segment. It skips a damaged segment, which a search reports. `progress` is told the
-    /// index that has been reached, and stops the work by failing.
+    /// Builds and stores the missing summaries ahead of any search, and returns the first index of
+    /// the last segment. Damaged segments are skipped; a search reports them. `progress` receives
+    /// the index reached, and can stop the work by returning an error.
     pub fn summarise(
         mut self,
         progress: &mut dyn FnMut(u64) -> io::Result<()>,
@@ -161,7 +162,7 @@ impl CallLog {
         Ok(users)
     }
 
-    /// The index of the first record that is there.
+    /// The index of the oldest available record.
     pub(super) fn first_record(&self) -> u64 {
         self.segments.first().map_or(0, |segment| segment.first)
     }
@@ -303,7 +304,7 @@ impl CallLog {
         open_regular(&path).ok().map(PageStore::File)
     }
 
-    /// The header of a stored summary that was built from this very file, and still fits it.
+    /// The header of a stored summary, if it was built from this same file and is still current.
     fn stored_header(&self, segment: &SegmentFile, start: BlockEdge) -> Option<SummaryHeader> {
         let pages = PageReader::new(self.stored(segment, start)?);
         let reader = SummaryReader::open(pages, &segment.file)?;
@@ -315,7 +316,8 @@ impl CallLog {
         segment.next.is_some() || header.end.offset - header.start.offset >= self.block_bytes
     }
 
-    /// Stores a new summary, or else returns it if there is room for it in memory.
+    /// Stores a new summary in the cache. If it is not stored, returns it for the caller to hold,
+    /// provided that the memory budget allows.
     fn keep(
         &mut self,
         segment: &SegmentFile,
@@ -339,8 +341,8 @@ impl CallLog {
         let path = self.folder.join(segment_name(first));
         let opened = open_regular(&path).and_then(|file| Ok((file.metadata()?, file)));
         let (metadata, file) = opened.map_err(|source| unreadable(&path, source))?;
-        // Where the file system has no creation time, the time of the last change serves. It
-        // cannot be set either, but the summaries of a growing segment are then built again.
+        // If the file system has no creation time, use ctime. It cannot be set by a user either,
+        // but it invalidates the summaries of a growing segment.
         let changed = (metadata.ctime().unsigned_abs(), metadata.ctime_nsec());
         let changed = u128::from(changed.0) << 64 | u128::from(changed.1.unsigned_abs());
         let created = metadata.created().ok();
@@ -375,7 +377,8 @@ impl SegmentFile {
         }
     }
 
-    /// Summarises the frames that begin within `bytes` after `start`. None: there is no whole one.
+    /// Summarises the frames that begin within `bytes` after `start`. Returns `None` if there is no
+    /// complete frame.
     fn summarise(&self, start: BlockEdge, bytes: u64) -> Result<Option<BuiltSummary>, CallsError> {
         let most = bytes.min(BLOCK_BYTES + FRAME_BYTES_MAX as u64) + FRAME_BYTES_MAX as u64;
         let expected = most.min(self.length.saturating_sub(start.offset));
@@ -405,14 +408,14 @@ impl SegmentFile {
     }
 }
 
-/// Whether this is what a machine's crash leaves: the beginning of a frame, or nothing, then zeros.
+/// Whether `rest` is a torn write from a machine crash: an incomplete frame or nothing, then zeros.
 fn is_torn(rest: &[u8]) -> bool {
     let written = rest.iter().rposition(|byte| *byte != 0);
     let written = rest.get(..written.map_or(0, |last| last + 1));
     written.is_some_and(|written| matches!(next_frame(written), Ok(None)))
 }
 
-/// Opening a named pipe would wait for ever.
+/// Opens only regular files, because opening a named pipe would block forever.
 fn open_regular(path: &Path) -> io::Result<File> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file"));
@@ -424,8 +427,8 @@ fn summary_name(segment: &SegmentFile, start: BlockEdge) -> String {
     format!("{:020}-{:010}.summary", segment.first, start.offset)
 }
 
-/// Nothing is synced: after a crash the checksums fail, and the summary is built again. A temporary
-/// file that is left goes when its segment is pruned.
+/// Nothing is synced: after a crash the checksums fail, and the summary is rebuilt. A leftover
+/// temporary file is deleted when its segment is pruned.
 fn store(cache: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     DirBuilder::new()
         .recursive(true)
@@ -437,8 +440,8 @@ fn store(cache: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Deletes the summaries of the segments before this record, since they hold users' names. What
-/// cannot be deleted is tried again by the next search.
+/// Deletes the summaries of the segments before this record, since they hold users' names. The next
+/// search retries failed deletions.
 pub fn remove_pruned_summaries(cache: &Path, first_record: u64) {
     for entry in fs::read_dir(cache).into_iter().flatten().flatten() {
         let name = entry.file_name();

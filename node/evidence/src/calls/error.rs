@@ -1,4 +1,4 @@
-//! Why a search fails.
+//! The error type of a search.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,18 +16,16 @@ pub enum CallsError {
         /// The first record that cannot be read.
         record: u64,
     },
-    /// A file or folder of the log.
+    /// A file or folder of the log cannot be read.
     #[error("cannot read `{}`", path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
     /// The receiver of the rows has failed or gone away.
     #[error("cannot deliver the result")]
     Output(#[source] io::Error),
-    /// The query makes no sense. The text never has an argument's value.
+    /// The query is invalid. The message never contains an argument's value.
     #[error("{0}")]
     Query(String),
 }

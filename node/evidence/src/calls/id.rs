@@ -28,12 +28,12 @@ pub(super) fn keys_with_prefix(text: &str) -> Option<RangeInclusive<u128>> {
     Some(first..=first | ((1 << open_bits) - 1))
 }
 
-/// When a UUIDv7 was made, in microseconds, by a clock that may have been wrong.
+/// The timestamp of a UUIDv7, in microseconds. The clock that set it may have been wrong.
 pub(super) fn made_at(key: u128) -> u64 {
     u64::try_from((key >> 80) * 1000).unwrap_or(u64::MAX)
 }
 
-/// The value and the number of the hex digits, with hyphens ignored.
+/// Parses hex digits, ignoring hyphens. Returns their value and their count.
 fn digits(text: &str) -> Option<(u128, usize)> {
     let mut letters = text.chars().filter(|letter| *letter != '-');
     letters.try_fold((0_u128, 0), |(number, count), letter| {

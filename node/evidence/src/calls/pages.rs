@@ -28,7 +28,6 @@ fn checksum(number: usize, data: &[u8]) -> [u8; CHECKSUM_BYTES] {
     hasher.finalize().to_le_bytes()
 }
 
-/// Where the pages are.
 pub(super) enum PageStore {
     File(File),
     Memory(Arc<[u8]>),
@@ -51,7 +50,7 @@ impl PageReader {
         }
     }
 
-    /// `None`: a page is missing or damaged.
+    /// Returns `None` if a page is missing or damaged.
     pub(super) fn read(&mut self, mut at: usize, length: usize) -> Option<Vec<u8>> {
         let mut bytes = Vec::with_capacity(length.min(16 * PAGE_BYTES));
         while bytes.len() < length {

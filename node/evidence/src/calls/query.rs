@@ -1,4 +1,4 @@
-//! What a search asks for.
+//! Search queries and filters.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -29,9 +29,7 @@ pub const OUTCOMES: [&str; 10] = [
     "open",
 ];
 
-/// Grants in one filter.
 const GRANTS_MAX: usize = 256;
-/// Argument filters in one query.
 const ARGUMENTS_MAX: usize = 16;
 
 /// Which calls are wanted. A call must match every field that is set; names, time and index are
@@ -162,7 +160,7 @@ impl CallQuery {
     }
 }
 
-/// One of the columns must have one of its hashes, which are ascending.
+/// Matches a call if any of the columns has one of the hashes listed for it. Hashes are sorted.
 pub(super) type ColumnTest = Vec<(SummaryColumn, Vec<u16>)>;
 
 impl CallFilter {
@@ -215,7 +213,7 @@ impl CallFilter {
             .collect()
     }
 
-    /// Whether a call matches in everything that its intent tells, apart from its ID.
+    /// Whether a call passes every filter that its intent can decide, except the call ID filter.
     pub(super) fn matches_intent(&self, row: &CallRow) -> bool {
         let is_grant = |wanted: &String| {
             tollbook_audit::is_of_grant(&row.grant, wanted) || *wanted == row.grant_id

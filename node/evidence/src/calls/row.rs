@@ -1,4 +1,4 @@
-//! What a search returns.
+//! Search results.
 
 use schemars::JsonSchema;
 use serde::de::IgnoredAny;
@@ -203,7 +203,7 @@ impl std::fmt::Debug for PayloadLine {
 
 /// Reads and decrypts payloads.
 pub trait PayloadSource {
-    /// The payload of an intent or an outcome. None: the record says that capture was off.
+    /// The payload of an intent or an outcome, or `None` if the record says that capture was off.
     fn read(&mut self, index: u64, record: &[u8]) -> Option<PayloadLine>;
 }
 

@@ -17,7 +17,7 @@ use super::row::{CallLine, CallRow, PayloadLine, PayloadSource, STORED, SearchEn
 use super::summary::{IndexedRecord, SummaryHeader, SummaryReader};
 use super::{id, unknown};
 
-/// How far apart the records of one approval request can be: longer than a request lives.
+/// The maximum time between the records of one approval request; longer than a request's lifetime.
 const REQUEST_SPAN_US: u64 = 15 * 24 * 3600 * 1_000_000;
 
 /// Gives `emit` the matching calls in the order of their intents or its reverse, and then
@@ -95,7 +95,7 @@ pub fn payloads(
     Ok(())
 }
 
-/// The filter with its user selected. An unknown user has no grants.
+/// Resolves the filter's user name to `selected_user`. An unknown user has no grants.
 fn with_user(
     log: &mut CallLog,
     filter: &CallFilter,
@@ -131,7 +131,7 @@ impl FoundCall {
         added.ok_or(CallsError::Damaged { record: index })
     }
 
-    /// Reads what the query needs. Returns whether the arguments pass its tests.
+    /// Reads the payloads that the query needs. Returns whether the arguments pass `tests`.
     fn add_payloads(
         &mut self,
         query: &CallQuery,
@@ -309,7 +309,7 @@ const fn overlaps(range: &Range<u64>, (first, last): (u64, u64)) -> bool {
     range.start <= last && first < range.end
 }
 
-/// Adds the outcomes that are late or in a later block. For a call that has none, this goes to the
+/// Adds the outcomes that are late or in a later block. If a call has no outcome, this scans to the
 /// end of the log.
 fn add_strays(
     log: &mut CallLog,

@@ -35,11 +35,11 @@ const FORMAT: u32 = 2;
 const PLACE_BYTES: usize = 16;
 const ID_BYTES: usize = 16 + 4;
 const LINK_BYTES: usize = 16 + PLACE_BYTES;
-/// Values of one column in `names`.
+/// The most values that `names` holds for one column.
 const NAMES_MAX: usize = 2048;
-/// Up to so many values are each compared with a whole column, which is faster than a search.
+/// With up to this many values, scanning the column once for each is faster than a binary search.
 const COMPARED_MAX: usize = 32;
-/// In a column: the block does not tell, so the call may match anything.
+/// A column hash that matches any filter, for a value that this block does not determine.
 pub(super) const UNDECIDED: u16 = 0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub(super) enum SummaryColumn {
 const COLUMNS: usize = SummaryColumn::Outcome as usize + 1;
 
 impl SummaryColumn {
-    /// Never [`UNDECIDED`].
+    /// Never returns [`UNDECIDED`].
     pub(super) fn hash(self, value: &str) -> u16 {
         let fnv = |text: &str| {
             let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
@@ -77,26 +77,26 @@ impl SummaryColumn {
     }
 }
 
-/// Where a block begins.
+/// The position at which a block begins or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct BlockEdge {
-    /// In the segment's file.
+    /// The byte offset in the segment's file.
     pub(super) offset: u64,
-    /// Of the record that follows.
+    /// The index of the next record.
     pub(super) index: u64,
-    /// Of the frame before; none at the beginning of a segment.
+    /// The hash of the preceding frame; `None` at the beginning of a segment.
     pub(super) frame_hash: Option<[u8; 32]>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SummaryHeader {
     format: u32,
-    /// Inode and creation time of the segment's file. A copy has others, so a summary that came
-    /// along with a copy is never used.
+    /// Inode and creation time of the segment's file. They differ in a copy, so a summary that was
+    /// copied along with the log is never used.
     pub(super) file: (u64, u128),
     pub(super) start: BlockEdge,
     pub(super) end: BlockEdge,
-    /// Of the first and the last frame.
+    /// The times of the first and the last frame.
     pub(super) times: (u64, u64),
     /// The lowest and the highest ID among the intents, and among the strays.
     pub(super) ids: Option<(u128, u128)>,
@@ -113,7 +113,7 @@ pub(super) struct SummaryHeader {
 pub(super) struct RecordPlace {
     offset: u32,
     index: u32,
-    /// 0: no record.
+    /// 0 if there is no record.
     length: u32,
     checksum: u32,
 }
@@ -172,7 +172,7 @@ pub(super) struct SummaryBuilder {
     /// The grants in `owners`.
     grants: HashSet<String>,
     names: [Vec<String>; COLUMNS],
-    /// The columns, as bits, in which each hash has occurred.
+    /// For each hash, a bit set of the columns in which it has occurred.
     seen: Vec<u16>,
 }
 
@@ -210,7 +210,7 @@ impl SummaryBuilder {
         self.header.end
     }
 
-    /// `None`: the frame does not follow the one before, or a record cannot be read.
+    /// Returns `None` if the frame does not follow the previous one, or a record cannot be read.
     pub(super) fn push(&mut self, frame: &FrameView<'_>) -> Option<()> {
         let (start, end) = (self.header.start, self.header.end);
         let is_chained = |hash| hash == frame.header.prev_frame_hash;

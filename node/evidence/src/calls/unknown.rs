@@ -8,7 +8,7 @@ use super::query::CallFilter;
 use super::row::UnknownValue;
 use super::summary::SummaryColumn;
 
-/// Suggestions come from so many of the period's newest blocks.
+/// The number of the period's newest blocks from which suggestions are taken.
 const SAMPLE_BLOCKS: usize = 32;
 /// How alike two names must be, by the Jaro-Winkler measure.
 const SIMILARITY_MIN: f64 = 0.85;
@@ -18,7 +18,7 @@ type HasAny = fn(&mut CallLog, &CallFilter, OnProgress<'_>) -> Result<bool, Call
 /// Sets one field of a filter.
 type SetField = fn(&mut CallFilter, String);
 
-/// The names in a filter that no call of its period has.
+/// The filter values that match no call in the filter's period.
 pub(super) fn values(
     log: &mut CallLog,
     filter: &CallFilter,
@@ -90,7 +90,7 @@ fn sample(
     Ok(names)
 }
 
-/// The most similar name. One that contains the value counts most, as `ben@example.com` for `ben`.
+/// The most similar name. A name that contains the value wins, such as `ben@example.com` for `ben`.
 fn similar(value: &str, names: BTreeSet<String>) -> Option<String> {
     let lower = value.to_lowercase();
     // The value itself can be among the names, from a call just outside the period.

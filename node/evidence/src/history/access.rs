@@ -1,4 +1,4 @@
-//! Who could call which server and tools, under which policy, at one time.
+//! Reconstructs access at a point in time: each user's servers, tools and policies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,7 +14,7 @@ use super::{
     ANY_SIZE, History, LogBeginning, ObjectFields, ObjectKind, ObjectState, TextKind, rfc_3339,
 };
 
-/// Unconfirmed grants that a warning names.
+/// The most unconfirmed grants that a warning lists by name.
 const UNCONFIRMED_NAMED_MAX: usize = 10;
 
 /// SSO rules by their digest.
@@ -24,7 +24,6 @@ type SsoRulesByDigest<'h> = BTreeMap<&'h str, RecordedSsoRules>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CallableTools {
-    /// Only these.
     Only(BTreeSet<String>),
     /// All of the server's tools but these.
     AllExcept(BTreeSet<String>),
@@ -48,13 +47,9 @@ impl fmt::Display for CallableTools {
 pub struct AccessRow {
     /// The grant's owner.
     pub user: Option<String>,
-    /// The grant's name.
     pub grant: String,
-    /// The grant's ID.
     pub grant_id: String,
-    /// The server's name.
     pub server: String,
-    /// The server's ID.
     pub server_id: String,
     /// The policy's name. A grant without a policy can call nothing.
     pub policy: Option<String>,
@@ -62,7 +57,7 @@ pub struct AccessRow {
     pub policy_revision: Option<u64>,
     /// The policy's digest, if it is known.
     pub policy_digest: Option<String>,
-    /// None if the policy's text is not in the log.
+    /// `None` if the policy's text is not in the log.
     pub tools: Option<CallableTools>,
     /// The server's tools that were pending review, for some or all users.
     pub quarantined: Vec<String>,
@@ -72,14 +67,14 @@ pub struct AccessRow {
     pub unconfirmed: bool,
 }
 
-/// The answer for one time.
+/// The access that existed at one point in time.
 #[derive(Clone, Debug, Serialize)]
 pub struct AccessTable {
     /// The time, as RFC 3339.
     pub at: String,
     /// The active grants, ordered by user, server and name.
     pub grants: Vec<AccessRow>,
-    /// What the log cannot say about that time. If this is empty, `grants` is complete.
+    /// Warnings about gaps in the log's knowledge of that time. If empty, `grants` is complete.
     pub unknown: Vec<String>,
     /// The digest of the SSO rules, under which further users could have signed in.
     pub sso_rules: Option<String>,
@@ -144,7 +139,7 @@ impl History {
         let ids = self.objects.get(&ObjectKind::Grant).into_iter();
         for id in ids.flat_map(BTreeMap::keys) {
             match self.state(ObjectKind::Grant, id, index).0 {
-                // Its servers are all in its parts, which have rows of their own.
+                // All of this grant's servers are in its parts, which have their own rows.
                 ObjectState::Exists(grant)
                     if matches!(
                         ["name", "server", "policy"].map(|field| grant.get(field)),
@@ -249,7 +244,7 @@ impl History {
         name.or_else(|| grant.get("server_name"))
     }
 
-    /// None for an SSO grant whose user the rules do not admit.
+    /// Returns `None` for an SSO grant whose user the rules do not admit.
     fn row(
         &self,
         (id, grant): (&str, &ObjectFields),
@@ -260,7 +255,8 @@ impl History {
         let field = |name| grant.get(name).map(String::from);
         let server_id = field("server").unwrap_or_default();
         let (mut policy, mut unconfirmed) = (grant.get("policy"), false);
-        // Only the gateway knows a grant's ID early enough to put it into the name.
+        // A name that ends in the grant's ID marks an SSO grant: only the gateway knows the ID
+        // early enough to put it there.
         if grant
             .get("name")
             .is_some_and(|name| name.ends_with(&format!("-{id}")))
@@ -357,7 +353,7 @@ impl History {
 }
 
 impl ObjectFields {
-    /// Of a grant. An error means that one of its times cannot be read.
+    /// Whether this grant is active at `t`. An error means that one of its times cannot be parsed.
     fn is_active_at(&self, t: u64) -> Result<bool, ()> {
         Ok(self.get("status") == Some("active")
             && self.time("not_before")?.is_none_or(|start| start <= t)

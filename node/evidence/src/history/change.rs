@@ -8,10 +8,9 @@ use tollbook_audit::users::{AmbiguousUser, SelectedUser, UserDirectory};
 
 use super::{HistoryError, rfc_3339, user_key};
 
-/// One field of a changed object. An empty value is not set.
+/// One field of a changed object. An empty value means that the field is not set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ChangedField {
-    /// The field.
     pub name: String,
     /// Its value before the change.
     pub before: String,
@@ -26,9 +25,8 @@ pub struct RecordedChange {
     pub index: u64,
     /// Its time in microseconds since the Unix epoch.
     pub t: u64,
-    /// The same as RFC 3339.
+    /// `t` in RFC 3339 format.
     pub time: String,
-    /// Who made the change.
     pub actor: String,
     /// As in the record, such as `grant_put`.
     pub action: String,
@@ -106,7 +104,7 @@ impl RecordedChange {
         })
     }
 
-    /// The name by which a reader knows the object.
+    /// The object's display name.
     #[must_use]
     pub fn subject(&self) -> &str {
         let is_in_target = [
@@ -153,7 +151,7 @@ impl RecordedChange {
         let fields = self.fields.iter();
         let fields: Vec<_> = fields.map(|f| (&f.name, &f.before, &f.after)).collect();
         match summarize_fields(&fields) {
-            // Their `name` says what was proposed or reset, or why.
+            // For these objects, `name` holds the proposal, the reset label or the reason.
             summary if ["label", "proposal"].contains(&self.object) => {
                 let parts = [self.name.as_str(), summary.as_str()].into_iter();
                 Vec::from_iter(parts.filter(|part| !part.is_empty())).join("; ")
@@ -193,21 +191,21 @@ fn object_of(action: &str) -> &'static str {
     }
 }
 
-/// Which changes are wanted. All conditions must hold.
+/// Selects changes. All conditions must hold.
 #[derive(Clone, Debug, Default)]
 pub struct ChangeFilter {
-    /// The first instant.
+    /// Inclusive.
     pub since: Option<Micros>,
-    /// The first instant that is no longer wanted.
+    /// Exclusive.
     pub until: Option<Micros>,
-    /// Who made the change, in any letter case.
+    /// The author of the change, compared case-insensitively.
     pub actor: Option<String>,
     /// One of [`RecordedChange::OBJECTS`]. Without it, sign-ins and counted labels are left out:
     /// they are frequent, and change no configuration.
     pub object: Option<String>,
     /// The object's ID, or its name before or after the change.
     pub name: Option<String>,
-    /// Without them, `actor` and `name` are compared as text.
+    /// Set by [`Self::select_users`]. Until then, `actor` and `name` are compared as text.
     pub users: FilteredUsers,
 }
 
@@ -252,7 +250,7 @@ impl ChangeFilter {
         Ok(notes)
     }
 
-    /// Whether a change is wanted. `server` is the name of the server that is its target, if any.
+    /// Whether a change passes the filter. `server` is the name of its target, if that is a server.
     #[must_use]
     pub fn matches(&self, change: &RecordedChange, server: Option<&str>) -> bool {
         let is_routine = change.object == "sign_in" || change.action == "labels_add";

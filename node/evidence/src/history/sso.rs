@@ -1,8 +1,8 @@
 //! The policy that the SSO rules give a user at one time.
 //!
-//! The record of an SSO grant says what the rules gave when the user last signed in. New rules
-//! apply at once, without a new record of the grant. The log does not have the user's groups, so
-//! they are inferred from what the earlier rules gave.
+//! The record of an SSO grant has the policy that the rules assigned at the user's last sign-in.
+//! New rules apply at once, without a new record of the grant. The log does not have the user's
+//! groups, so they are inferred from the policy that the earlier rules assigned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,10 +35,10 @@ struct RecordedGrantRule {
     owners: Option<Vec<String>>,
 }
 
-/// A user's name and a server's.
+/// A user name and a server name.
 type UserAtServer<'a> = (&'a str, &'a str);
 
-/// What may be true of a user's groups.
+/// One hypothesis about a user's group memberships.
 #[derive(Debug, Default)]
 pub(super) struct GroupFacts<'r> {
     member_of: Option<&'r str>,
@@ -62,7 +62,7 @@ impl RecordedSsoRules {
         self.provider == other.provider
     }
 
-    /// Each way in which these rules can have given this policy.
+    /// Every hypothesis about the user's groups under which these rules assign this policy.
     pub(super) fn explain(
         &self,
         (user, server): UserAtServer<'_>,
@@ -112,9 +112,9 @@ impl RecordedSsoRules {
 /// The records at which the rules or the provider decided about a user.
 #[derive(Debug, Default)]
 pub(super) struct SsoDecisions {
-    /// By a grant's ID: the indices at which the rules gave it a policy.
+    /// By grant ID: the indices at which the rules assigned the grant a policy.
     policies: BTreeMap<String, Vec<u64>>,
-    /// By user: the indices at which they were refused and admitted again, in turns.
+    /// By user: the indices at which the user was alternately rejected and admitted again.
     refusals: BTreeMap<UserKey, Vec<u64>>,
 }
 

@@ -11,17 +11,15 @@ use tollbook_policy::ToolDefinition;
 
 use super::HistoryError;
 
-/// What a recorded text is.
+/// The kind of a recorded text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TextKind {
-    /// A policy.
     Policy,
     /// A tool's definition.
     Tool,
-    /// The SSO rules.
     SsoRules,
-    /// One that a newer version writes.
+    /// A kind that only a newer version knows.
     #[serde(other)]
     Newer,
 }
@@ -35,7 +33,7 @@ pub enum TextError {
          before the upgrade to 0.4"
     )]
     NotFound(String),
-    /// Several have.
+    /// Several digests begin with this prefix.
     #[error("several digests begin with `{0}`; give more digits")]
     Ambiguous(String),
     /// The text does not have the digest under which it is recorded.
@@ -57,7 +55,7 @@ struct TextPart {
 
 #[derive(Debug, Default)]
 pub(super) struct RecordedTexts {
-    /// The first complete text under each digest. Later ones differ at most in their spelling.
+    /// The first complete text under each digest. Later ones differ at most in formatting.
     complete: BTreeMap<String, (TextKind, String)>,
     /// The last part that was read, with all chunks so far.
     unfinished: Option<TextPart>,

@@ -22,8 +22,8 @@ pub struct Recipients(Vec<Box<dyn Recipient>>);
 pub struct Identities(pub(super) Vec<Box<dyn Identity + Send + Sync>>);
 
 impl Recipients {
-    /// Reads keys as they are typed, and files with one key on each line. As in `age`, a file may
-    /// have empty lines and comments that begin with `#`.
+    /// Reads keys given as text, and files with one key on each line. As in `age`, a file may have
+    /// empty lines and comments that begin with `#`.
     pub fn read(
         keys: &[impl AsRef<str>],
         files: &[impl AsRef<Path>],
@@ -44,7 +44,7 @@ impl Recipients {
         Ok(all)
     }
 
-    /// Reads keys as they are typed.
+    /// Parses keys given as text.
     pub fn parse<K: AsRef<str>>(keys: impl IntoIterator<Item = K>) -> Result<Self, PackageError> {
         Self::read(&keys.into_iter().collect::<Vec<_>>(), &[] as &[&Path])
     }
@@ -91,7 +91,7 @@ pub fn read_identities(path: &Path) -> Result<Identities, PackageError> {
         .ok_or_else(|| PackageError::Identity { path: path.into() })
 }
 
-/// The file's lines, however an editor saved them.
+/// Reads a text file, normalising its encoding and line endings.
 fn read_text(path: &Path) -> Result<String, PackageError> {
     let read = || {
         let mut bytes = Vec::new();

@@ -19,15 +19,15 @@ use crate::calls::PayloadLine;
 const LINE_BYTES_MAX: u64 = 2 * PAYLOAD_BYTES_MAX as u64 + 4096;
 const READ_BYTES: usize = 256 * 1024;
 
-/// The payloads of an export, in the order of the file. Anyone can encrypt to a public key, so a
-/// value counts only once [`opens`](super::opens) has compared it with its signed record.
+/// The payloads of an export, in the order of the file. Anyone can encrypt to a public key, so
+/// trust a value only after [`opens`](super::opens) has compared it with its signed record.
 pub struct PayloadReader {
     input: BufReader<StreamReader<BufReader<File>>>,
     text: Vec<u8>,
     lines: u64,
     /// The index of the last line with arguments.
     last_intent: Option<u64>,
-    /// A line that [`Self::arguments_of`] has read too early.
+    /// A line that [`Self::arguments_of`] has read ahead.
     ahead: Option<PayloadLine>,
     has_failed: bool,
 }
@@ -60,8 +60,8 @@ impl PayloadReader {
         }))
     }
 
-    /// The line with the arguments of the intent at `index`, if the file has one. Ask in ascending
-    /// order: earlier lines, and all results, are skipped.
+    /// The line with the arguments of the intent at `index`, if the file has one. Call this with
+    /// ascending indices: earlier lines, and all results, are skipped.
     pub fn arguments_of(&mut self, index: u64) -> Result<Option<PayloadLine>, PackageError> {
         if self.ahead.as_ref().is_some_and(|line| line.index > index) {
             return Ok(None);

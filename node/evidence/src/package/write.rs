@@ -16,12 +16,12 @@ use tollbook_audit::report::Covered;
 use super::{PackageError, Recipients, commitment, opens};
 use crate::calls::{CallFilter, PayloadLine};
 
-/// What an export's payload file holds.
+/// Counts of the payloads in an export's payload file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PayloadTotals {
     /// Payloads with their value.
     pub included: u64,
-    /// Payloads without one, by the word for the reason.
+    /// Payloads without a value, by reason.
     pub unavailable: BTreeMap<String, u64>,
 }
 
@@ -40,7 +40,7 @@ pub struct PayloadSink<'w> {
 }
 
 /// Adds the encrypted payloads to an export. `fetch` asks a node for the calls of
-/// [`PayloadSink::filter`], and gives each line of the answer to [`PayloadSink::line`].
+/// [`PayloadSink::filter`], and passes each line of the response to [`PayloadSink::line`].
 pub fn attach_payloads<E: From<PackageError>>(
     export: &mut StagedExport,
     recipients: &Recipients,
@@ -66,7 +66,7 @@ pub fn attach_payloads<E: From<PackageError>>(
     filled.map_err(PackageError::Export)?
 }
 
-/// The exported calls of the period.
+/// A filter that selects the exported calls of the period.
 fn filter_of(export: &StagedExport) -> Result<CallFilter, PackageError> {
     let (report, query) = (export.verification(), export.query());
     let (Covered::To { size, .. }, None) = (report.covered, &report.finding) else {
@@ -127,7 +127,7 @@ impl PayloadSink<'_> {
         written.map_err(PackageError::Write)
     }
 
-    /// Reads on to the intent of a line's call. Returns whether it is there and agrees.
+    /// Advances to the intent of a line's call. Returns whether it exists and matches the line.
     fn find_intent(&mut self, line: &PayloadLine) -> Result<bool, PackageError> {
         while let Some(record) = self.records.next() {
             let (index, record) = record.map_err(PackageError::Write)?;
@@ -148,8 +148,8 @@ impl PayloadSink<'_> {
         Ok(false)
     }
 
-    /// Compares a record with the result that names it. Returns whether it is an intent of the
-    /// period.
+    /// Checks a record against the pending result at its index, if any. Returns whether the record
+    /// is an intent of the period.
     fn pass(&mut self, index: u64, view: &RecordView<'_>) -> Result<bool, PackageError> {
         self.read_to = index;
         if let Some((call, committed)) = self.results.remove(&index) {

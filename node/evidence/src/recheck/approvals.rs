@@ -11,15 +11,15 @@ use crate::history::{History, ObjectKind, ObjectState, user_key};
 
 /// An approval that is given late can still be used for this long.
 const GRACE_US: u64 = 15 * 60 * 1_000_000;
-/// No request lives longer: a rule waits at most a week.
+/// An upper bound on a request's lifetime: a rule waits at most a week.
 pub(super) const REQUEST_LIFE_US: u64 = 8 * 24 * 3_600_000_000;
-/// Requests that are kept before used and expired ones are dropped.
+/// The number of requests above which used and expired ones are dropped.
 const REQUESTS_KEPT: usize = 1 << 16;
 
-/// A grant's ID and a request's.
+/// A grant ID and a request ID.
 pub(super) type ApprovalKey = (String, String);
 
-/// What identifies the call that approvers saw.
+/// Identifies the call that the approvers saw.
 #[derive(Debug, PartialEq, Eq)]
 struct RequestedCall {
     tool: Option<String>,
@@ -53,12 +53,12 @@ struct TrackedRequest {
     used_by: Option<String>,
 }
 
-/// What an allowed call needs.
+/// The approval that an allowed call requires.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ApprovalNeed<'a> {
     /// The first rule that requires approval.
     pub(super) rule: &'a str,
-    /// The most approvers and the shortest time of all such rules.
+    /// The highest approver count and the shortest timeout among all such rules.
     pub(super) ask: Ask,
     /// The digest of the call's arguments, if they are known.
     pub(super) arguments: Option<[u8; 32]>,
@@ -81,7 +81,7 @@ pub(super) fn request_key(intent: &CheckedIntent<'_>) -> Option<ApprovalKey> {
 }
 
 impl ApprovalLedger {
-    /// Takes a call that was denied until it is approved. A repeated attempt changes nothing.
+    /// Registers a call that was denied pending approval. A repeated attempt changes nothing.
     pub(super) fn asked(&mut self, intent: &CheckedIntent<'_>, arguments: Option<[u8; 32]>) {
         let Some(key) = request_key(intent) else {
             return;
@@ -90,7 +90,7 @@ impl ApprovalLedger {
             request.used_by.is_none() && intent.t.saturating_sub(request.asked_at) < REQUEST_LIFE_US
         };
         if self.requests.len() > REQUESTS_KEPT.max(2 * self.left) {
-            // An open call may still give its approval back, so a used one stays for an hour.
+            // An in-flight call may still release its approval, so retain a used one for an hour.
             let is_recent = |request: &TrackedRequest| {
                 let last = request.approvals.last();
                 last.is_some_and(|(.., t)| intent.t.saturating_sub(*t) < 4 * GRACE_US)
@@ -113,7 +113,8 @@ impl ApprovalLedger {
         }
     }
 
-    /// Takes an approver's decision. One about another call, policy or definition is ignored.
+    /// Registers an approver's decision. An approval of another call, policy or definition is
+    /// ignored.
     pub(super) fn decided(&mut self, index: u64, approval: CheckedApproval) {
         let Some(request) = self.requests.get_mut(&(approval.grant, approval.request)) else {
             return;
@@ -148,7 +149,7 @@ impl ApprovalLedger {
             );
         };
         let request = self.requests.get(&key);
-        // Without its first attempt, a later one was taken for the start of the request.
+        // If the first attempt is not in the records, a later one was mistaken for it.
         let is_cut = |request: &&TrackedRequest| {
             need.may_be_earlier && !is_id_of(&key.1, &request.first_attempt)
         };
@@ -188,14 +189,14 @@ impl ApprovalLedger {
         }
     }
 
-    /// An allowed call has used its approval, whether or not that could be checked.
+    /// Marks the approval as used by an allowed call, whether or not it could be checked.
     pub(super) fn used(&mut self, key: &ApprovalKey, call: &str) {
         if let Some(request) = self.requests.get_mut(key) {
             request.used_by.get_or_insert_with(|| call.to_owned());
         }
     }
 
-    /// That call did not run.
+    /// Releases the approval of a call that did not run.
     pub(super) fn freed(&mut self, key: &ApprovalKey, call: &str) {
         if let Some(request) = self.requests.get_mut(key) {
             request.used_by.take_if(|user| user == call);
@@ -222,7 +223,7 @@ impl TrackedRequest {
         let owner = intent.owner.as_deref().map(loosely);
         let wait = u64::from(ask.seconds) * 1_000_000;
         let (mut people, mut until) = (BTreeSet::new(), self.asked_at.saturating_add(wait));
-        // A partial export does not show who else has had a name.
+        // A partial export does not show which other users have had a name.
         let users = (!history.is_partial()).then(|| history.users());
         let owner_id = users.and_then(|users| Some(&users.owner_of(&intent.grant)?.id));
         for (person, index, t) in &self.approvals {

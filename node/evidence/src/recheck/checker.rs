@@ -20,7 +20,8 @@ use crate::history::{
     user_key,
 };
 
-/// Ended SSO sign-ins that are kept. Beyond that, calls under a sign-in are not checked.
+/// The most ended SSO sign-ins that are tracked. Beyond that, calls under a sign-in are not
+/// checked.
 const ENDED_SIGN_INS_MAX: usize = 1 << 22;
 
 /// A grant between two of its records.
@@ -29,14 +30,14 @@ struct GrantAtIndex<'h> {
     /// The index of its next record.
     until: u64,
     state: &'h ObjectState,
-    /// From when and until when it is valid; none if that is unknown.
+    /// The start and end of its validity; `None` if unknown.
     validity: Option<(u64, u64)>,
-    /// Whose label counters it adds to; none if that is unknown.
+    /// The account whose label counters it adds to; `None` if unknown.
     account: Option<String>,
     coverage: QuotaCoverage,
 }
 
-/// What an allowed call's outcome may give back.
+/// The quota, label counts and approval that an allowed call's outcome may release.
 #[derive(Debug)]
 struct UnsettledCall {
     index: u64,
@@ -53,7 +54,7 @@ pub(super) struct CallChecker<'h> {
     evaluator: CallEvaluator<'h>,
     quotas: QuotaLedger,
     labels: LabelLedger,
-    /// Until this time, label counters may lack what an unchecked call added.
+    /// Until this time, label counters may lack the bytes of an unchecked call.
     labels_unknown_until: u64,
     approvals: ApprovalLedger,
     grants: HashMap<String, Rc<GrantAtIndex<'h>>>,
@@ -95,7 +96,7 @@ impl<'h> CallChecker<'h> {
         self.totals
     }
 
-    /// Takes the next record, with its payload if it is an intent.
+    /// Processes the next record, with its payload if it is an intent.
     pub(super) fn record(
         &mut self,
         index: u64,
@@ -125,7 +126,7 @@ impl<'h> CallChecker<'h> {
         intent: &CheckedIntent<'_>,
         payload: Option<PayloadLine>,
     ) -> Vec<Violation> {
-        // A record that only proves an edge of the period comes without its payload, and without
+        // A record that only proves a boundary of the period comes without its payload, and without
         // the changes and approvals that followed the period. It still counts for later calls.
         let is_in_period = self
             .partial
@@ -169,7 +170,8 @@ impl<'h> CallChecker<'h> {
         self.count(index, intent, found)
     }
 
-    /// A grant from SSO stays active when one of its sign-ins ends.
+    /// Checks that the call's SSO sign-in had not ended. The grant itself stays active when one
+    /// ends.
     fn check_sign_in(&self, intent: &CheckedIntent<'_>, found: &mut CallFindings) {
         let Some(sign_in) = intent.sign_in.as_deref() else {
             return;
@@ -391,7 +393,7 @@ impl<'h> CallChecker<'h> {
         }
     }
 
-    /// Counters are kept by name. A rename adds the user's to what the new name has.
+    /// Counters are keyed by user name. A rename merges them into those of the new name.
     fn rename(&mut self, from: &str, to: &str) {
         self.quotas.rename(from, to);
         let [from, to] = [from, to].map(|name| account_of(Some(name), ""));

@@ -15,7 +15,7 @@ use super::report::{CallFindings, UncheckedReason, ViolationKind};
 use crate::calls::PayloadLine;
 use crate::history::{ANY_SIZE, History, ObjectKind, TextKind};
 
-/// Compiled policies and definitions that are kept, of each. Beyond that they are compiled again.
+/// The capacity of each cache of compiled policies or definitions. A full cache is cleared.
 const COMPILED_MAX: usize = 4096;
 /// A call that was evaluated just before a server's first tool list, or before pinning was turned
 /// on, can be recorded this long after it.
@@ -52,7 +52,7 @@ pub(super) fn arguments(intent: &CheckedIntent<'_>, payload: Option<PayloadLine>
     Ok(value)
 }
 
-/// The same for arguments that differ only in spacing and in the order of keys.
+/// A digest of the arguments that ignores spacing and the order of keys.
 pub(super) fn digest_of(arguments: &CallArguments) -> Option<[u8; 32]> {
     let arguments = arguments.as_ref().ok()?;
     let params = json::parse(format!("{{\"arguments\":{arguments}}}"), &ANY_SIZE).ok()?;
@@ -68,7 +68,7 @@ struct RecordedDefinition {
 #[derive(Debug)]
 pub(super) struct CallEvaluator<'h> {
     history: &'h History,
-    /// By digest; none where the text is missing or has another digest.
+    /// By digest; `None` if the text is missing or has another digest.
     policies: HashMap<String, Option<Rc<Policy>>>,
     definitions: HashMap<String, Option<Rc<RecordedDefinition>>>,
     spare: Spare,

@@ -11,10 +11,10 @@ use super::records::{CheckedIntent, CheckedOutcome, RecordedAmount};
 use super::report::{CallFindings, UncheckedReason, ViolationKind};
 use crate::history::user_key;
 
-/// Calls with several input rounds that are followed. Later ones are reported as not checked.
+/// The most calls with several input rounds that are tracked. Later ones are reported as unchecked.
 const RESUMED_MAX: usize = 1 << 20;
 
-/// What one call holds of one counter.
+/// The amount that one call holds on one counter.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QuotaHold {
     counter: usize,
@@ -22,12 +22,13 @@ pub(super) struct QuotaHold {
     amount: u64,
 }
 
-/// The calls that a later input round resumes, with what each holds once it has ended.
+/// The calls that a later input round resumes, each with its holds once it has ended.
 #[derive(Debug, Default)]
 pub(super) struct ResumedCalls(HashMap<Box<str>, Option<Vec<QuotaHold>>>);
 
 impl ResumedCalls {
-    /// Takes an intent. A quote inside a string is escaped, so the search finds only the field.
+    /// Registers the call that an intent resumes, if any. Quotes inside strings are escaped, so the
+    /// search can match only the field itself.
     pub(super) fn note(&mut self, intent: &[u8]) {
         let text = str::from_utf8(intent).unwrap_or_default();
         if text.contains(",\"resumes\":\"")
@@ -40,12 +41,12 @@ impl ResumedCalls {
     }
 }
 
-/// How much of a grant's and other grants' past the records have.
+/// How far back the records cover the calls of one grant, and of all grants.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QuotaCoverage {
-    /// The grant's own calls are all there from this time on.
+    /// The records have all of the grant's own calls from this time on.
     pub(super) own_from: u64,
-    /// All grants' calls are there from this time on; none in a partial export.
+    /// The records have all grants' calls from this time on; `None` in a partial export.
     pub(super) all_from: Option<u64>,
 }
 
@@ -54,19 +55,19 @@ pub(super) struct QuotaCoverage {
 pub(super) struct CallCharges<'a> {
     pub(super) limits: &'a [LimitRow],
     pub(super) charges: &'a [Charge],
-    /// If not, a charge without an amount is believed to be what the record says.
+    /// If false, a charge without an amount uses the amount in the record.
     pub(super) are_arguments_known: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct QuotaLedger {
-    /// A place in `used` for each scope, account, window and counter name.
+    /// An index into `used` for each scope, account, window and counter name.
     ids: HashMap<String, usize>,
-    /// For each user, the beginnings of their keys in `ids`.
+    /// For each user, the prefixes of their keys in `ids`.
     of_user: HashMap<String, Vec<String>>,
-    /// The places that a rename has added to another one. Holds may still name them.
+    /// Counters that a rename has merged into another counter. Holds may still refer to them.
     merged: HashMap<usize, usize>,
-    /// The start of each counter's newest window, and what is used of it.
+    /// The start of each counter's newest window, and the amount used in it.
     used: Vec<(u64, u64)>,
     resumed: ResumedCalls,
     key: String,
@@ -80,7 +81,8 @@ impl QuotaLedger {
         }
     }
 
-    /// Charges an allowed call. Returns what it holds, including what an earlier round held.
+    /// Charges an allowed call. Returns its holds, including those taken over from an earlier
+    /// round.
     pub(super) fn charge(
         &mut self,
         intent: &CheckedIntent<'_>,
@@ -145,7 +147,7 @@ impl QuotaLedger {
         holds
     }
 
-    /// Counts what a call's record says, where its policy is unknown.
+    /// Charges the amounts in the call's record, for a call whose policy is unknown.
     pub(super) fn charge_as_recorded(&mut self, intent: &CheckedIntent<'_>) -> Vec<QuotaHold> {
         let earlier = intent
             .resumes
@@ -180,7 +182,7 @@ impl QuotaLedger {
         }
     }
 
-    /// What an earlier round holds. It pays for one further round only.
+    /// Takes the holds of an earlier round, so that they pay for only one further round.
     fn take_round(&mut self, call: &str) -> Option<Vec<QuotaHold>> {
         let mut holds = self.resumed.0.get_mut(call)?.as_mut().map(std::mem::take)?;
         for hold in &mut holds {

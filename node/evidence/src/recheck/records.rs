@@ -8,7 +8,7 @@ use tollbook_audit::unhex;
 use crate::borrowed_text::BorrowedText;
 use crate::history::HistoryError;
 
-/// Ends a string that was too long for its record.
+/// Marks the end of a string that was truncated to fit its record.
 pub(super) const CUT: char = '…';
 
 pub(super) fn parse<'a, T: Deserialize<'a>>(
@@ -72,7 +72,7 @@ impl CheckedIntent<'_> {
         is_whole.then_some(keys)
     }
 
-    /// The paths and values that the policy had written into the record.
+    /// The argument paths and values that the policy recorded in plain text.
     pub(super) fn clear(&self) -> Vec<(String, String)> {
         let clear = self
             .clear

@@ -1,4 +1,4 @@
-//! What a recheck finds, and how it is printed.
+//! The results of a recheck, and their text and JSON output.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -34,23 +34,20 @@ pub enum ViolationKind {
 /// quota amounts, which the records show too.
 #[derive(Clone, Debug, Serialize)]
 pub struct Violation {
-    /// The call's ID.
     pub call: String,
     /// The index of its intent.
     pub index: u64,
     /// Its time, as RFC 3339.
     pub time: String,
-    /// The grant's name.
     pub grant: String,
     /// The grant's owner.
     pub user: Option<String>,
-    /// The server's name.
     pub server: String,
     /// The tool, or else the method.
     pub tool: String,
     /// Which check failed.
     pub kind: ViolationKind,
-    /// The same as a sentence.
+    /// A description of the failure.
     pub reason: String,
 }
 
@@ -93,7 +90,7 @@ pub enum UncheckedReason {
 }
 
 impl UncheckedReason {
-    /// What is missing, and what to do about it.
+    /// Explains the reason, and how to resolve it.
     #[must_use]
     pub const fn explanation(self) -> &'static str {
         match self {
@@ -149,9 +146,9 @@ impl UncheckedReason {
 /// The calls that one reason applies to.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct UncheckedCalls {
-    /// How many.
+    /// The number of calls.
     pub calls: u64,
-    /// The ID of the first, as an example.
+    /// The ID of the first call, as an example.
     pub first_call: Option<String>,
 }
 
@@ -164,9 +161,9 @@ pub struct RecheckTotals {
     pub confirmed: u64,
     /// Allowed calls that should not have passed.
     pub violating: u64,
-    /// Other calls, of which at least one check was impossible.
+    /// Other calls, for which at least one check was impossible.
     pub unchecked: u64,
-    /// Why. One call can have several reasons.
+    /// The unchecked calls by reason. One call can have several reasons.
     #[serde(skip)]
     pub reasons: BTreeMap<UncheckedReason, UncheckedCalls>,
 }
@@ -183,7 +180,7 @@ impl RecheckTotals {
     }
 }
 
-/// The one word that a recheck ends in.
+/// The overall result of a recheck.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecheckResult {
     /// Every allowed call passed every check.
@@ -202,12 +199,11 @@ pub enum RecheckResult {
 pub struct RecheckReport {
     /// As from `tollbook audit verify`.
     pub verification: Report,
-    /// None if the verification failed.
+    /// `None` if the verification failed.
     pub totals: Option<RecheckTotals>,
 }
 
 impl RecheckReport {
-    /// The result.
     #[must_use]
     pub fn result(&self) -> RecheckResult {
         match &self.totals {
@@ -255,7 +251,7 @@ impl RecheckReport {
         }
     }
 
-    /// What no result of this recheck says anything about.
+    /// The aspects that this recheck does not cover, whatever its result.
     #[must_use]
     pub fn out_of_scope(&self) -> Vec<&'static str> {
         let mut lines = vec![
@@ -364,7 +360,7 @@ impl fmt::Display for RecheckReport {
     }
 }
 
-/// What the checks of one call have found so far.
+/// The findings so far for one call.
 #[derive(Debug, Default)]
 pub(super) struct CallFindings {
     pub(super) violations: Vec<(ViolationKind, String)>,

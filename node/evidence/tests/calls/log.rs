@@ -22,7 +22,7 @@ pub(crate) struct TestLog {
     entry: FrameOrigin,
 }
 
-/// A UUIDv7 that was made at this time.
+/// A UUIDv7 with this timestamp.
 pub(crate) fn call_id(time: u64, number: u64) -> String {
     let millis = time / 1000;
     let (high, low) = (millis >> 16, millis & 0xffff);
@@ -90,7 +90,7 @@ impl TestLog {
         self.write(frames);
     }
 
-    /// `rest` begins with the verdict.
+    /// `rest` begins with the value of `verdict`.
     pub(crate) fn intent_as(&mut self, call: &str, user: &str, tool: &str, rest: &str) {
         let fields = format!(
             "\"grant\":\"id-{user}\",\"label\":\"{user}-bot\",\"owner\":\"{user}@example.com\",\
@@ -129,7 +129,7 @@ pub(crate) fn query(filter: CallFilter) -> CallQuery {
     }
 }
 
-/// The tests' records carry their plain text in the field `plain`. Without it, it is erased.
+/// Reads payloads from the test records' field `plain`. A payload without it counts as erased.
 pub(crate) struct PlainField;
 
 impl PayloadSource for PlainField {

@@ -1,4 +1,4 @@
-//! What a history knows of the configuration at one time, and what it says that it does not know.
+//! The configuration that a history reconstructs at one time, and the gaps that it reports.
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};

@@ -223,7 +223,7 @@ fn an_honest_log_is_confirmed_in_full() {
     });
     s.tip(6, "not_sent", true);
     let first = s.tip(6, "ok", false);
-    // The second round of a call pays only for what the first did not.
+    // The second round of a call pays only the amount that the first did not.
     let reservations = &s.hourly("tips", "grant", 4);
     s.run(TestCall {
         reservations,
